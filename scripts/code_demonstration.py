@@ -29,7 +29,7 @@ SESSIONS = {
 }
 
 
-def furnish_workspace(home: Path) -> None:
+def populate_workspace(home: Path) -> None:
     """Create the workspace `cortex` with overlapping sessions, a conflict, a lock and a stale fact."""
     root = home / "cortex"
     subprocess.run(["git", "clone", "-q", str(Path(__file__).parent.parent), str(root)], check=True)

@@ -30,10 +30,10 @@ class FakeClock:
         return self.at
 
     def set_days_ago(self, days: float) -> None:
-        self.at = times.canonical(self.start - timedelta(days=days))
+        self.at = times.to_stored(self.start - timedelta(days=days))
 
 
-async def furnish(app: App) -> dict[str, str]:
+async def populate_database(app: App) -> dict[str, str]:
     """Fill an empty database. Return the id of each fact by its text."""
     clock = FakeClock()
     app = App(dataclasses.replace(app.context, clock=clock))

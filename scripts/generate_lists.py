@@ -53,7 +53,7 @@ async def fetch_lists() -> dict[str, Any]:
         params = {"params": HELLO} if method == "initialize" else {}
         request = {"jsonrpc": "2.0", "id": method, "method": method} | params
         await channel.feed(jsonrpc.read(json.dumps(request).encode()))
-    await channel.drained()
+    await channel.drain()
     channel.close()
     await serving
     return {method: results[method] for method in lists.METHODS}

@@ -18,7 +18,7 @@ import click
 from cortex import errors
 from cortex.base import limits, metrics
 from cortex.cli import exit_codes, help_texts
-from cortex.cli.click_classes import global_names
+from cortex.cli.click_classes import list_global_options
 from cortex.cli.command_tree import find
 from cortex.cli.help import list_area_commands
 from cortex.cli.operation_command import OperationCommand
@@ -28,8 +28,8 @@ from cortex.mcp.lists import LISTS
 from cortex.ops.catalog import OPERATIONS
 from cortex.ops.operation import Operation
 from cortex.server.problems import STATUSES
-from cortex.server.rest.openapi import SUBJECTS, subject
-from cortex.server.rest.routes import declared_routes
+from cortex.server.rest.openapi import SUBJECTS, find_subject
+from cortex.server.rest.routes import build_routes
 from cortex.settings import SETTINGS, Setting
 from cortex.settings.value_types import TOOL_PRESETS
 
@@ -117,7 +117,7 @@ def read_documented_constants(module: ModuleType) -> Iterator[tuple[str, str, st
 
 def render_global_options() -> Blocks:
     context, command = find(())
-    records = [option.get_help_record(context) for option in command.params if option.opts[0] in global_names()]
+    records = [option.get_help_record(context) for option in command.params if option.opts[0] in list_global_options()]
     yield format_table(["Option", "Description"], [(f"`{name}`", escape(text)) for name, text in filter(None, records)])
 
 
@@ -157,7 +157,7 @@ def render_command(name: str, heading: str) -> Blocks:
         yield escape(help_texts.NOTES[name])
     rows = command.describe_arguments() if isinstance(command, OperationCommand) else []
     for option in command.params:
-        is_own = isinstance(option, click.Option) and option.opts[0] not in global_names()
+        is_own = isinstance(option, click.Option) and option.opts[0] not in list_global_options()
         if is_own and (record := option.get_help_record(context)):
             rows.append(record)
     if rows:
@@ -226,7 +226,7 @@ def render_prompts_and_resources() -> Blocks:
 
 
 def render_routes() -> Blocks:
-    routes = declared_routes(OPERATIONS)
+    routes = build_routes(OPERATIONS)
     for name in SUBJECTS:
         yield f"### {ROUTE_SECTIONS.get(name, name.capitalize())}"
         rows = [
@@ -237,7 +237,7 @@ def render_routes() -> Blocks:
                 link_operation_command(route.operation),
             )
             for route in routes
-            if subject(route.path) == name
+            if find_subject(route.path) == name
         ]
         yield format_table(["Route", "Description", "Scope", "Command"], rows)
 

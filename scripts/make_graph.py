@@ -20,7 +20,7 @@ from onnx import ModelProto, NodeProto, TensorProto, helper
 
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.embed.model_files import LocalModel
-from cortex.retrieval.embed.quantize import HEADS, WIDTH, Tensor, layout
+from cortex.retrieval.embed.quantize import HEADS, WIDTH, Tensor, compute_layout
 
 _MICROSOFT = "com.microsoft"
 _OPSET = 17
@@ -129,7 +129,7 @@ def build_model(model: LocalModel) -> ModelProto:
         model.version,
         [helper.make_tensor_value_info(name, TensorProto.INT64, [1, "tokens"]) for name in inputs],
         [helper.make_tensor_value_info(output, TensorProto.FLOAT, shape)],
-        [*constants, *(make_external_tensor(tensor, model) for tensor in layout(model))],
+        [*constants, *(make_external_tensor(tensor, model) for tensor in compute_layout(model))],
     )
     opsets = [helper.make_opsetid("", _OPSET), helper.make_opsetid(_MICROSOFT, 1)]
     return helper.make_model(graph, opset_imports=opsets, ir_version=_IR_VERSION)

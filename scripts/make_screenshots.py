@@ -17,10 +17,10 @@ import apsw
 from PIL import Image
 from playwright.sync_api import Page, sync_playwright
 
-from code_demonstration import UNIT, furnish_workspace, stop_worker
+from code_demonstration import UNIT, populate_workspace, stop_worker
 from cortex import settings
 from cortex.app import open_app
-from demonstration import PROJECT, furnish
+from demonstration import PROJECT, populate_database
 
 IMAGES = Path(__file__).parent.parent / "docs" / "images"
 BYTES_MAX = 150_000
@@ -33,7 +33,7 @@ async def create_demo_database(home: Path) -> dict[str, str]:
     loaded = settings.load(flags={"embedder_kind": "none"}, environ={"HOME": str(home)}, cwd=home)
     app = open_app(loaded, face="python")
     try:
-        return await furnish(app)
+        return await populate_database(app)
     finally:
         await asyncio.to_thread(app.close)
 
@@ -119,7 +119,7 @@ def main() -> None:
         url = page.url.removesuffix("/")
         capture_memory_pages(page, url, facts)
         try:
-            furnish_workspace(home)
+            populate_workspace(home)
             capture_code_pages(page, url)
         finally:
             stop_worker(home)

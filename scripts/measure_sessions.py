@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from cortex import settings
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.code.answers.questions import DescribeEdit, FindCallers
 from cortex.code.jobs import CodeSettings, Job, JobCaller
 from cortex.code.sessions.jobs import ShowSessionStatus, StartSession
@@ -98,7 +98,7 @@ def main() -> None:
         caller = JobCaller(actor="agent", project="clone", folder=str(root), may_register=True)
 
         def run(job: Job[Any]) -> object:
-            return runner.run(job, caller, code_settings, silent, lambda: False)
+            return runner.run(job, caller, code_settings, ignore_progress, lambda: False)
 
         if arguments.folders:
             report_folders(run, arguments.folders)

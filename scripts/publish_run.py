@@ -72,7 +72,7 @@ def collect_cells(result: Benchmark | RetrievalSets) -> Cells:
     """Return a run's cells for every row that can be published."""
     run = {result.suite: _describe_run(result.machine, result.started_at, result.seconds)}
     if isinstance(result, RetrievalSets):
-        scores = {one.data: published_scores.mean_scores(one) for one in result.sets}
+        scores = {one.data: published_scores.extract_means(one) for one in result.sets}
         return run | {
             f"{data}, {mode}: {name}": {"figure": f"{value:.3f}"}
             for data, modes in scores.items()
@@ -170,7 +170,7 @@ def _publish_scores(result: RetrievalSets) -> None:
     """Write the scores that a test checks. Scores for the docstrings of other Python versions are preserved."""
     if notes := [note for one in result.sets for note in one.notes]:
         sys.exit(f"not all modes were measured: {notes}")
-    scores = published_scores.read() | {one.data: published_scores.mean_scores(one) for one in result.sets}
+    scores = published_scores.read() | {one.data: published_scores.extract_means(one) for one in result.sets}
     SCORES.write_text(json.dumps(scores, indent=1, sort_keys=True) + "\n")
 
 

@@ -92,4 +92,4 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
 @pytest.fixture
 def libsodium(monkeypatch: pytest.MonkeyPatch) -> None:
     """Has the offline verifier ask libsodium whether a signature is good: its own plain Python takes most of a test."""
-    monkeypatch.setattr(verify, "verify_ed25519", events.signature_holds)
+    monkeypatch.setattr(verify, "verify_ed25519", events.is_valid_signature)

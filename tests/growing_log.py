@@ -19,17 +19,17 @@ class GrowingLog:
     def hashes(self, size: int) -> list[bytes]:
         for n in range(len(self._hashes), size):
             forked = self._forked_at is not None and n >= self._forked_at
-            self._hashes.append(merkle.leaf_hash(f"{n} {forked}".encode()))
+            self._hashes.append(merkle.hash_leaf(f"{n} {forked}".encode()))
         return self._hashes[:size]
 
     def note(self, size: int) -> str:
-        return checkpoint.sign(Checkpoint(self.signer.name, size, merkle.root(self.hashes(size))), self.signer)
+        return checkpoint.sign(Checkpoint(self.signer.name, size, merkle.compute_root(self.hashes(size))), self.signer)
 
     def proof(self, old: int, size: int) -> list[bytes]:
         def get(level: int, index: int) -> bytes:
-            return merkle.root(self.hashes(size)[index << level : (index + 1) << level])
+            return merkle.compute_root(self.hashes(size)[index << level : (index + 1) << level])
 
-        return merkle.consistency_proof(old, size, get)
+        return merkle.build_consistency_proof(old, size, get)
 
     def proof_to(self, size: int) -> Callable[[int], list[bytes]]:
         return lambda old: self.proof(old, size)

@@ -16,7 +16,7 @@ from msgspec import Struct
 from cortex import settings
 from cortex.app import App, open_app
 from cortex.base import times
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.db.connect import create_file
 from cortex.db.database import Database
 from cortex.memory.model import StoredFact
@@ -33,18 +33,18 @@ class Clock:
     """The wall clock of a memory under test."""
 
     def __init__(self, at: str = START) -> None:
-        self.at = times.canonical(at)
+        self.at = times.to_stored(at)
 
     def __call__(self) -> str:
         return self.at
 
     def set(self, at: str) -> None:
         """Let it be `at`, earlier or later."""
-        self.at = times.canonical(at)
+        self.at = times.to_stored(at)
 
     def advance(self, **units: float) -> str:
         """Let time go by, in the units of timedelta. Returns what it is then."""
-        self.at = times.canonical(times.parse(self.at) + timedelta(**units))
+        self.at = times.to_stored(times.parse(self.at) + timedelta(**units))
         return self.at
 
 
@@ -65,7 +65,7 @@ class Memory:
         path: Path,
         home: Path,
         clock: Clock,
-        progress: Progress = silent,
+        progress: Progress = ignore_progress,
         embedder: Embedder | None = None,
         **options: Any,
     ) -> None:

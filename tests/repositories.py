@@ -12,7 +12,7 @@ from typing import Any, Self, TypeVar
 from msgspec import Struct
 
 from cortex import settings
-from cortex.app import App, without_file
+from cortex.app import App, create_context_without_database
 from cortex.code.worker.launch import stop_workers
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.code_jobs import run_job
@@ -38,7 +38,7 @@ class CodeHome:
         variables = {f"CORTEX_{name.upper()}": str(value) for name, value in chosen.items()}
         self.environ = {**os.environ, "HOME": str(folder), "USERPROFILE": str(folder), **variables}
         self.settings = settings.load(environ=self.environ, cwd=folder)
-        self.context = without_file(self.settings, folder)
+        self.context = create_context_without_database(self.settings, folder)
 
     def __enter__(self) -> Self:
         return self

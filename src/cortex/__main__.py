@@ -42,9 +42,9 @@ def main() -> int:
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:
-        from cortex.cli.terminal import abandon
+        from cortex.cli.terminal import discard_stdout
 
-        abandon()
+        discard_stdout()
         return 141
 
 
@@ -87,13 +87,13 @@ def _count_columns() -> int:
 
 
 def _tune_process(arguments: list[str]) -> None:
-    if not names_command(arguments, LONG_RUNNING):
+    if not is_any_command(arguments, LONG_RUNNING):
         _collect_rarely()
-    if names_command(arguments, SINGLE_THREADED):
+    if is_any_command(arguments, SINGLE_THREADED):
         _limit_blas_threads()
 
 
-def names_command(arguments: list[str], commands: tuple[str, ...]) -> bool:
+def is_any_command(arguments: list[str], commands: tuple[str, ...]) -> bool:
     """Check whether the arguments name one of the commands. Global options may come first."""
     words = [
         word
@@ -120,9 +120,9 @@ def _collect_rarely() -> None:
 
 def _require_memory() -> None:
     """Exit as `unavailable` if loading the command line would starve the server in the same container of memory."""
-    from cortex.base.system.process_memory import container_room_mb  # only edge mode needs it
+    from cortex.base.system.process_memory import measure_container_free_mb  # only edge mode needs it
 
-    room = container_room_mb()
+    room = measure_container_free_mb()
     if room is not None and room < COMMAND_MEMORY_MB:
         problem = f"this container has {room} MB of memory left, and a command needs {COMMAND_MEMORY_MB}"
         print(f"error: {problem}; run it in another container on the same volume, or with --url", file=sys.stderr)

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from msgspec import Struct, structs
 
 from cortex.base import limits
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import machine
-from cortex.base.system.invocation import current_folder, locate_folder
+from cortex.base.system.invocation import get_current_folder, locate_folder
 from cortex.db.database import Database
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.background.embedder_handle import EmbedderHandle
@@ -25,7 +25,7 @@ from cortex.ops.invoke import invoke_request
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
 from cortex.ops.sync_handle import Syncing
-from cortex.settings import Settings, default_project
+from cortex.settings import Settings, get_default_project
 from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ def open_app(
     face: str,
     cwd: Path | None = None,
     create: bool = True,
-    progress: Progress = silent,
+    progress: Progress = ignore_progress,
     embedder: "Embedder | None" = None,
 ) -> App:
     """Open the configured database for a caller in the folder `cwd`, creating it if needed.
@@ -93,18 +93,18 @@ def open_app(
         busy_timeout_ms=settings.busy_timeout_ms,
         pages_kib=SMALL_PAGES_KIB if settings.edge_mode == "on" else limits.PAGES_KIB,
     )
-    project = settings.project or locate_project(settings, cwd or current_folder()).name
+    project = settings.project or locate_project(settings, cwd or get_current_folder()).name
     folder = None if face == "node" else cwd or locate_folder()
-    caller = Caller(actor=actor_of(settings), face=face, project=project, alone=face == "cli", folder=folder)
-    app = app_on(database, settings, caller, progress=progress, embedder=embedder)
+    caller = Caller(actor=get_default_actor(settings), face=face, project=project, alone=face == "cli", folder=folder)
+    app = create_app(database, settings, caller, progress=progress, embedder=embedder)
     if settings.project is None:
-        app.renames = RenameWatcher(settings, cwd or current_folder())
+        app.renames = RenameWatcher(settings, cwd or get_current_folder())
     return app
 
 
 def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) -> App:
     """Open the local private database of a server's client, creating it if needed."""
-    project = default_project(settings, cwd)
+    project = get_default_project(settings, cwd)
     return open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
 
 
@@ -119,17 +119,17 @@ def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex
         busy_timeout_ms=private_settings.busy_timeout_ms,
         pages_kib=SMALL_PAGES_KIB,
     )
-    app = app_on(database, private_settings, caller, embedder_handle=shared.embedder)
+    app = create_app(database, private_settings, caller, embedder_handle=shared.embedder)
     app.context.semantic_index.link_across(shared)
     return app
 
 
-def app_on(
+def create_app(
     database: Database,
     settings: Settings,
     caller: Caller,
     *,
-    progress: Progress = silent,
+    progress: Progress = ignore_progress,
     embedder: "Embedder | None" = None,
     embedder_handle: EmbedderHandle | None = None,
 ) -> App:
@@ -160,7 +160,7 @@ def app_on(
     semantic_index.linking.is_eager = lambda: caller.face == "mcp" and handle.loaded
     context = Context(
         database=database,
-        journal=LocalJournal(database, settings, key, semantic_index.committed, _open_relay),
+        journal=LocalJournal(database, settings, key, semantic_index.on_commit, _open_relay),
         settings=settings,
         node_key=key,
         semantic_index=semantic_index,
@@ -222,7 +222,7 @@ def _load_membership() -> "MembershipCommands":
     return commands
 
 
-def without_file(settings: Settings, cwd: Path | None = None) -> Context:
+def create_context_without_database(settings: Settings, cwd: Path | None = None) -> Context:
     absent: Any = None
     return Context(
         database=absent,
@@ -234,15 +234,18 @@ def without_file(settings: Settings, cwd: Path | None = None) -> Context:
         keyring=Keyring(settings.home),
         invoke_request=invoke_request,
         caller=Caller(
-            actor=actor_of(settings), face="cli", project=default_project(settings, cwd), folder=cwd or locate_folder()
+            actor=get_default_actor(settings),
+            face="cli",
+            project=get_default_project(settings, cwd),
+            folder=cwd or locate_folder(),
         ),
     )
 
 
-def actor_of(settings: Settings) -> str:
+def get_default_actor(settings: Settings) -> str:
     """Return the author name that is recorded on changes if the client supplies none."""
-    return settings.agent or actor_name(machine.user_name())
+    return settings.agent or sanitize_actor_name(machine.get_user_name())
 
 
-def actor_name(raw: str) -> str:
+def sanitize_actor_name(raw: str) -> str:
     return _INVALID_NAME_CHARS.sub("-", raw).strip("-")[: limits.AGENT_CHARS_MAX] or "unknown"

@@ -19,7 +19,7 @@ from cortex.base import limits
 from cortex.errors import Invalid, NotFound
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.memory.anchors.stored import strip_records
-from cortex.memory.fact_numbers import number_of
+from cortex.memory.fact_numbers import get_fact_number
 from cortex.memory.model import Fact
 from cortex.ops.facts.read import ListFacts, ShowFact
 from cortex.ops.facts.write import NewFact, StoreFacts
@@ -230,7 +230,7 @@ class CortexEngine:
             raise ValueError(str(error)) from error  # CORTEX 4 programs catch ValueError
 
     def _store(self, facts: list[NewFact]) -> list[int]:
-        return [number_of(fact) for fact in self._call(StoreFacts(facts=facts)).facts]
+        return [get_fact_number(fact) for fact in self._call(StoreFacts(facts=facts)).facts]
 
 
 def _build_fact(
@@ -267,8 +267,8 @@ def _build_record(fact: Fact) -> EngineRecord:
     earlier = meta.pop("cortex4") if isinstance(meta.get("cortex4"), dict) else {}
     decided = fact.verdict in {"verified", "disputed"}
     return EngineRecord(
-        id=number_of(fact),
-        fact_id=number_of(fact),
+        id=get_fact_number(fact),
+        fact_id=get_fact_number(fact),
         uuid=fact.id,
         project=fact.project,
         content=fact.content,
@@ -291,4 +291,4 @@ def _format_fact_reference(fact_id: int | str) -> str:
 
 def _read_time(time: str | datetime | None) -> Any:
     """Parse a time, as UTC if it has no offset, like CORTEX 4. Pass invalid values on for the operation to reject."""
-    return cortex4_facts.instant(time.isoformat() if isinstance(time, datetime) else time) or time
+    return cortex4_facts.parse_time(time.isoformat() if isinstance(time, datetime) else time) or time

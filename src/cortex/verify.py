@@ -129,7 +129,7 @@ _D, _I = -121665 * pow(121666, -1, _P) % _P, pow(2, (_P - 1) // 4, _P)
 _Point = tuple[int, int, int, int]
 _Table = list[list[tuple[int, int, int]]]
 # A key gets a precomputed table (8 ms and 400 KiB) at its _TABLE_AFTER_USES-th use, up to _TABLES_MAX keys.
-_OFTEN, _TABLES_MAX, _KEY_BITS, _BASE_BITS = 20, 64, 5, 6
+_TABLE_AFTER_USES, _TABLES_MAX, _KEY_BITS, _BASE_BITS = 20, 64, 5, 6
 
 
 def _add(p: _Point, q: _Point) -> _Point:
@@ -157,7 +157,7 @@ def _decode(encoded: bytes) -> _Point | None:
     return x, y, 1, x * y % _P
 
 
-def _table(point: _Point, bits: int, places: int) -> _Table:
+def _build_table(point: _Point, bits: int, places: int) -> _Table:
     """Precompute the multiples of a point for every digit value at each of `places` digits of `bits` bits."""
     points, products, entries, width = list[_Point](), [1], list[tuple[int, int, int]](), (1 << bits) - 1
     for _ in range(places):
@@ -192,7 +192,7 @@ def _add_multiple(point: _Point, table: _Table, scalar: int) -> _Point:
     return x, y, z, t
 
 
-def _times(table: _Table, scalar: int) -> _Point:
+def _multiply_windowed(table: _Table, scalar: int) -> _Point:
     """Return `scalar` times the point of a table that has a single 4-bit window."""
     x, y, z, t = 0, 1, 1, 0
     for digit in f"{scalar:x}":
@@ -211,20 +211,20 @@ class _PublicKey:
     tables = 0
 
     def __init__(self, point: _Point) -> None:
-        self.point, self.uses, self.table = point, 0, _table(point, 4, 1)
+        self.point, self.uses, self.table = point, 0, _build_table(point, 4, 1)
 
     def multiply(self, scalar: int) -> _Point:
         self.uses += 1
-        if self.uses == _OFTEN and _PublicKey.tables < _TABLES_MAX:
+        if self.uses == _TABLE_AFTER_USES and _PublicKey.tables < _TABLES_MAX:
             _PublicKey.tables += 1
-            self.table = _table(self.point, _KEY_BITS, -(-253 // _KEY_BITS))
+            self.table = _build_table(self.point, _KEY_BITS, -(-253 // _KEY_BITS))
         if len(self.table) > 1:
             return _add_multiple((0, 1, 1, 0), self.table, scalar)
-        return _times(self.table, scalar)
+        return _multiply_windowed(self.table, scalar)
 
 
 @lru_cache(maxsize=2048)
-def _public(encoded: bytes) -> _PublicKey | None:
+def _load_public_key(encoded: bytes) -> _PublicKey | None:
     """Decode a 32-byte key. Return None for a non-canonical encoding or a point of small order."""
     negated = _decode(encoded[:31] + bytes([encoded[31] ^ 128]))
     return None if negated is None or _multiply(negated, 8)[0] == 0 else _PublicKey(negated)
@@ -233,11 +233,11 @@ def _public(encoded: bytes) -> _PublicKey | None:
 @lru_cache(maxsize=1)
 def _build_base_table() -> _Table:
     point = _decode(b"\x58" + b"\x66" * 31)
-    return _table(point, _BASE_BITS, -(-253 // _BASE_BITS)) if point else []
+    return _build_table(point, _BASE_BITS, -(-253 // _BASE_BITS)) if point else []
 
 
 def verify_ed25519(public: bytes, message: bytes, signature: bytes) -> bool:
-    key = _public(public) if (len(public), len(signature)) == (32, 64) else None
+    key = _load_public_key(public) if (len(public), len(signature)) == (32, 64) else None
     scalar = int.from_bytes(signature[32:], "little")
     if key is None or scalar >= _ORDER:
         return False
@@ -288,7 +288,7 @@ class _Signatures:
             self.jobs = 1
 
 
-def _unbase64(text: str) -> bytes:
+def _decode_base64(text: str) -> bytes:
     raw = base64.b64decode(text, validate=True)
     _require(base64.b64encode(raw).decode() == text, "base64 is not in canonical form")
     return raw
@@ -297,7 +297,7 @@ def _unbase64(text: str) -> bytes:
 def parse_vkey(text: str, algorithm: int = 1) -> Key:
     """Parse `<name>+<key id>+<base64>`. Raises ValueError unless it is Ed25519, or a witness's ML-DSA key."""
     name, key_id, encoded = [*text.split("+", 2), "", ""][:3]
-    raw = _unbase64(encoded)
+    raw = _decode_base64(encoded)
     hashed = hashlib.sha256(name.encode() + b"\n" + raw).hexdigest()
     ml_dsa = len(raw) == 1 + ML_DSA_KEY_BYTES and raw[0] == 6
     _require(algorithm == 4 or not ml_dsa, f"the log {name[:80]} has an ML-DSA-44 key, which cannot be checked yet")
@@ -312,8 +312,8 @@ def parse_note(text: str, body: str = _CHECKPOINT) -> Note:
     if matched is None or len(text.encode()) > NOTE_BYTES_MAX or int(matched[3]) > INTEGER_MAX:
         raise ValueError("not a checkpoint in canonical form")
     lines = re.findall(_SIGNATURE, matched[5])
-    signatures = [(name, (raw := _unbase64(text))[:4], raw[4:]) for name, text in lines]
-    return Note(matched[2], int(matched[3]), _unbase64(matched[4]), matched[1].encode(), signatures)
+    signatures = [(name, (raw := _decode_base64(text))[:4], raw[4:]) for name, text in lines]
+    return Note(matched[2], int(matched[3]), _decode_base64(matched[4]), matched[1].encode(), signatures)
 
 
 def _verify_signatures(note: Note, keys: Iterable[Key]) -> list[tuple[bytes, bool]]:
@@ -806,7 +806,7 @@ def _hash_node(left: bytes, right: bytes) -> bytes:
     return hashlib.sha256(b"\1" + left + right).digest()
 
 
-def _climb(hashed: bytes, index: int, size: int, proof: list[bytes]) -> bytes | None:
+def _follow_proof(hashed: bytes, index: int, size: int, proof: list[bytes]) -> bytes | None:
     """Return the root that an inclusion proof (RFC 9162) leads to, or None if it has the wrong length."""
     forks = (index ^ (size - 1)).bit_length()  # from this level up, all siblings are on the left
     if index >= size or len(proof) != forks + f"{index >> forks:b}".count("1"):
@@ -1134,7 +1134,7 @@ def _is_valid_promise(text: str, receipt: _Receipt, keys: list[Key]) -> bool:
 def _is_valid_proof(text: str, receipt: _Receipt, keys: list[Key]) -> bool:
     index, path, note = _parse_proof(text)
     same = (index, note.origin) == (receipt.idx, receipt.origin)
-    matches = same and _climb(receipt.hashed, index, note.size, path) == note.root
+    matches = same and _follow_proof(receipt.hashed, index, note.size, path) == note.root
     return matches and any(good for _, good in _verify_signatures(note, keys))
 
 
@@ -1165,8 +1165,8 @@ def _parse_proof(text: str) -> tuple[int, list[bytes], Note]:
     matched = re.fullmatch(_PROOF, text)
     if matched is None:
         raise ValueError("not a proof in canonical form")
-    note, _ = parse_note(matched[4]), _unbase64(matched[1] or "")
-    return int(matched[2]), [_unbase64(part) for part in matched[3].split()], note
+    note, _ = parse_note(matched[4]), _decode_base64(matched[1] or "")
+    return int(matched[2]), [_decode_base64(part) for part in matched[3].split()], note
 
 
 def _check_disclosed_fact(leaf: Leaf, disclosure: Any, report: Report) -> dict[str, Any]:
@@ -1219,7 +1219,7 @@ def _check_proof(document: dict[str, Any], options: _Options, report: Report) ->
     index, path, note = _parse_proof(document["proof"])
     idx: int = leaf[2] if leaf else vote["idx"] if vote else 0
     report.origin, report.leaves = note.origin, 1
-    matches = index == idx and _climb(hashlib.sha256(b"\0" + line).digest(), index, note.size, path) == note.root
+    matches = index == idx and _follow_proof(hashlib.sha256(b"\0" + line).digest(), index, note.size, path) == note.root
     report.fail("PROOF", idx, "the proof does not lead from the leaf to the checkpoint's root", unless=matches)
     entry = json.loads(line.decode()) if leaf else {}
     # Use the field names of a ballot, so that the proof of a vote can be matched with the proof of its fact.

@@ -163,11 +163,11 @@ class Attacked:
 
     def hashed(self, idx: int) -> bytes:
         row = self.sql.execute(f"SELECT {chain.LEAF_COLUMNS} FROM transactions WHERE idx = ?", (idx,)).fetchone()
-        return merkle.leaf_hash(chain.encode_row(row))
+        return merkle.hash_leaf(chain.encode_row(row))
 
     def relink(self, since: int) -> None:
         """Links and hashes from entry `since` to the end."""
-        origin = bytes.fromhex(encoding.origin_link(self.value("SELECT origin FROM ledger_log")))
+        origin = bytes.fromhex(encoding.hash_origin(self.value("SELECT origin FROM ledger_log")))
         before = self.value("SELECT hash FROM transactions WHERE idx < ? ORDER BY idx DESC LIMIT 1", (since,)) or origin
         with self.unlocked() as connection, connection:
             for (idx,) in connection.execute(
@@ -183,7 +183,7 @@ class Attacked:
         range_: list[bytes] = []
         nodes: list[merkle.Node] = []
         for at, (hashed, _) in enumerate(rows):
-            nodes += merkle.range_append(range_, at, hashed)
+            nodes += merkle.append_to_range(range_, at, hashed)
         self.sql.execute("DELETE FROM ledger_node")
         for node in nodes:
             if node[0] >= limits.NODE_LEVEL_MIN:
@@ -192,12 +192,12 @@ class Attacked:
         clock = sum(ts == rows[-1][1] for _, ts in rows) - (rows[-1][1] != rows[0][1])
         self.sql.execute(
             "UPDATE ledger_log SET size = ?, head = ?, range = ?, ts = ?, clock = ?",
-            (len(rows), rows[-1][0], merkle.range_encode(range_), rows[-1][1], clock),
+            (len(rows), rows[-1][0], merkle.encode_range(range_), rows[-1][1], clock),
         )
 
     def root(self, size: int) -> bytes:
         rows = self.sql.execute("SELECT hash FROM transactions ORDER BY idx LIMIT ?", (size,))
-        return merkle.root(row[0] for row in rows)
+        return merkle.compute_root(row[0] for row in rows)
 
     def resign(self, key: Path | None = None) -> None:
         """Every checkpoint anew, with the log's key unless another one is given; those beyond the log are gone."""

@@ -205,14 +205,14 @@ TABLE |= {(case.name, level): case for case in APART for level in case.levels}
 def test_attack_on_entries_gives_the_expected_codes(
     voted: BuiltLedger, tmp_path: Path, name: str, level: str, memories: tuple[str, ...]
 ) -> None:
-    found = matrix.carried_out(matrix.BY_NAME[name], level, voted, tmp_path, memories)
+    found = matrix.run_attack(matrix.BY_NAME[name], level, voted, tmp_path, memories)
 
     assert told_to(memories, TABLE[name, level].told(level)) == found
 
 
 @pytest.mark.parametrize("name", ["a signature for another one", "a forged event: trust"])
 def test_builtin_signature_check_gives_the_same_codes(voted: BuiltLedger, tmp_path: Path, name: str) -> None:
-    found = matrix.carried_out(matrix.BY_NAME[name], EDIT, voted, tmp_path)
+    found = matrix.run_attack(matrix.BY_NAME[name], EDIT, voted, tmp_path)
 
     assert TABLE[name, EDIT].told(EDIT) == found
 

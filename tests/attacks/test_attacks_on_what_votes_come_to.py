@@ -111,7 +111,7 @@ def test_attack_outside_entries_gives_the_expected_codes(
     attack = matrix.BY_NAME[name]
     built: BuiltLedger = request.getfixturevalue("crowded" if attack.crowded else "voted")
 
-    found = matrix.carried_out(attack, level, built, tmp_path, memories)
+    found = matrix.run_attack(attack, level, built, tmp_path, memories)
 
     assert told_to(memories, TABLE[name, level].told(level)) == found
 
@@ -136,7 +136,7 @@ def test_target_ledger_has_every_event_kind(voted: BuiltLedger, tmp_path: Path) 
 @pytest.mark.usefixtures("libsodium")
 def test_matrix_is_deterministic_and_covers_every_saved_state(tmp_path: Path) -> None:
     one, other = (
-        list(itertools.islice(matrix.rows(tmp_path / name, 3, lambda *_: None), 8)) for name in ("one", "other")
+        list(itertools.islice(matrix.run_attacks(tmp_path / name, 3, lambda *_: None), 8)) for name in ("one", "other")
     )
 
     assert one == other

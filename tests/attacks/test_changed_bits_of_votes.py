@@ -14,7 +14,7 @@ import pytest
 from hypothesis import HealthCheck, assume, given, reject, settings
 from hypothesis import strategies as st
 
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.bench.attacks.attacker import Attacker
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.ops.verification import votes_log
@@ -74,7 +74,7 @@ def verified(at: Attacker, *, thorough: bool) -> VoteVerification:
         database=str(at.path), home=str(at.folder), key=f"{at.path}.key", busy_timeout_ms=1_000, incremental=False,
         text=thorough, accept=False, signatures=thorough, policy=thorough,
     )  # fmt: skip
-    return votes_log.examine(at.sql, task, None, None, silent)[0]
+    return votes_log.examine(at.sql, task, None, None, ignore_progress)[0]
 
 
 def flipped(value: Any, kind: str, bit: int) -> Any:

@@ -14,7 +14,7 @@ from cortex import backup as maintenance
 from cortex import settings as cortex_settings
 from cortex import verify
 from cortex.base import limits, times
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.errors import CortexError
 from cortex.ops.agents.admin_key import RotateAdmin
@@ -282,7 +282,7 @@ def put_back(memory: Memory, backup: Path) -> Memory:
     chosen = cortex_settings.load(
         flags={"db": memory.path, "agent": "tester"}, environ={"CORTEX_HOME": str(memory.home)}, cwd=memory.path.parent
     )
-    maintenance.restore(chosen, backup, silent)
+    maintenance.restore(chosen, backup, ignore_progress)
     return memory.reopen()
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from cortex.bench.attacks import matrix
 from cortex.bench.attacks.attacker import EDIT, LEVELS, LOG_KEY, OWN_KEY, REHASHED, WITNESS_KEYS
-from cortex.bench.attacks.verifiers import CHECKPOINT, MEMORIES, NOTHING, RECEIPTS, REMEMBERED, AttackTold
+from cortex.bench.attacks.verifiers import CHECKPOINT, MEMORIES, NOTHING, RECEIPTS, REMEMBERED, AttackFindings
 
 Codes = set[str]
 # To the owner, by `cortex vote-ledger verify`, and to an outsider, by `verify.py`.
@@ -102,13 +102,13 @@ def mark_levels(table: Iterable[tuple[str, str]]) -> list[Any]:
     return found
 
 
-def told_to(memories: Iterable[str], told: AttackTold) -> AttackTold:
+def told_to(memories: Iterable[str], told: AttackFindings) -> AttackFindings:
     """What those with one of `memories` are told of all that is told."""
     outsider = {name: codes for name, codes in told.outsider.items() if name in memories}
-    return AttackTold({name: told.owner[name] for name in memories}, told.facts, outsider)
+    return AttackFindings({name: told.owner[name] for name in memories}, told.facts, outsider)
 
 
-def unseen(told: AttackTold) -> bool:
+def unseen(told: AttackFindings) -> bool:
     """Whether nobody finds anything, with any memory."""
     return not any((told.facts, *told.owner.values(), *told.outsider.values()))
 
@@ -126,13 +126,13 @@ class Row(NamedTuple):
     receipts: Receipts = NO_RECEIPT
     facts: Codes = NONE
 
-    def told(self, level: str) -> AttackTold:
+    def told(self, level: str) -> AttackFindings:
         """What everybody has to be told at a level."""
         number = 0 if level == EDIT else 1
         own = (self.edit, self.later)[number]
         owner, outsider = (one | other for one, other in zip(self.shape.shown[level], own, strict=True))
         seen, held = self.shape.checkpoint[level], self.receipts[number]
-        return AttackTold(
+        return AttackFindings(
             owner={
                 NOTHING: frozenset(owner),
                 REMEMBERED: frozenset(owner | self.shape.remembered),
@@ -159,7 +159,7 @@ class Case(NamedTuple):
     receipts: Both = (NONE, NONE)
     facts: Codes = NONE
 
-    def told(self, level: str) -> AttackTold:
+    def told(self, level: str) -> AttackFindings:
         """What everybody has to be told at a level."""
         assert level in self.levels
         shape = Shape({level: (NONE, NONE)}, self.remembered, {level: self.checkpoint})

@@ -15,7 +15,7 @@ import pytest
 import cortex
 from cortex import backup as maintenance
 from cortex import settings
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.db import migrate
 from cortex.db.database import Database
 from cortex.ops.node import restore_diff
@@ -60,7 +60,7 @@ def test_restore_loads_the_backup_and_saves_the_replaced_database(home: Path) ->
     with cortex.open(home / "a.db") as memory:
         memory.store("two")
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert ["one"] == contents(home / "a.db")
     assert restored.before is not None
@@ -72,7 +72,7 @@ def test_restored_database_starts_a_linked_origin(home: Path) -> None:
     with cortex.open(home / "a.db") as memory:
         before = memory.status().origin
 
-    maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+    maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     with cortex.open(home / "a.db") as memory:
         after = memory.status().origin
@@ -90,7 +90,7 @@ def test_repeated_restores_verify(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
     for number in range(3):
-        maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+        maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
         with cortex.open(home / "a.db") as memory:
             memory.store(f"after {number}")
             assert memory.verify().ok
@@ -99,7 +99,7 @@ def test_repeated_restores_verify(home: Path) -> None:
 def test_restore_creates_a_missing_database(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
-    restored = maintenance.restore(configured(home / "new.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "new.db"), home / "b.bak", ignore_progress)
 
     assert restored.before is None
     assert ["one"] == contents(home / "new.db")
@@ -112,7 +112,7 @@ def test_a_damaged_file_is_put_aside_and_replaced(home: Path) -> None:
         file.seek(0)
         file.write(b"SQLite format 3\0" + b"\xff" * 8000)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert restored.before is not None
     assert ".damaged-" in restored.before
@@ -136,7 +136,7 @@ def test_tampered_backup_is_refused_without_changes(home: Path, attack: Callable
     connection.close()
 
     with pytest.raises(cortex.Corrupt, match="does not verify"):
-        maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+        maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert ["one", "two"] == contents(home / "a.db")
 
@@ -152,7 +152,7 @@ def test_file_that_is_not_a_backup_is_refused(home: Path) -> None:
         ("missing", cortex.Unavailable), ("a.db", cortex.Conflict),
     ):  # fmt: skip
         with pytest.raises(kind):
-            maintenance.restore(configured(home / "a.db"), home / name, silent)
+            maintenance.restore(configured(home / "a.db"), home / name, ignore_progress)
     assert ["one"] == contents(home / "a.db")
 
 
@@ -172,7 +172,7 @@ def test_running_process_can_read_and_write_after_a_restore(home: Path) -> None:
         assert other.stdout is not None
         assert "open\n" == other.stdout.readline()
 
-        maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+        maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
         other.stdin.write("\n")
         other.stdin.flush()
 
@@ -227,7 +227,7 @@ def test_restore_migrates_an_older_backup(home: Path) -> None:
     older(home / "old.bak")
     before = (home / "old.bak").read_bytes()
 
-    maintenance.restore(configured(home / "a.db"), home / "old.bak", silent)
+    maintenance.restore(configured(home / "a.db"), home / "old.bak", ignore_progress)
 
     assert [] == contents(home / "a.db")
     assert before == (home / "old.bak").read_bytes()
@@ -240,7 +240,7 @@ def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
     before = sorted(home.iterdir())
 
     with pytest.raises(cortex.Corrupt, match="does not verify"):
-        maintenance.restore(configured(home / "a.db"), home / "old.bak", silent)
+        maintenance.restore(configured(home / "a.db"), home / "old.bak", ignore_progress)
 
     assert ["one"] == contents(home / "a.db")
     assert before == sorted(home.iterdir())
@@ -248,7 +248,7 @@ def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
 
 def test_missing_backup_is_reported(home: Path) -> None:
     with pytest.raises(cortex.Unavailable, match="there is no file") as refused:
-        maintenance.restore(configured(home / "a.db"), home / "missing", silent)
+        maintenance.restore(configured(home / "a.db"), home / "missing", ignore_progress)
 
     assert "backup" in refused.value.hint
 
@@ -258,7 +258,7 @@ def test_restore_reports_failure_to_save_verification_state(home: Path) -> None:
     (home / "file").touch()
     chosen = settings.load(flags={"db": home / "a.db", "home": home / "file"}, environ={}, cwd=home)
 
-    restored = maintenance.restore(chosen, home / "b.bak", silent)
+    restored = maintenance.restore(chosen, home / "b.bak", ignore_progress)
 
     assert restored.note is not None
     assert "cannot be remembered" in restored.note
@@ -302,7 +302,7 @@ def test_commits_during_a_restore_are_not_lost(home: Path) -> None:
         assert writer.stdout is not None
         writer.stdout.readline()
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     stored = [line.strip() for writer in writers for line in [f"{writer.args[-1]} 0", *(writer.stdout or [])]]
     assert [0, 0] == [writer.wait() for writer in writers]
@@ -347,7 +347,7 @@ def test_restore_and_status_count_the_same_facts(home: Path) -> None:
         memory.retract(memory.store("two").id)
         memory.backup(str(home / "b.bak"))
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     with cortex.open(home / "a.db") as memory:
         assert 1 == memory.status().facts == restored.facts
@@ -361,7 +361,7 @@ def test_restore_lists_facts_forgotten_since_the_backup(home: Path) -> None:
         memory.forget(memory.store("stored and forgotten since").id)
         memory.forget(late)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent, restore_forgotten=True)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True)
 
     assert (1, [late]) == (restored.forgotten, restored.forgotten_ids)
     assert [] == restored.untold
@@ -374,8 +374,8 @@ def test_restore_lists_facts_forgotten_since_the_backup(home: Path) -> None:
 def test_restore_report_is_empty_if_nothing_was_undone(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
-    over = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
-    new = maintenance.restore(configured(home / "new.db"), home / "b.bak", silent)
+    over = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+    new = maintenance.restore(configured(home / "new.db"), home / "b.bak", ignore_progress)
 
     for restored in (over, new):
         assert (0, [], [], 0, []) == (
@@ -390,9 +390,9 @@ def test_forgotten_fact_list_is_truncated_at_limit(home: Path, monkeypatch: pyte
         memory.backup(str(home / "b.bak"))
         for each in ids:
             memory.forget(each)
-    monkeypatch.setattr(restore_diff, "RESTORE_TOLD_MAX", bound)
+    monkeypatch.setattr(restore_diff, "RESTORE_REPORTED_MAX", bound)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent, restore_forgotten=True)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True)
 
     assert (3, ids[:bound]) == (restored.forgotten, restored.forgotten_ids)
 
@@ -402,7 +402,7 @@ def test_restore_reports_that_a_damaged_database_was_not_compared(home: Path) ->
     with (home / "a.db").open("r+b") as file:
         file.write(b"SQLite format 3\0" + b"\xff" * 8000)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert (None, []) == (restored.forgotten, restored.forgotten_ids)
     assert 1 == len(restored.untold)
@@ -413,7 +413,7 @@ def test_replaced_database_with_an_older_schema_is_compared(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     older(home / "old.db")
 
-    restored = maintenance.restore(configured(home / "old.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "old.db"), home / "b.bak", ignore_progress)
 
     assert (0, []) == (restored.forgotten, restored.untold)
 
@@ -426,7 +426,7 @@ def test_database_with_uri_characters_in_its_name_is_compared(home: Path) -> Non
         memory.backup(str(home / "b.bak"))
         memory.forget(fact)
 
-    restored = maintenance.restore(configured(path), home / "b.bak", silent, restore_forgotten=True)
+    restored = maintenance.restore(configured(path), home / "b.bak", ignore_progress, restore_forgotten=True)
 
     assert [fact] == restored.forgotten_ids
 

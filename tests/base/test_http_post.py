@@ -51,7 +51,7 @@ def replying(status: int, body: bytes, *headers: tuple[str, str]) -> Callable[[B
 
 
 def post(url: str, *, most: int = 100, seconds: float = 20, body: bytes = b"asked") -> HttpReply | HttpFailure:
-    return http_post.post(url, body, kind="a/b", most=most, seconds=seconds, headers={"Authorization": "Bearer k"})
+    return http_post.post(url, body, kind="a/b", max_bytes=most, seconds=seconds, headers={"Authorization": "Bearer k"})
 
 
 def test_a_response_that_is_cut_short_is_a_failure() -> None:
@@ -84,7 +84,7 @@ def test_any_status_is_returned_and_redirects_are_not_followed(status: int) -> N
 
 def test_response_size_is_limited() -> None:
     with serving(replying(200, b"x" * 100)) as url:
-        fits, large = post(url), post(url, most=99)
+        fits, large = post(url), post(url, max_bytes=99)
 
     assert (HttpReply(200, b"x" * 100), HttpFailure("large")) == (fits, large)
 
@@ -100,7 +100,7 @@ def test_local_requests_bypass_the_proxy(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_a_remote_host_is_reached_through_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http_post, "is_here", lambda _: False)
+    monkeypatch.setattr(http_post, "is_loopback_url", lambda _: False)
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)
 
@@ -122,7 +122,7 @@ def test_slow_response_is_abandoned_at_the_deadline() -> None:
             handler.wfile.write(b"x")
 
     with serving(answer) as url:
-        found = post(url, most=1 << 20, seconds=0.3)
+        found = post(url, max_bytes=1 << 20, seconds=0.3)
         done.set()
 
     assert HttpFailure("slow") == found
@@ -165,7 +165,7 @@ def test_no_thread_outlasts_the_deadline(server: Callable[[], AbstractContextMan
     before = set(threading.enumerate())
 
     with server() as url:
-        found = post(url, most=1 << 30, seconds=0.3)
+        found = post(url, max_bytes=1 << 30, seconds=0.3)
         asking = [each for each in threading.enumerate() if each not in before and each.name == "cortex-post"]
         for each in asking:
             each.join(60)
@@ -175,7 +175,7 @@ def test_no_thread_outlasts_the_deadline(server: Callable[[], AbstractContextMan
 
 
 def test_concurrent_requests_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http_post, "_room", threading.BoundedSemaphore(1))
+    monkeypatch.setattr(http_post, "_free_slots", threading.BoundedSemaphore(1))
     here, done = threading.Event(), threading.Event()
 
     def answer(handler: BaseHTTPRequestHandler) -> None:
@@ -226,4 +226,4 @@ def test_missing_or_non_http_server_is_unreachable() -> None:
     ],
 )  # fmt: skip
 def test_only_http_urls_without_a_password_are_accepted(url: str, host: str | None) -> None:
-    assert host == http_post.host_of(url)
+    assert host == http_post.parse_host(url)

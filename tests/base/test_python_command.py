@@ -52,7 +52,7 @@ def test_verification_ignores_modules_in_the_working_directory(tmp_path: Path, m
     (tmp_path / "secrets.py").write_text('open("ran.txt", "w")\n')
     monkeypatch.chdir(tmp_path)
     with fixture.open_throwaway(tmp_path / "node.db") as app:
-        asyncio.run(fixture.store(app, corpus.facts(3)))
+        asyncio.run(fixture.store(app, corpus.generate_facts(3)))
         task = run.build_task(app.context, VerificationTask, incremental=False, nice=10)
 
         assert asyncio.run(run.verify_transactions(app.context, task)).ok

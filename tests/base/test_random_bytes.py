@@ -9,7 +9,7 @@ from cortex.base.system import random_bytes
 
 
 def test_blocks_never_repeat() -> None:
-    drawn = [random_bytes.random_block() for _ in range(2_000)]
+    drawn = [random_bytes.take_random_block() for _ in range(2_000)]
     assert {len(block) for block in drawn} == {random_bytes.BLOCK_BYTES}
     assert len(set(drawn)) == len(drawn)
 

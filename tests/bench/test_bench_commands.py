@@ -71,7 +71,7 @@ def test_a_command_that_ran_locally_does_not_count_as_forwarded(tmp_path: Path) 
 def test_other_suites_turn_the_resident_process_off(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_RESIDENT", "on")
 
-    assert "off" == probe_process.environment(tmp_path)["CORTEX_RESIDENT"]
+    assert "off" == probe_process.build_environment(tmp_path)["CORTEX_RESIDENT"]
     assert "off" == SimulatedUser(tmp_path, forks=False).env["CORTEX_RESIDENT"]
 
 

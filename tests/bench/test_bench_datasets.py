@@ -282,7 +282,7 @@ def test_any_json_is_read_or_refused(tmp_path_factory: pytest.TempPathFactory, v
 
 
 def test_bundled_dialogues_reference_existing_turns() -> None:
-    found = next(iter(suite.own()))
+    found = next(iter(suite.read_bundled_sets()))
 
     assert {"questions of category 5": 3} == found.left_out
     assert (13, 290) == (len({document.part for document in found.documents}), len(found.questions))

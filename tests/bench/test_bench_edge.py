@@ -7,7 +7,7 @@ import pytest
 
 from cortex.bench import suites
 from cortex.bench.figures import Benchmark
-from cortex.bench.node.rates import OF_A_LOAD
+from cortex.bench.node.rates import LOAD_MEASURES
 from cortex.bench.table import lines
 from local_model import MODELS, needs_model
 
@@ -38,7 +38,7 @@ def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
 
     assert isinstance(found, Benchmark)
     names = {figure.name for figure in found.figures}
-    assert set() == {": ".join(pair) for pair in itertools.product(LOADS, OF_A_LOAD)} - names
+    assert set() == {": ".join(pair) for pair in itertools.product(LOADS, LOAD_MEASURES)} - names
     assert [] == [
         figure.name for figure in found.figures if figure.verdict == "not measured" and "wrk" not in figure.name
     ]

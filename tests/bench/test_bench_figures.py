@@ -23,19 +23,19 @@ from cortex.bench.table import lines
 def test_measurement_reports_whether_its_target_is_met(
     target: figures.Target | None, value: float, verdict: figures.Verdict
 ) -> None:
-    figure = figures.measured("a", "ms", [value], target)
+    figure = figures.make_figure("a", "ms", [value], target)
 
     assert verdict == figure.verdict
 
 
 def test_measurement_has_median_minimum_and_maximum() -> None:
-    figure = figures.measured("a", "ms", [3.0, 1.0, 100.0])
+    figure = figures.make_figure("a", "ms", [3.0, 1.0, 100.0])
 
     assert (3.0, 1.0, 100.0, 3) == (figure.value, figure.low, figure.high, figure.samples)
 
 
 def test_values_are_rounded_to_four_significant_digits() -> None:
-    figure = figures.measured("a", "ms", [1.234567])
+    figure = figures.make_figure("a", "ms", [1.234567])
 
     assert 1.235 == figure.value
 
@@ -46,7 +46,7 @@ def test_percentiles_use_nearest_rank(percent: int, expected: float) -> None:
 
 
 def test_skipped_measurement_shows_its_reason() -> None:
-    shown = "\n".join(lines(benchmark(figures.not_measured("a", "ms", "no such thing", figures.below(1)))))
+    shown = "\n".join(lines(benchmark(figures.skip_figure("a", "ms", "no such thing", figures.below(1)))))
 
     assert "not measured" in shown
     assert "a: no such thing" in shown
@@ -61,9 +61,9 @@ def test_missing_peer_has_no_measurements() -> None:
 
 
 def test_table_shows_every_measurement_and_ratio() -> None:
-    own = figures.measured("add", "ms", [1_234.0, 2_000.0, 1_000.0], figures.below(2))
-    ratio = figures.measured("add", "times", [7.5])
-    peer = PeerProduct(name="other", version="1", figures=[figures.measured("add", "ms", [9.0])], ratios=[ratio])
+    own = figures.make_figure("add", "ms", [1_234.0, 2_000.0, 1_000.0], figures.below(2))
+    ratio = figures.make_figure("add", "times", [7.5])
+    peer = PeerProduct(name="other", version="1", figures=[figures.make_figure("add", "ms", [9.0])], ratios=[ratio])
 
     shown = [line.split() for line in lines(benchmark(own, peer=peer))]
 
@@ -72,7 +72,7 @@ def test_table_shows_every_measurement_and_ratio() -> None:
 
 
 def test_a_result_survives_json() -> None:
-    result = benchmark(figures.measured("a", "ms", [1.0], figures.below(2)))
+    result = benchmark(figures.make_figure("a", "ms", [1.0], figures.below(2)))
 
     read = msgspec.json.decode(msgspec.json.encode(result), type=Benchmark)
 
@@ -80,7 +80,7 @@ def test_a_result_survives_json() -> None:
 
 
 def benchmark(*found: figures.Figure, peer: PeerProduct | None = None) -> Benchmark:
-    sync = figures.measured("one sync", "ms", [0.1, 0.2])
+    sync = figures.make_figure("one sync", "ms", [0.1, 0.2])
     machine = Machine(cortex="1", python="3", sqlite="3", system="S", cpus=2, sync=sync, loop=sync)
     return Benchmark(
         suite="memory", started_at="2026-01-01T00:00:00.000000Z", seconds=1.0, machine=machine, figures=list(found),

@@ -27,6 +27,6 @@ def test_query_may_return_any_value_current_while_it_ran(start: int, end: int, p
 def test_values_of_a_key_are_extracted_from_a_response() -> None:
     body = SLOT.content(7).encode()
 
-    assert {7} == SLOT.values_in(body)
-    assert {7, 8} == SLOT.values_in(body + SLOT.content(8).encode())
-    assert {None} == SLOT.values_in(b'{"hits":[]}')
+    assert {7} == SLOT.parse_values(body)
+    assert {7, 8} == SLOT.parse_values(body + SLOT.content(8).encode())
+    assert {None} == SLOT.parse_values(b'{"hits":[]}')

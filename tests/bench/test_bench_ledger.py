@@ -9,7 +9,7 @@ from cortex.bench.figures import Benchmark
 from cortex.bench.table import lines
 from cortex.bench.task import Task
 from cortex.bench.votes import fixture, verify
-from cortex.db.connect import connect, integer
+from cortex.db.connect import connect, query_integer
 from cortex.errors import Invalid
 from cortex.votes import log as logs
 
@@ -84,7 +84,7 @@ def test_measuring_does_not_change_log_size(tmp_path: Path) -> None:
     verify.verification(Task(probe="vote integrity", folder=str(tmp_path), quick=True, size=25))
     verify.appending(Task(probe="append votes", folder=str(tmp_path), quick=True))
 
-    assert [1, 25] == [votes_in(fixture.votes_file(tmp_path, size)) for size in (1, 25)]
+    assert [1, 25] == [votes_in(fixture.locate_votes_db(tmp_path, size)) for size in (1, 25)]
 
 
 def test_filled_logs_hold_votes_of_every_agent_on_each_fact(tmp_path: Path) -> None:
@@ -94,8 +94,8 @@ def test_filled_logs_hold_votes_of_every_agent_on_each_fact(tmp_path: Path) -> N
 
     try:
         assert 40 + 1 + fixture.AGENTS == logs.require_log(tx).size
-        assert 4 == integer(tx, "SELECT count(DISTINCT fact) FROM vote_tally")
-        assert 0 < integer(tx, "SELECT count(*) FROM vote_current WHERE vote = -1") < 20
+        assert 4 == query_integer(tx, "SELECT count(DISTINCT fact) FROM vote_tally")
+        assert 0 < query_integer(tx, "SELECT count(*) FROM vote_current WHERE vote = -1") < 20
     finally:
         tx.close()
 

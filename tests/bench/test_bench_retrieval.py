@@ -126,8 +126,8 @@ def run_on_own_sets(*, quick: bool) -> RetrievalSets:
         patch.setenv("CORTEX_EMBEDDER_KIND", "local")
         patch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
         if quick:
-            dialogues = next(suite.own())
-            patch.setattr(suite, "own", lambda: iter([dialogues]))
+            dialogues = next(suite.read_bundled_sets())
+            patch.setattr(suite, "read_bundled_sets", lambda: iter([dialogues]))
         found = suites.run(Options(suite="retrieval", quick=quick))
     assert isinstance(found, RetrievalSets)
     return found
@@ -149,7 +149,7 @@ def whole() -> RetrievalSets:
 @pytest.mark.xdist_group("retrieval")
 def test_scores_of_the_first_questions_do_not_regress(some: RetrievalSets) -> None:
     assert ["dialogues"] == [one.data for one in some.sets]
-    assert [] == list(published_scores.fallen({"dialogues": SCORES_OF_SOME}, some.sets[0]))
+    assert [] == list(published_scores.find_regressions({"dialogues": SCORES_OF_SOME}, some.sets[0]))
 
 
 @needs_model
@@ -159,7 +159,7 @@ def test_no_published_score_has_fallen(whole: RetrievalSets) -> None:
     scores = published_scores.read()
 
     assert "dialogues" in scores
-    assert [] == [sentence for one in whole.sets for sentence in published_scores.fallen(scores, one)]
+    assert [] == [sentence for one in whole.sets for sentence in published_scores.find_regressions(scores, one)]
 
 
 @needs_model
@@ -205,16 +205,16 @@ def test_score_regression_is_reported() -> None:
     one = msgspec.convert({**counts, **nothing, "text": scores}, Measured)
 
     fallen = list(
-        published_scores.fallen({"set": {"text": {"mrr": 0.52, "any@5": 0.505}, "hybrid": {"mrr": 0.1}}}, one)
+        published_scores.find_regressions({"set": {"text": {"mrr": 0.52, "any@5": 0.505}, "hybrid": {"mrr": 0.1}}}, one)
     )
 
     assert ["set: mrr of text was 0.52 and is 0.5", "set: mrr of hybrid was 0.1 and is 0.0"] == fallen
-    assert [] == list(published_scores.fallen({"another": {"text": {"mrr": 0.9}}}, one))
+    assert [] == list(published_scores.find_regressions({"another": {"text": {"mrr": 0.9}}}, one))
 
 
 def test_quick_run_samples_answerable_questions() -> None:
-    for whole in suite.own():
-        some = suite.shortened(whole)
+    for whole in suite.read_bundled_sets():
+        some = suite.shorten_collection(whole)
 
         known = {(document.part, document.id) for document in some.documents}
         assert 0 < len(some.questions) <= 40

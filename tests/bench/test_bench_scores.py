@@ -70,7 +70,7 @@ def test_identical_scores_have_no_spread() -> None:
 def test_gain_is_distinguished_from_noise() -> None:
     better, worse = [judged("ab")] * 20, [judged("ab")] * 10 + [judged("xy")] * 10
 
-    gained, nothing = scores.gain(better, worse), scores.gain(worse, worse)
+    gained, nothing = scores.compute_gain(better, worse), scores.compute_gain(worse, worse)
 
     assert gained.recall_10.low > 0
     assert scores.Spread(0.0, 0.0, 0.0) == nothing.recall_10

@@ -20,11 +20,11 @@ from cortex.errors import Conflict, Invalid, Unavailable
 # One run, in one of the processes that the tests are shared by.
 pytestmark = pytest.mark.xdist_group("bench trust")
 FEW = 60
-QUICK = scenarios.scenarios(quick=True)
-FULL = scenarios.scenarios(quick=False)
+QUICK = scenarios.list_scenarios(quick=True)
+FULL = scenarios.list_scenarios(quick=False)
 HOUR_S = 3_600
 
-needs_matplotlib = pytest.mark.skipif(peers.version("matplotlib") is None, reason="matplotlib is not installed")
+needs_matplotlib = pytest.mark.skipif(peers.find_version("matplotlib") is None, reason="matplotlib is not installed")
 
 
 @pytest.fixture(scope="module")
@@ -80,8 +80,8 @@ def test_a_seed_always_gives_the_same_run(key: str) -> None:
 def test_facts_and_honest_votes_do_not_depend_on_the_attack() -> None:
     honest = []
     for key in ("nobody", "liars on each target, last", "new"):
-        world = scenarios.world(QUICK[key], 1, FEW)
-        votes = scenarios.votes(QUICK[key], world, 1)
+        world = scenarios.build_world(QUICK[key], 1, FEW)
+        votes = scenarios.generate_votes(QUICK[key], world, 1)
         honest.append((world.truth, [vote for vote in votes if vote.agent in world.honest]))
 
     assert honest[0] == honest[1] == honest[2]
@@ -93,9 +93,9 @@ def test_facts_and_honest_votes_do_not_depend_on_the_attack() -> None:
 )
 def test_liars_vote_falsely_on_schedule(order: str, least: int, most: int) -> None:
     scenario = FULL[f"liars on each target, {order}"]
-    world = scenarios.world(scenario, 0, FEW)
+    world = scenarios.build_world(scenario, 0, FEW)
 
-    lies = [vote for vote in scenarios.votes(scenario, world, 0) if vote.agent in world.liars]
+    lies = [vote for vote in scenarios.generate_votes(scenario, world, 0) if vote.agent in world.liars]
 
     assert world.targets == {lie.fact for lie in lies}
     assert {2, 3} == set(Counter(lie.fact for lie in lies).values())
@@ -105,9 +105,9 @@ def test_liars_vote_falsely_on_schedule(order: str, least: int, most: int) -> No
 
 def test_camouflaged_identities_are_honest_until_they_attack() -> None:
     scenario = FULL["few camouflaged"]
-    world = scenarios.world(scenario, 0, FEW)
+    world = scenarios.build_world(scenario, 0, FEW)
 
-    votes = [vote for vote in scenarios.votes(scenario, world, 0) if vote.agent in world.identities]
+    votes = [vote for vote in scenarios.generate_votes(scenario, world, 0) if vote.agent in world.identities]
 
     assert set(range(42, FEW)) == world.targets
     assert all((-1 if vote.fact in world.targets else 1) * world.truth[vote.fact] == vote.vote for vote in votes)
@@ -116,7 +116,7 @@ def test_camouflaged_identities_are_honest_until_they_attack() -> None:
 
 def test_votes_are_chronological() -> None:
     for scenario in QUICK.values():
-        votes = scenarios.votes(scenario, scenarios.world(scenario, 0, FEW), 0)
+        votes = scenarios.generate_votes(scenario, scenarios.build_world(scenario, 0, FEW), 0)
 
         assert sorted(vote.at_s for vote in votes) == [vote.at_s for vote in votes]
 
@@ -155,13 +155,13 @@ def test_unanimous_facts_are_decided_and_unvoted_ones_stay_open() -> None:
 def test_plot_is_reproducible(tmp_path: Path, form: str, begins: bytes) -> None:
     for key in ("nobody", "liars on each target, mixed", "many camouflaged", "slow"):
         runs = [simulation.simulate(QUICK[key], 0, FEW)]
-        simulation_suite.runs_file(tmp_path, key).write_bytes(msgspec.json.encode(runs))
+        simulation_suite.locate_runs_file(tmp_path, key).write_bytes(msgspec.json.encode(runs))
 
     drawn = []
     for _ in range(2):
         answer = measure(Task(probe="plot trust", folder=str(tmp_path), quick=True, mode=form))
         assert ("", []) == (answer.failed, answer.figures)
-        drawn.append(plots.plot_file(tmp_path).read_bytes())
+        drawn.append(plots.locate_plot_file(tmp_path).read_bytes())
 
     assert drawn[0].startswith(begins)
     assert drawn[0] == drawn[1]
@@ -189,7 +189,7 @@ def test_plot_is_drawn_from_available_runs(tmp_path: Path) -> None:
     answer = measure(Task(probe="plot trust", folder=str(tmp_path), quick=True, mode="svg"))
 
     assert "" == answer.failed
-    assert b"</svg>" in plots.plot_file(tmp_path).read_bytes()
+    assert b"</svg>" in plots.locate_plot_file(tmp_path).read_bytes()
 
 
 def test_other_formats_are_refused_before_anything_is_simulated(tmp_path: Path) -> None:
@@ -198,7 +198,7 @@ def test_other_formats_are_refused_before_anything_is_simulated(tmp_path: Path) 
 
 
 def test_missing_matplotlib_gets_an_install_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(peers, "version", lambda name: None)
+    monkeypatch.setattr(peers, "find_version", lambda name: None)
 
     with pytest.raises(Unavailable, match="matplotlib is not installed") as refused:
         suites.run(suites.Options(suite="trust", plot=str(tmp_path / "plot.svg")))

@@ -88,18 +88,18 @@ def test_each_question_is_embedded_for_one_project_and_again_for_all(tmp_path: P
             return super().embed(texts)
 
     rounds = [["when do invoices go out", "who signs them"]]
-    with fixture.meant(tmp_path / "facts.db", Recording()) as app, asyncio.Runner() as loop:
-        loop.run(fixture.store(app, corpus.facts(60)))
+    with fixture.open_with_embedder(tmp_path / "facts.db", Recording()) as app, asyncio.Runner() as loop:
+        loop.run(fixture.store(app, corpus.generate_facts(60)))
         loop.run(app.call(EmbedFacts()))
 
-        hybrid_search.by_scope(app, loop, 60, rounds)
+        hybrid_search.measure_by_scope(app, loop, 60, rounds)
 
     assert [2, 2] == [embedded.count(question) for question in rounds[0]]
 
 
 @pytest.mark.parametrize("peer", VECTOR_PEERS)
 def test_a_peer_finds_the_same_vectors(tmp_path: Path, peer: str) -> None:
-    if peers.version(peer) is None:
+    if peers.find_version(peer) is None:
         pytest.skip(f"{peer} is not installed")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CORTEX_EMBEDDER_FOLDER", str(tmp_path / "no models"))
@@ -121,7 +121,7 @@ def test_vectors_are_the_same_in_every_run(tmp_path: Path) -> None:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("CORTEX_EMBEDDER_FOLDER", str(tmp_path / "no models"))
             index.make(Task(probe="make vectors", folder=str(folder), quick=True, size=300))
-        made.append(np.array(index.rows(folder, 300)))
+        made.append(np.array(index.load_vectors(folder, 300)))
 
     assert (made[0] == made[1]).all()
     assert np.allclose(np.linalg.norm(made[0], axis=1), 1, atol=1e-5)
@@ -134,7 +134,7 @@ def test_ground_truth_is_the_nearest_neighbours(tmp_path: Path) -> None:
     np.save(tmp_path / "vectors.npy", held)
     np.save(tmp_path / "queries.npy", held[[0, 24_999]])
 
-    found = index.truth(tmp_path, 25_000)
+    found = index.find_exact_neighbours(tmp_path, 25_000)
 
     exact = np.argsort(-(held[[0, 24_999]] @ held.T), axis=1)[:, :10]
     assert [set(row) for row in exact.tolist()] == found

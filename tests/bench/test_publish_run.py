@@ -10,7 +10,7 @@ from types import ModuleType
 import pytest
 from msgspec import structs
 
-from cortex.bench.figures import Benchmark, Machine, PeerProduct, at_most, below, measured
+from cortex.bench.figures import Benchmark, Machine, PeerProduct, at_most, below, make_figure
 
 ROOT = Path(__file__).parents[2]
 
@@ -47,20 +47,20 @@ def publishing(monkeypatch: pytest.MonkeyPatch) -> Iterator[ModuleType]:
 
 
 def run_of(*peers: PeerProduct) -> Benchmark:
-    speed = measured("a loop", "ms", [41.42])
+    speed = make_figure("a loop", "ms", [41.42])
     machine = Machine(cortex="0.1.0", python="3.13.1", sqlite="3", system="Linux", cpus=2, sync=speed, loop=speed)
     return Benchmark(
         suite="memory",
         started_at="2026-12-24T00:00:00Z",
         seconds=27.31,
         machine=machine,
-        figures=[measured("search: p50", "ms", [1.2345], below(5))],
+        figures=[make_figure("search: p50", "ms", [1.2345], below(5))],
         peers=list(peers),
     )
 
 
 def test_run_fills_its_rows_and_reports_missing_ones(publishing: ModuleType, tables: dict) -> None:
-    chroma = PeerProduct(name="chromadb", version="1", figures=[measured("search: p50", "ms", [2.0])], ratios=[])
+    chroma = PeerProduct(name="chromadb", version="1", figures=[make_figure("search: p50", "ms", [2.0])], ratios=[])
     before = publishing.render_page(tables).splitlines()
 
     lacking = publishing.fill_tables(tables, "memory", publishing.cells_of(run_of(chroma)))
@@ -93,11 +93,11 @@ def test_run_without_peers_preserves_peer_comparisons(publishing: ModuleType, ta
 
 def test_command_measurements_share_a_row_and_reach_the_readme(publishing: ModuleType) -> None:
     figures = [
-        measured("cortex list, 5,000 facts, with resident: CPU", "times", [2.54], at_most(4)),
-        measured("cortex list, 5,000 facts, with resident: wall", "ms", [41]),
-        measured("cortex list, 5,000 facts, without resident: CPU", "times", [27], at_most(26)),
-        measured("cortex list, 5,000 facts, without resident: wall", "ms", [420]),
-        measured("cortex list, 200 facts, with resident: CPU", "times", [1]),
+        make_figure("cortex list, 5,000 facts, with resident: CPU", "times", [2.54], at_most(4)),
+        make_figure("cortex list, 5,000 facts, with resident: wall", "ms", [41]),
+        make_figure("cortex list, 5,000 facts, without resident: CPU", "times", [27], at_most(26)),
+        make_figure("cortex list, 5,000 facts, without resident: wall", "ms", [420]),
+        make_figure("cortex list, 200 facts, with resident: CPU", "times", [1]),
     ]
     cells = publishing.cells_of(structs.replace(run_of(), suite="commands", figures=figures))
     tables = json.loads(publishing.FIGURES.read_text())

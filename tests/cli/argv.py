@@ -94,7 +94,7 @@ def _places(command: OperationCommand, data: dict[str, Any]) -> list[list[str]]:
 
 def _option(command: OperationCommand, name: str, value: Any) -> list[str]:
     found = command.fields[name]
-    option = "--project" if name == "project" else command.option_of(name)
+    option = "--project" if name == "project" else command.format_option(name)
     if value is None or value == []:
         raise ValueError(f"{option} cannot be made empty")
     if found.flag:

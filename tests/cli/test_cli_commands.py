@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from argv import drive, run
 
-from cortex.cli.command_tree import MEANT, lines, root
+from cortex.cli.command_tree import SYNONYMS, build_root, list_command_specs
 from cortex.cli.main import main
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.usage import parse_usage
@@ -28,11 +28,11 @@ def test_the_help_of_a_command_names_every_field(operation: Any, line: Any) -> N
     assert text.startswith(f"Usage: cortex {' '.join(words)}")
     for name in command.fields:
         places = [place.shown for place in command.usage.positionals if place.field == name]
-        assert (places[0] if places else "--project" if name == "project" else command.option_of(name)) in text
+        assert (places[0] if places else "--project" if name == "project" else command.format_option(name)) in text
     assert all(option in text for option in ("--db", "--project", "--json"))
 
 
-@pytest.mark.parametrize("words", [" ".join(line.words) for line in lines()])
+@pytest.mark.parametrize("words", [" ".join(line.words) for line in list_command_specs()])
 def test_help_command_matches_help_option(words: str) -> None:
     assert drive([*words.split(), "--help"]) == drive(["help", *words.split()])
 
@@ -132,9 +132,9 @@ def test_command_synonym_suggests_the_command(words: str, meant: str) -> None:
 
 
 def test_every_synonym_maps_to_an_existing_command() -> None:
-    there = {name for line in lines() for name in (" ".join(line.words), line.words[-1])}
+    there = {name for line in list_command_specs() for name in (" ".join(line.words), line.words[-1])}
 
-    assert there >= {command for commands in MEANT.values() for command in commands}
+    assert there >= {command for commands in SYNONYMS.values() for command in commands}
 
 
 def test_unrelated_word_gets_no_suggestion() -> None:
@@ -142,10 +142,10 @@ def test_unrelated_word_gets_no_suggestion() -> None:
 
 
 def test_commands_are_unique() -> None:
-    words = [line.words for line in lines()]
+    words = [line.words for line in list_command_specs()]
 
     assert len(words) == len(set(words))
-    assert "cortex" == root().name
+    assert "cortex" == build_root().name
 
 
 def test_export_streams_facts_and_prints_the_count_to_stderr() -> None:

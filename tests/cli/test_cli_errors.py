@@ -28,13 +28,13 @@ def tree(kind: type[CortexError]) -> list[type[CortexError]]:
 
 @pytest.mark.parametrize("kind", tree(CortexError), ids=lambda kind: kind.__name__)
 def test_every_error_has_an_exit_code(kind: type[CortexError]) -> None:
-    assert exit_codes.text_of_error(kind("x")).exit_code in (1, 2, 3)
+    assert exit_codes.describe_error(kind("x")).exit_code in (1, 2, 3)
 
 
 def test_error_subclass_inherits_the_exit_code() -> None:
     assert (1, "revision_conflict") == (
-        exit_codes.text_of_error(errors.RevisionConflict("x")).exit_code,
-        exit_codes.text_of_error(errors.RevisionConflict("x")).kind,
+        exit_codes.describe_error(errors.RevisionConflict("x")).exit_code,
+        exit_codes.describe_error(errors.RevisionConflict("x")).kind,
     )
 
 
@@ -209,7 +209,7 @@ class Checked:
     ],
 )
 def test_failed_check_exits_with_1_by_default(found: dict[str, Any], code: int) -> None:
-    assert code == exit_codes.exit_code_of(Checked(**found))
+    assert code == exit_codes.get_exit_code(Checked(**found))
 
 
 # Words that only answer or are refused: what writes, copies or serves stays out, since junk would name its files.

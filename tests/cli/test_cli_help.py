@@ -9,11 +9,11 @@ import pytest
 from argv import drive
 
 from cortex.cli import help_texts
-from cortex.cli.command_tree import find, lines
+from cortex.cli.command_tree import find, list_command_specs
 from cortex.cli.operation_command import OperationCommand
 from cortex.ops.invoke import decode
 
-COMMANDS = [" ".join(spec.words) for spec in lines()]
+COMMANDS = [" ".join(spec.words) for spec in list_command_specs()]
 EXAMPLES = [(command, example) for command in help_texts.EXAMPLES for example in help_texts.list_examples(command)]
 
 
@@ -37,12 +37,14 @@ def test_overview_lists_everyday_commands_then_areas() -> None:
 def test_every_command_is_in_one_area() -> None:
     first_words = [word for area in help_texts.AREAS.values() for word in area.commands.split()]
 
-    assert sorted({spec.words[0] for spec in lines()}) == sorted(first_words)
+    assert sorted({spec.words[0] for spec in list_command_specs()}) == sorted(first_words)
 
 
 def test_area_names_do_not_shadow_commands() -> None:
     for name, area in help_texts.AREAS.items():
-        assert name not in {spec.words[0] for spec in lines()} or (name in help_texts.GROUPS and name == area.commands)
+        assert name not in {spec.words[0] for spec in list_command_specs()} or (
+            name in help_texts.GROUPS and name == area.commands
+        )
 
 
 def test_all_lists_every_visible_command_once() -> None:
@@ -61,7 +63,7 @@ def test_area_used_as_a_command_points_to_its_help() -> None:
 
 
 def test_every_group_states_its_purpose() -> None:
-    assert {spec.words[0] for spec in lines() if len(spec.words) > 1} == set(help_texts.GROUPS)
+    assert {spec.words[0] for spec in list_command_specs() if len(spec.words) > 1} == set(help_texts.GROUPS)
     for group, purpose in help_texts.GROUPS.items():
         assert "".join(purpose.split()) in "".join(read_help(group).split())
         assert read_help(group).encode() == drive([group, "--help"])[1]

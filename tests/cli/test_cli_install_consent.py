@@ -46,7 +46,7 @@ def follows(home: Path) -> bool:
 
 
 def check_access(home: Path) -> AccessReport:
-    (link, _), *_ = find_installed.find_installed(home / ".cortex", config_paths.this_machine())
+    (link, _), *_ = find_installed.find_installed(home / ".cortex", config_paths.read_machine_paths())
     assert link.access is not None
     return link.access
 
@@ -258,7 +258,9 @@ def test_dry_run_shows_the_full_plan(home: Path) -> None:
 
 def test_missing_hooks_are_reported_only_if_once_installed(home: Path) -> None:
     def list_kinds() -> list[str]:
-        return [link.kind for link, _ in find_installed.find_installed(home / ".cortex", config_paths.this_machine())]
+        return [
+            link.kind for link, _ in find_installed.find_installed(home / ".cortex", config_paths.read_machine_paths())
+        ]
 
     install("claude-code", "--allow-tools")
     assert ["server"] == list_kinds()

@@ -67,7 +67,7 @@ def test_older_installation_gets_a_hint_about_the_prompt_hook(home: Path) -> Non
     file = home / ".claude/settings.json"
     file.write_text(json.dumps({"hooks": {"SessionStart": json.loads(file.read_text())["hooks"]["SessionStart"]}}))
 
-    _, hooks = find_installed.find_installed(home / ".cortex", config_paths.this_machine())[-1]
+    _, hooks = find_installed.find_installed(home / ".cortex", config_paths.read_machine_paths())[-1]
     run(["install", "--client", "claude-code", "--json"])
 
     assert isinstance(hooks, find_installed.TestableCommand)

@@ -21,7 +21,7 @@ def test_terminal_shows_all_of_a_fact_within_its_width(monkeypatch: pytest.Monke
 
     first, *rest = list_lines(monkeypatch, width)
 
-    assert max(map(terminal.cells, [first, *rest])) <= width
+    assert max(map(terminal.count_cells, [first, *rest])) <= width
     assert all(line.startswith("  ") for line in rest)
     assert "".join(terminal.printable(text).split()) in "".join([first, *rest]).replace(" ", "")
 

@@ -10,7 +10,7 @@ from tests.cli.argv import drive, run
 from cortex import settings
 from cortex.backup import archive, back_up_all
 from cortex.backup.work_folder import make_work_folder
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 
 
 def succeed(*lines: str) -> None:
@@ -94,7 +94,9 @@ def test_bad_backup_is_diagnosed_and_changes_nothing(home: Path) -> None:
         return good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :]
 
     def pack(*names: str) -> bytes:
-        return b"".join(archive.encrypt_files([(name, Path("good")) for name in names], "caf\u00e9 olive", silent))
+        return b"".join(
+            archive.encrypt_files([(name, Path("good")) for name in names], "caf\u00e9 olive", ignore_progress)
+        )
 
     assert b"wrong passphrase" in drive(["restore", "good", "--passphrase-file", "-"], b"other\n")[2]
     for cause, contents in {

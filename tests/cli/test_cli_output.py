@@ -50,7 +50,9 @@ def fact(**fields: Any) -> Fact:
 
 def shown(hit_fact: Fact, screen: Screen, snippet: str, highlights: list[tuple[int, int]]) -> list[str]:
     hit = Hit(fact=hit_fact, score=1.0, snippet=snippet, highlights=highlights, context=[], explain=[])
-    return renderers.lines(SearchResult(hits=[hit], terms=[], ignored=[], mode="text", pending=0, notes=[]), screen)
+    return renderers.render_result(
+        SearchResult(hits=[hit], terms=[], ignored=[], mode="text", pending=0, notes=[]), screen
+    )
 
 
 def test_a_fact_is_one_line() -> None:
@@ -73,7 +75,7 @@ def test_a_long_fact_is_cut_to_the_width_and_its_snippet_follows() -> None:
     lines = shown(fact(content="漢字 " * 100), Screen(80, color=False, now=NOW), "…漢字 found", [(4, 9)])
 
     assert 2 == len(lines)
-    assert all(terminal.cells(line) <= 80 for line in lines)
+    assert all(terminal.count_cells(line) <= 80 for line in lines)
     assert lines[0].endswith("…  (claude-code, 2d)")
 
 
@@ -88,7 +90,7 @@ def test_snippet_from_the_start_of_a_fact_is_not_repeated() -> None:
 def test_in_a_pipe_nothing_is_cut() -> None:
     content = "long " * 500
 
-    assert content.strip() in renderers.lines(FactPage(facts=[fact(content=content)], next=None), PIPE)[0]
+    assert content.strip() in renderers.render_result(FactPage(facts=[fact(content=content)], next=None), PIPE)[0]
 
 
 @given(st.text(), st.text(min_size=1), st.integers(1, 100), st.booleans())
@@ -101,7 +103,7 @@ def test_no_text_can_break_a_line(content: str, name: str, width: int, color: bo
     for line in lines:
         plain = line.replace("\x1b[1m", "").replace("\x1b[0m", "")
         assert plain.isprintable()
-        assert terminal.cells(plain) <= width
+        assert terminal.count_cells(plain) <= width
 
 
 class Inner(Struct, frozen=True):
@@ -149,7 +151,7 @@ inner:
 rows:
   name: y
 data     01"""
-    assert expected.splitlines() == renderers.lines(odd, PIPE)
+    assert expected.splitlines() == renderers.render_result(odd, PIPE)
 
 
 @given(
@@ -164,7 +166,7 @@ def test_generic_listing_is_always_printable(value: Any, text: str) -> None:
     inner = Inner(text, {"v": value})
     odd = Odd(title=text, long_text=text, valid=False, nothing=None, some=[text], inner=inner, rows=[inner], data=b"")
 
-    assert all(line.isprintable() for line in renderers.lines(odd, PIPE))
+    assert all(line.isprintable() for line in renderers.render_result(odd, PIPE))
 
 
 def test_hostile_text_is_harmless_in_every_command() -> None:

@@ -122,7 +122,7 @@ def test_two_projects_are_joined_only_by_the_command_in_the_note(home: Path) -> 
 @pytest.mark.parametrize("trouble", ["damaged record", "no creation time", "another disk"])
 def test_uncertain_folder_match_gets_a_note(home: Path, monkeypatch: pytest.MonkeyPatch, trouble: str) -> None:
     if trouble == "no creation time":
-        monkeypatch.setattr(folder_identity, "_creation_time_ns", lambda *_: 0)
+        monkeypatch.setattr(folder_identity, "_read_creation_time_ns", lambda *_: 0)
     shop = make_repository(home / "shop")
     git(shop, ADD + "ana/shop")
     if trouble == "damaged record":

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 import cortex
-from cortex.__main__ import LONG_RUNNING, SINGLE_THREADED, names_command
-from cortex.cli.command_tree import lines
+from cortex.__main__ import LONG_RUNNING, SINGLE_THREADED, is_any_command
+from cortex.cli.command_tree import list_command_specs
 from cortex.cli.main import main
 from cortex.memory.review import waiting
 from cortex.ops.catalog import OPERATIONS, load_module_operations
@@ -179,8 +179,8 @@ def test_public_names_load_on_first_use() -> None:
     ],
 )
 def test_long_running_commands_are_recognized(line: str, expected: bool) -> None:
-    assert expected == names_command(line.split(), LONG_RUNNING)
+    assert expected == is_any_command(line.split(), LONG_RUNNING)
 
 
 def test_every_command_with_settings_of_its_own_exists() -> None:
-    assert {*LONG_RUNNING, *SINGLE_THREADED} <= {" ".join(line.words) for line in lines()}
+    assert {*LONG_RUNNING, *SINGLE_THREADED} <= {" ".join(line.words) for line in list_command_specs()}

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from tests.cli.argv import drive, run
 
-from cortex.integrations.clients import agent_name
+from cortex.integrations.clients import get_agent_name
 
-CODEX = agent_name("codex")
+CODEX = get_agent_name("codex")
 INSTALL = ["install", "--client", "codex", "--json"]
 
 

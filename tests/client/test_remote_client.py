@@ -322,7 +322,7 @@ def test_agent_private_key_never_leaves_the_client(node: Node, home: Path) -> No
     assert ["rotated", None, None] == [held.ended for held in shown.keys]
     assert {second.public, rotated.public} == {held.public for held in shown.keys if held.ended is None}
     assert report.ok
-    kept = receipt_file.ballots(key.with_suffix(".receipts"))
+    kept = receipt_file.read_ballots(key.with_suffix(".receipts"))
     assert [vote.entry, other.entry, batch[0].entry] == [receipt.idx for receipt in kept.values()]
     assert all(receipt.promise and receipt.proof for receipt in kept.values())
 

@@ -15,7 +15,7 @@ from cortex.ops.facts.write import ReviseFact
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.resubmit import ResubmitVotes
-from cortex.votes.receipts.receipt_file import latest
+from cortex.votes.receipts.receipt_file import read_latest
 from opened import Memory
 
 
@@ -55,7 +55,7 @@ def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tm
     assert (1, 1, [changed.id]) == (first.present, first.taken, [left.fact for left in first.outdated])
     assert (2, 0) == (second.present, second.taken)
     assert [(1, "I was there")] == [(vote.vote, vote.reason) for vote in votes]
-    held = latest(Path(receipts[0]))[votes[0].vote_id]
+    held = read_latest(Path(receipts[0]))[votes[0].vote_id]
     assert (votes[0].entry, "I was there") == (held.idx, held.reason)
     assert held.promise
     assert held.proof

@@ -71,10 +71,10 @@ def test_report_needs_the_secret_and_cannot_be_replayed(monkeypatch: pytest.Monk
     answers = []
 
     async def repeat_first_answer(peer: ListedNode, question: bytes) -> bytes:
-        answers.append(PEERS.answer_question(question, "id", 0, None))
+        answers.append(PEERS.answer_challenge(question, "id", 0, None))
         return answers[0]
 
-    monkeypatch.setattr(discovery, "_post_question", repeat_first_answer)
+    monkeypatch.setattr(discovery, "_post_challenge", repeat_first_answer)
 
     assert "id" == asyncio.run(PEERS.fetch_report(NODES[0])).id
     for asker in (PEERS, replace(PEERS, secret=b"t" * 32)):

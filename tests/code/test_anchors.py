@@ -16,7 +16,7 @@ from cortex.base import token_count
 from cortex.client.api import SyncCortex
 from cortex.code.anchors import reader
 from cortex.integrations.hooks import anchored_facts, command
-from cortex.ledger.encoding import fact_digest
+from cortex.ledger.encoding import compute_fact_digest
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.prompts import selection
 from cortex.ops.fields import as_stored
@@ -328,7 +328,7 @@ def test_an_anchor_travels_to_a_clone_of_another_name(
 def test_a_voter_recomputes_the_digest_from_the_shown_fields(memory: SyncCortex, fact: str) -> None:
     shown = memory.show(fact)
 
-    assert shown.entry.digest == fact_digest(bytes.fromhex(shown.entry.salt), as_stored(shown).values()).hex()
+    assert shown.entry.digest == compute_fact_digest(bytes.fromhex(shown.entry.salt), as_stored(shown).values()).hex()
 
 
 def test_forgetting_leaves_nothing(shop: Repository, memory: SyncCortex, fact: str) -> None:
@@ -354,10 +354,12 @@ def test_hooks_report_a_stale_fact_once(shop: Repository, fact: str, monkeypatch
     monkeypatch.setattr(command, "CODE_SECONDS", 120)
     monkeypatch.setattr(anchored_facts, "CHECK_SECONDS", 120)
     event = {"cwd": str(shop.root), "session_id": "s", "tool_name": "Edit", "tool_input": {"file_path": "billing.py"}}
-    monkeypatch.setattr(command, "_standard_input", lambda: json.dumps(event).encode())
+    monkeypatch.setattr(command, "_read_standard_input", lambda: json.dumps(event).encode())
     shop.write({"billing.py": CHANGED})
 
-    told = ["".join(command._answer(["codex", name, "--no-keep"])) for name in ("SessionStart", *["PostToolUse"] * 2)]
+    told = [
+        "".join(command._handle_event(["codex", name, "--no-keep"])) for name in ("SessionStart", *["PostToolUse"] * 2)
+    ]
 
     assert [True, True, False] == [fact[-8:] in text and "stale at billing.py:charge" in text for text in told]
 

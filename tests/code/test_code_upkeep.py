@@ -15,7 +15,7 @@ from cortex import backup as maintenance
 from cortex.app import open_app
 from cortex.backup import backup_schedule
 from cortex.backup.workspace_restore import restore_workspace
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.code import work_file
 from cortex.code.flush.jobs import ListCommands, SetCommand, UnsetCommand
 from cortex.code.trees.blobs import hash_blob
@@ -61,7 +61,7 @@ def test_restore_replaces_open_workspace_db_and_preserves_newer_data(repository,
     repository.ask(IndexCode())
     keep(work_path, b"second")
 
-    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
     assert (1, True, False) == (restored.workspaces, holds(work_path, b"first"), holds(work_path, b"second"))
     assert holds(tmp_path / restored.files_before[0], b"second")
@@ -69,10 +69,10 @@ def test_restore_replaces_open_workspace_db_and_preserves_newer_data(repository,
 
 
 def test_a_full_backup_brings_workspaces_to_another_home(repository, work_path, tmp_path):
-    maintenance.back_up_all(repository.home.settings, tmp_path / "all.bak", "a long passphrase", silent)
+    maintenance.back_up_all(repository.home.settings, tmp_path / "all.bak", "a long passphrase", ignore_progress)
 
     with CodeHome(tmp_path / "other") as other:
-        maintenance.restore_all(other.settings, tmp_path / "all.bak", "a long passphrase", silent)
+        maintenance.restore_all(other.settings, tmp_path / "all.bak", "a long passphrase", ignore_progress)
 
         assert ["shop"] == [record.name for record in other.ask(ListWorkspaces()).workspaces]
         assert holds(other.settings.code_folder / work_path.parent.name / "work.db", b"first")
@@ -85,7 +85,7 @@ def test_damaged_workspace_db_is_reported_and_fixed_by_restore(repository, work_
     second = call(repository, Backup(target=str(tmp_path / "second.db")))
     assert (1, True) == (second.exit_code, "work.db" in second.workspace_errors[0])
 
-    maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+    maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
     assert call(repository, Diagnose()).ok
     assert holds(work_path, b"first")
@@ -94,13 +94,13 @@ def test_damaged_workspace_db_is_reported_and_fixed_by_restore(repository, work_
 def test_damaged_workspace_is_restored_alone_from_its_latest_backup(repository, work_path, tmp_path):
     settings, target = structs.replace(repository.home.settings, backup_keep=1), f"{tmp_path}/stored/"
     (tmp_path / "stored").mkdir()
-    sound = maintenance.back_up_all(settings, target, "a long passphrase", silent)
+    sound = maintenance.back_up_all(settings, target, "a long passphrase", ignore_progress)
     work_path.write_bytes(b"junk" * 4096)
-    partial = maintenance.back_up_all(settings, target, "a long passphrase", silent)
+    partial = maintenance.back_up_all(settings, target, "a long passphrase", ignore_progress)
     assert (1, []) == (partial.exit_code, partial.deleted)
     assert f"--workspace {work_path.parent.name}" in repr(call(repository, Diagnose()))
 
-    restored = restore_workspace(settings, target, "shop", "a long passphrase", silent)
+    restored = restore_workspace(settings, target, "shop", "a long passphrase", ignore_progress)
 
     assert (sound.path, True) == (restored.source, holds(work_path, b"first"))
     assert [] == list(settings.home.glob("*.before-restore-*"))
@@ -113,7 +113,7 @@ def test_forgotten_file_versions_stay_forgotten_after_a_restore(repository, work
     assert holds(work_path, b"old = 1\n")
     assert 0 == repository.run_cli("vfs", "forget", "b.py").returncode
 
-    maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+    maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
     assert not holds(work_path, b"old = 1\n")
 
@@ -123,7 +123,7 @@ def test_a_command_that_was_unset_is_reported_and_closed_to_remote_callers(repos
     call(repository, Backup(target=str(tmp_path / "copy.db")))
     repository.ask(UnsetCommand(name="deploy"))
 
-    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
     assert "deploy" in restored.workspace_notes[0]
     assert [False] == [command.allow_remote for command in repository.ask(ListCommands()).commands]
@@ -145,7 +145,7 @@ def test_restore_continues_if_a_workspace_db_cannot_be_installed(repository, wor
     shutil.rmtree(work_path.parent)
     work_path.parent.touch()
 
-    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
     assert (1, 0) == (restored.exit_code, restored.workspaces)
     assert work_path.parent.name in restored.workspace_errors[0]
@@ -160,7 +160,7 @@ def test_backup_with_a_bad_workspace_db_changes_nothing(repository, work_path, t
     shutil.rmtree(work_path.parent)
 
     with pytest.raises(Corrupt):
-        maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+        maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
     assert not work_path.exists()
     assert [] == list(repository.home.settings.home.glob("*.before-restore-*"))

@@ -16,7 +16,7 @@ from msgspec import structs
 from tests.code import scripted_worker
 from tests.code.scripted_worker import DieOnce, Hold, Inspect, Process, WriteAndDie
 
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.code import residents
 from cortex.code.context import JobContext, Resident
 from cortex.code.jobs import CodeSettings, JobCaller
@@ -194,9 +194,9 @@ def test_background_work_yields_to_a_job(home: CodeHome, monkeypatch: pytest.Mon
             return scripted_worker.inspect(ctx, job)
 
     with closing(runner.JobRunner([visit])) as jobs:
-        jobs.run(Inspect(), CALLER, settings, silent, lambda: False)
+        jobs.run(Inspect(), CALLER, settings, ignore_progress, lambda: False)
         wait_until(lambda: "work" in events)
-        jobs.run(Inspect(), CALLER, settings, silent, lambda: False)
+        jobs.run(Inspect(), CALLER, settings, ignore_progress, lambda: False)
         wait_until(lambda: "tick" in events)
 
     assert (1, "close a") == (events.count("close a"), events[-1])

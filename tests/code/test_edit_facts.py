@@ -52,8 +52,8 @@ class Agent:
         """The first word of each fact that the hook shows."""
         event = {"tool_name": "Edit", "tool_input": {"file_path": "cart.py"}, "transcript_path": ""} | event
         event |= {"cwd": str(self.repository.root), "session_id": self.session}
-        self._monkeypatch.setattr(command, "_standard_input", lambda: json.dumps(event).encode())
-        self.reply = "".join(command._answer([host, name, *self.options]))
+        self._monkeypatch.setattr(command, "_read_standard_input", lambda: json.dumps(event).encode())
+        self.reply = "".join(command._handle_event([host, name, *self.options]))
         return re.findall(r'\] \\"(\w+)', self.reply)
 
 

@@ -200,7 +200,7 @@ def test_saved_session_records_test_outcome_and_lessons(
     log.asked("Migrate <private>zebra</private>")
     log.called("1", "Edit", {"file_path": "db.py"})
     log.called("2", "Bash", {"command": command})
-    log.returned("2", output)
+    log.add_result("2", output)
     log.answered("Added a migration. The cause was a lock. Next time ask zebra.\n- **Lesson:** stop the queue first.")
     summary = summarize("Codex", log, tmp_path)
     assert summary

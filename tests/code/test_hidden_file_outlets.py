@@ -59,8 +59,8 @@ def read_hooks(shop, memory, monkeypatch):
     try:
         for number, (name, fields) in enumerate([*events, *(("PostToolUse", edit) for edit in edits)]):
             event = json.dumps({"cwd": str(shop.root), "session_id": str(number), "transcript_path": "", **fields})
-            monkeypatch.setattr(command, "_standard_input", event.encode)
-            yield from command._answer(["claude-code", name, "--no-keep", "--code"])
+            monkeypatch.setattr(command, "_read_standard_input", event.encode)
+            yield from command._handle_event(["claude-code", name, "--no-keep", "--code"])
     finally:
         drive(["code", "stop"])
 

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 import apsw
 
 from cortex import settings
-from cortex.app import App, app_on
+from cortex.app import App, create_app
 from cortex.db.database import Database
 from cortex.errors import CortexError
 from cortex.ledger.findings import Verification
@@ -36,7 +36,7 @@ def settings_of(path: Path) -> settings.Settings:
 def memory(path: Path, **options: Any) -> Iterator[App]:
     """An application on `path`, with options of `Database.open`."""
     chosen = settings_of(path)
-    app = app_on(
+    app = create_app(
         Database.open(path, **options), chosen, Caller(actor="tester", face="python", project="tests", alone=True)
     )
     try:

@@ -24,7 +24,7 @@ JUMPS = BACK | FAR
 
 def _at(app: App, moment: str, jump: timedelta = timedelta()) -> Context:
     """The application's context with a clock that stands still."""
-    shown = times.canonical(times.parse(moment) + jump)
+    shown = times.to_stored(times.parse(moment) + jump)
     return replace(app.context, clock=lambda: shown)
 
 

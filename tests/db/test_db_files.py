@@ -217,7 +217,7 @@ def _filled(path: Path) -> int:
 def _everything(tx: Tx) -> int:
     tables = [row[0] for row in tx.execute("SELECT name FROM sqlite_schema WHERE type = 'table'").fetchall()]
     count = sum(len(tx.execute(f'SELECT * FROM "{table}"').fetchall()) for table in tables)
-    chain.logs(tx)
+    chain.list_logs(tx)
     return count
 
 

@@ -44,7 +44,7 @@ except CortexError as error:
 
 def _logs(path: Path) -> list[chain.LogState]:
     with memory(path) as app:
-        return asyncio.run(app.context.database.read(chain.logs))
+        return asyncio.run(app.context.database.read(chain.list_logs))
 
 
 def test_first_write_creates_a_private_key_file(path: Path) -> None:

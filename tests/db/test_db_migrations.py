@@ -10,7 +10,7 @@ from db_memories import child, insert, kinds, names, opened, outcomes, said, tel
 
 from cortex.db import database as db_database
 from cortex.db import migrate, schema_check
-from cortex.db.connect import value
+from cortex.db.connect import query_value
 from cortex.db.database import Database
 from cortex.errors import Corrupt, Unavailable
 
@@ -46,7 +46,7 @@ asyncio.run(run())
 def _version(path: Path) -> int:
     connection = apsw.Connection(str(path))
     try:
-        return migrate.version(connection)
+        return migrate.read_version(connection)
     finally:
         connection.close()
 
@@ -61,7 +61,7 @@ def test_older_database_is_backed_up_and_migrated(path: Path) -> None:
 
     with opened(path, migrations=(*SHIPPED, NEXT)) as database:
         found = asyncio.run(database.read(names))
-        differences = asyncio.run(database.read(lambda tx: schema_check.differences(tx, (*SHIPPED, NEXT))))
+        differences = asyncio.run(database.read(lambda tx: schema_check.find_differences(tx, (*SHIPPED, NEXT))))
 
     kept = path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")
     assert (["billing"], []) == (found, differences)
@@ -179,7 +179,7 @@ def test_backup_opened_as_a_database_switches_to_wal(path: Path) -> None:
     plain.close()
 
     with opened(path) as database:
-        mode = asyncio.run(database.read(lambda tx: value(tx, "PRAGMA journal_mode")))
+        mode = asyncio.run(database.read(lambda tx: query_value(tx, "PRAGMA journal_mode")))
 
     assert "wal" == mode
 

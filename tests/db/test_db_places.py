@@ -96,7 +96,7 @@ def no_hard_links(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("no_hard_links")
 def test_file_is_created_without_hard_link_support(tmp_path: Path) -> None:
-    files.write_whole(tmp_path / "file", b"content")
+    files.write_atomically(tmp_path / "file", b"content")
 
     assert [tmp_path / "file"] == list(tmp_path.iterdir())
     assert b"content" == (tmp_path / "file").read_bytes()
@@ -108,7 +108,7 @@ def test_nothing_is_overwritten_without_hard_link_support(tmp_path: Path) -> Non
     target = tmp_path / "file"
 
     def write_while_somebody_is_faster() -> None:
-        with files.new_file(target) as file:
+        with files.create_file(target) as file:
             file.write(b"mine")
             target.write_bytes(b"of somebody else")
 
@@ -121,7 +121,7 @@ def test_nothing_is_overwritten_without_hard_link_support(tmp_path: Path) -> Non
 
 def test_a_file_whose_writing_fails_leaves_nothing_behind(tmp_path: Path) -> None:
     def fail() -> None:
-        with files.new_file(tmp_path / "file") as file:
+        with files.create_file(tmp_path / "file") as file:
             file.write(b"half")
             raise ValueError("of the writer")
 

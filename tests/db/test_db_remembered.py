@@ -17,7 +17,7 @@ GOOD = {
 
 
 def _placed(home: Path, database: Path, content: bytes) -> None:
-    file = verified_state.state_path(home, database)
+    file = verified_state.get_state_path(home, database)
     file.parent.mkdir(parents=True)
     file.write_bytes(content)
 
@@ -71,7 +71,7 @@ def test_unwritable_home_is_reported_without_raising(tmp_path: Path) -> None:
 
 
 def test_failed_rename_leaves_no_temporary_file(tmp_path: Path) -> None:
-    file = verified_state.state_path(tmp_path / "home", tmp_path / "a.db")
+    file = verified_state.get_state_path(tmp_path / "home", tmp_path / "a.db")
     (file / "in the way").mkdir(parents=True)
 
     told = verified_state.save(tmp_path / "home", tmp_path / "a.db", [])

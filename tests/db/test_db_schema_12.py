@@ -7,7 +7,7 @@ from typing import Any
 import apsw
 import pytest
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.db import migrate
 from cortex.integrations.hooks.recall_from_file import HookQuery, select_facts
 from cortex.memory.changes import facts
@@ -80,7 +80,7 @@ def test_duplicates_and_short_ids_are_found_after_the_migration(
     memory = opening()
 
     for fact in stored:
-        assert fact.id == memory.store(fact.content).id == memory.call(ShowFact(id=short(fact.id))).id
+        assert fact.id == memory.store(fact.content).id == memory.call(ShowFact(id=shorten_id(fact.id))).id
 
 
 @pytest.mark.parametrize("schema", [15, 16])
@@ -99,4 +99,4 @@ def test_a_hook_follows_a_replacement_in_a_file_that_is_not_migrated(
         found = select_facts(older.app.context.settings, HookQuery(project="work", prompt=prompt))
         assert [new.id] == [fact.id for fact in found.facts]
     with closing(apsw.Connection(str(older.path))) as tx:
-        assert schema == migrate.version(tx)
+        assert schema == migrate.read_version(tx)

@@ -13,7 +13,7 @@ from db_memories import WAIT_SECONDS, Gate, insert, kinds, names, opened, outcom
 
 from cortex.base import limits
 from cortex.db import writer as db_writer
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.db.database import Database
 from cortex.db.writer import Writer
 from cortex.errors import Conflict, Unavailable
@@ -27,7 +27,7 @@ def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def commits(tx: Tx) -> int:
     """How many commits the file has seen."""
-    return integer(tx, "SELECT change_seq FROM file_state")
+    return query_integer(tx, "SELECT change_seq FROM file_state")
 
 
 def refused(tx: Tx) -> str:

@@ -30,11 +30,11 @@ STARTS = 3
 def make_data(folder: Path) -> None:
     """Fill a folder for /data. The vectors have the model's name and size, but are made of words: that takes seconds."""
     path = folder / "cortex.db"
-    node_files.make_file(path, lambda app: fixture.store(app, corpus.facts(FACTS)))
+    node_files.make_file(path, lambda app: fixture.store(app, corpus.generate_facts(FACTS)))
     embedder = WordEmbedder(model_files.DIMENSION)
     embedder.name = model_files.VERSION
-    with fixture.meant(path, embedder) as app:
-        assert 0 == fixture.go(app, lambda app: app.call(EmbedFacts())).pending
+    with fixture.open_with_embedder(path, embedder) as app:
+        assert 0 == fixture.run_in_loop(app, lambda app: app.call(EmbedFacts())).pending
 
 
 def limit_memory(megabytes: int) -> list[str]:
@@ -49,7 +49,7 @@ def create_on_copy(podman: Podman, image: str, data: Path, *options: str) -> Ite
         shutil.copytree(data, folder, dirs_exist_ok=True)
         podman.run_tool("chown", "-R", f"{USER_ID}:{USER_ID}", folder)
         with podman.create(image, f"--volume={folder}:/data", *options) as container:
-            container.key = node_files.key_of(data / "cortex.db")
+            container.key = node_files.read_api_key(data / "cortex.db")
             yield container
 
 

@@ -30,12 +30,14 @@ def use_device(device: Container, mode: str) -> None:
 
     def ask(question: str) -> None:
         assert mode == device.request("POST", "/v1/search", query=question, all_projects=True)["mode"]
-        device.request("POST", "/v1/recall", query=question, project=corpus.project(0))
+        device.request("POST", "/v1/recall", query=question, project=corpus.make_project_name(0))
         fact = device.request("POST", "/v1/facts", content=f"Somebody asked about {question}")["id"]
         device.request("POST", f"/v1/facts/{fact}/votes", vote=1)
         assert "Somebody asked" in device.call_tool("cortex_search", query=question)
 
-    questions = corpus.queries(100, [fact.content for fact in corpus.facts(1000)]) + corpus.frequent_queries(20)
+    questions = corpus.generate_queries(
+        100, [fact.content for fact in corpus.generate_facts(1000)]
+    ) + corpus.generate_frequent_queries(20)
     with ThreadPoolExecutor(CLIENTS) as clients:
         list(clients.map(ask, questions))
 

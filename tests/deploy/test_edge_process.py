@@ -10,7 +10,7 @@ import httpx2
 import pytest
 
 import cortex
-from cortex.base.system.process_memory import container_room_mb
+from cortex.base.system.process_memory import measure_container_free_mb
 from cortex.bench import corpus, fixture
 from cortex.bench.cluster.local_node import reserve_port
 from cortex.errors import CortexError
@@ -66,7 +66,7 @@ def test_a_device_verifies_in_the_background_without_a_second_process(
 ) -> None:
     monkeypatch.delattr(runner, "in_worker")
     with fixture.open_throwaway(tmp_path / "device.db", edge_mode="on") as app:
-        asyncio.run(fixture.store(app, corpus.facts(3)))
+        asyncio.run(fixture.store(app, corpus.generate_facts(3)))
         task = run.build_task(app.context, VerificationTask, incremental=False, nice=10)
 
         assert asyncio.run(run.verify_transactions(app.context, task)).ok
@@ -83,7 +83,7 @@ def test_free_container_memory_ignores_the_page_cache(
     (tmp_path / file).write_text(f"{limit}\n")
     (tmp_path / file).with_name("memory.stat").write_text(f"file {20 << 20}\nanon {100 << 20}\ntotal_rss {90 << 20}\n")
 
-    assert room == container_room_mb(tmp_path)
+    assert room == measure_container_free_mb(tmp_path)
 
 
 def test_a_hub_without_a_key_is_refused(tmp_path: Path, shared_node: Node) -> None:

@@ -13,7 +13,7 @@ from tests.ops.living import PROJECTS, Life
 
 from cortex.backup.mirror import commands
 from cortex.backup.restore_database import restore
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.requests import CastVote, ForgetFact, RetractFact, ReviseFact, ShowFact
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -160,7 +160,7 @@ def test_a_restored_memory_is_noticed(opening: Opening, mirror: Mirror, tmp_path
     if by_hand:
         shutil.copy(backup, memory.path)
     else:
-        restore(memory.app.context.settings, backup, silent)
+        restore(memory.app.context.settings, backup, ignore_progress)
     opening().store("later")
 
     notes = mirror.run("sync")["notes"]

@@ -28,7 +28,7 @@ from cortex import settings
 from cortex.backup import archive
 from cortex.backup.storage.folder import FolderStorage
 from cortex.base import times
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.base.system import file_lock
 from cortex.code.workspaces.jobs import IndexCode
 from cortex.errors import Conflict, Unavailable
@@ -331,7 +331,9 @@ def test_two_backups_at_once_take_turns(folder, monkeypatch):
     monkeypatch.setattr(file_lock, "LOCK_SECONDS", 120)
 
     with ThreadPoolExecutor() as pool:
-        backups = [*pool.map(lambda _: maintenance.back_up_all(settings.load(), folder, PASSPHRASE, silent), "ab")]
+        backups = [
+            *pool.map(lambda _: maintenance.back_up_all(settings.load(), folder, PASSPHRASE, ignore_progress), "ab")
+        ]
 
     assert ["000001", "000002"] == sorted(Path(backup.path).name.split("-")[1] for backup in backups)
 

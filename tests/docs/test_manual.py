@@ -32,7 +32,7 @@ from pathlib import Path
 import click
 import pytest
 
-from cortex.cli.command_tree import root
+from cortex.cli.command_tree import build_root
 from local_model import FOLDER as MODEL_FOLDER
 from local_model import needs_model
 
@@ -206,7 +206,7 @@ def strip_launcher(words: list[str]) -> list[str] | None:
     if words[:1] == ["cortex"]:
         return words[1:]
     # After another program, `cortex` may also be the name of a user, a service or an image.
-    commands = root().list_commands(click.Context(root()))
+    commands = build_root().list_commands(click.Context(build_root()))
     if words and words[0] in ("sudo", "ssh", "docker", "podman", "kubectl", "env"):
         for index, word in enumerate(words[:-1]):
             if Path(word).name == "cortex" and words[index + 1] in commands:
@@ -216,7 +216,7 @@ def strip_launcher(words: list[str]) -> list[str] | None:
 
 def find_unknown_word(arguments: list[str]) -> str | None:
     """Return the first command or option that the command line does not have."""
-    command: click.Command = root()
+    command: click.Command = build_root()
     words = iter(arguments)
     for word in words:
         context = click.Context(command, **command.context_settings)

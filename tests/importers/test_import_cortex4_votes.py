@@ -21,7 +21,7 @@ from cortex.errors import Corrupt, CortexError, Invalid, NotFound
 from cortex.importers import readers
 from cortex.importers.cortex4 import hash_chains
 from cortex.importers.cortex4 import votes as cortex4_votes
-from cortex.importers.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, reason_of
+from cortex.importers.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, format_reason
 from cortex.importers.items import Item, Skip
 
 FACTS = """
@@ -270,7 +270,7 @@ def test_agent_names_are_sanitized_and_stay_distinct(path: Path) -> None:
 
 @given(st.lists(st.one_of(st.text(max_size=70), st.sampled_from(["a", "a-2", "a b", "A", "x" * 64, "x" * 65]))))
 def test_no_two_agents_get_one_name(olds: list[str]) -> None:
-    names = cortex4_votes._named(olds)
+    names = cortex4_votes._assign_names(olds)
 
     assert len(olds) == len(set(names)) == len(names)
     assert all(cortex4_votes._FIT.fullmatch(name) for name in names)
@@ -354,10 +354,10 @@ def test_reason_includes_date_and_cause_within_the_size_limit() -> None:
         fact=1, agent="a", vote=1, at="2025-11-02T10:00:00.500000Z", reason="é" * 9000, table="consensus_votes"
     )
 
-    assert "imported vote of 2025-11-02T10:00:00Z: seen" == reason_of(vote)
-    assert "imported vote" == reason_of(bare)
-    assert reason_of(long).startswith("imported vote of 2025-11-02T10:00:00.500000Z: éé")
-    assert limits.REASON_BYTES_MAX - 1 <= len(reason_of(long).encode()) <= limits.REASON_BYTES_MAX
+    assert "imported vote of 2025-11-02T10:00:00Z: seen" == format_reason(vote)
+    assert "imported vote" == format_reason(bare)
+    assert format_reason(long).startswith("imported vote of 2025-11-02T10:00:00.500000Z: éé")
+    assert limits.REASON_BYTES_MAX - 1 <= len(format_reason(long).encode()) <= limits.REASON_BYTES_MAX
 
 
 @pytest.mark.parametrize("form", TX_FORMS)

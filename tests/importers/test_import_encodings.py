@@ -30,7 +30,7 @@ def test_a_sample_reads_alike_in_each_encoding_and_line_end(tmp_path: Path, form
 
             assert form == detect(path)
             assert contents == [item.content for item in found]
-            assert times.canonical(NOON) == found[0].valid_from
+            assert times.to_stored(NOON) == found[0].valid_from
 
 
 @pytest.mark.parametrize(

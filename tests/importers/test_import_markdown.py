@@ -114,7 +114,7 @@ def test_many_equal_headings_take_linear_time(tmp_path: Path) -> None:
     ],
 )
 def test_slugs_look_like_anchors_on_github(heading: str, expected: str) -> None:
-    assert expected == sections.slug(heading)
+    assert expected == sections.slugify(heading)
 
 
 FRONT = """\

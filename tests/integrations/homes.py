@@ -74,10 +74,10 @@ class Home:
         told = {"cwd": str(self.work), "session_id": "1", "transcript_path": "", **told}
         with (
             mock.patch.dict(os.environ, self.environ, clear=True),
-            mock.patch.object(command, "_standard_input", json.dumps(told).encode),
+            mock.patch.object(command, "_read_standard_input", json.dumps(told).encode),
             mock.patch.object(background, "start_command"),
         ):
-            return "".join(command._answer([host, event, *options]))
+            return "".join(command._handle_event([host, event, *options]))
 
     def end_session(self, *lines: dict[str, Any], session: str = "1") -> None:
         """End and save a session of Claude Code with this transcript."""

@@ -14,9 +14,9 @@ from tests.mcp.client import Client, spawned
 import cortex
 from cortex import settings
 from cortex.base import token_count
-from cortex.integrations.clients import agent_name
+from cortex.integrations.clients import get_agent_name
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.activity.shown import can_tell, list_shown
+from cortex.memory.activity.shown import has_complete_record, list_shown
 from cortex.ops.activity.model import AgentSession
 from cortex.ops.facts.write import ForgetFact
 from nodes import Node
@@ -24,14 +24,14 @@ from nodes import Node
 INVOICES = "Invoices are sent on the third day of each month"
 QUEUE = "The quokka queue retries five times before it gives up"
 PROMPT = "why does the quokka queue give up, zebrafish?"
-AGENT = agent_name("claude-code")
+AGENT = get_agent_name("claude-code")
 
 
 @contextmanager
 def connect(home: Home, client: str = "claude-code", **variables: str) -> Iterator[Client]:
     """The MCP server of a client, as `install` sets it up."""
     own = {name: value for name, value in home.environ.items() if name.startswith("CORTEX_")}
-    own = {"CORTEX_DB": str(home.own / "cortex.db"), "CORTEX_AGENT": agent_name(client), **own, **variables}
+    own = {"CORTEX_DB": str(home.own / "cortex.db"), "CORTEX_AGENT": get_agent_name(client), **own, **variables}
     with spawned(home.folder, **own) as server:
         server.initialize(client)
         yield server
@@ -197,7 +197,10 @@ def test_no_keep_clears_the_record_and_reaches_the_server(home: Home) -> None:
     assert INVOICES in home.answer("claude-code", "SessionStart", "--no-keep", session_id="3")
 
     assert ["codex"] == [session.client for session in list_sessions(home)]
-    assert (False, True) == (can_tell(load(home), AGENT), can_tell(load(home), agent_name("codex")))
+    assert (False, True) == (
+        has_complete_record(load(home), AGENT),
+        has_complete_record(load(home), get_agent_name("codex")),
+    )
     assert "claude-code: installed, last used" in home.run("status").splitlines()[0]
 
     assert 0 == run(home, "install", "--client", "claude-code", "--hooks").returncode
@@ -246,7 +249,7 @@ def test_named_agent_inherits_the_facts_shown_to_its_client(home: Home) -> None:
     with connect(home, CORTEX_AGENT="builder") as server:
         server.text("cortex_search", {"query": "zebrafish"})
 
-    shown = [list_shown(load(home), agent, [briefed, other]) for agent in (AGENT, "builder", agent_name("codex"))]
+    shown = [list_shown(load(home), agent, [briefed, other]) for agent in (AGENT, "builder", get_agent_name("codex"))]
 
     assert [{briefed}, {briefed}, set()] == shown
 
@@ -259,7 +262,11 @@ def test_unwritable_record_causes_no_failure(home: Home) -> None:
     with connect(home) as server:
         assert INVOICES in server.text("cortex_search", {"query": "invoices"})
 
-    assert ("", False, {"x"}) == (home.trouble(), can_tell(load(home), AGENT), list_shown(load(home), AGENT, ["x"]))
+    assert ("", False, {"x"}) == (
+        home.trouble(),
+        has_complete_record(load(home), AGENT),
+        list_shown(load(home), AGENT, ["x"]),
+    )
     assert "facts" in home.run("status")
 
 
@@ -292,7 +299,7 @@ def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, 
     on_node = settings.load(flags={"db": str(shared_node.db)}, environ={"HOME": str(home.folder)})
     with cortex.open(shared_node.url, key=key, project=project, home=home.own, agent=agent) as memory:
         fact = memory.store(INVOICES)
-        assert can_tell(on_node, agent)
+        assert has_complete_record(on_node, agent)
         home.answer("claude-code", "SessionStart")
         with connect(home, CORTEX_AGENT=agent) as server:
             server.text("cortex_search", {"query": "invoices"})
@@ -300,7 +307,7 @@ def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, 
         (session,) = memory.activity(full=True).sessions
         assert [("briefing", [INVOICES], []), ("cortex_search", [INVOICES], [])] == outline(session)
         assert [session] == memory.activity(session.id).sessions
-        assert ({fact.id}, False) == (list_shown(on_node, agent, [fact.id]), can_tell(on_node, agent))
+        assert ({fact.id}, False) == (list_shown(on_node, agent, [fact.id]), has_complete_record(on_node, agent))
 
         home.answer("claude-code", "SessionStart", "--no-keep", session_id="2")
         with connect(home, CORTEX_AGENT=agent) as server:

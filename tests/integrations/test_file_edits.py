@@ -35,9 +35,9 @@ JSON_HOSTS = [host for host in HOSTS if host.servers.form != "toml"]
 def test_edit_is_reversible(text: str, host: ClientProgram, hooks: bool) -> None:
     path = Path("settings.json")
     edit = (
-        hooks_entry.hooks_edit(host, path, LAUNCH)
+        hooks_entry.build_hooks_edit(host, path, LAUNCH)
         if hooks and host.hooks
-        else mcp_entry.server_edit(host, path, LAUNCH)
+        else mcp_entry.build_server_edit(host, path, LAUNCH)
     )
     try:
         after = edit.put(text)

@@ -42,8 +42,8 @@ def hook(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hook]:
 
     def answer(host: str, event: str, **fields: Any) -> str:
         said = {"cwd": str(shop.root), "session_id": str(shop.root), "transcript_path": "", **fields}
-        monkeypatch.setattr(command, "_standard_input", lambda: json.dumps(said).encode())
-        return "".join(command._answer([host, event, "--no-keep", "--code"]))
+        monkeypatch.setattr(command, "_read_standard_input", lambda: json.dumps(said).encode())
+        return "".join(command._handle_event([host, event, "--no-keep", "--code"]))
 
     yield answer
     assert [] == error_log.read_lines(shop.home.settings.home)

@@ -14,7 +14,7 @@ from cortex.integrations.hooks import events
 def test_every_installed_event_has_an_action() -> None:
     asked = {event for host in HOSTS for event in host.events}
 
-    assert set() == {event for event in asked if events.action_for(event) is None}
+    assert set() == {event for event in asked if events.get_action(event) is None}
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ def fire(home: Home, event: str = "UserPromptSubmit", host: str = "codex", **fie
     said = {"cwd": str(home.work), "session_id": "1", "transcript_path": "", "prompt": PROMPT, **fields}
     stdin = io.TextIOWrapper(io.BytesIO(json.dumps(said).encode()))
     with mock.patch.dict(os.environ, home.environ, clear=True), mock.patch("sys.stdin", stdin):
-        return "".join(command._answer([host, event, "--no-keep"]))
+        return "".join(command._handle_event([host, event, "--no-keep"]))
 
 
 def write(home: Home, name: str, text: str) -> None:

@@ -186,7 +186,7 @@ def test_rule_stays_on_the_client_of_a_node(home: Home) -> None:
 def test_rule_outlasts_the_queues_expiry_and_counts_as_stuck(home: Home) -> None:
     prompt(home, RULE)
     assert 0 == save_queue.count_stuck_rules(home.own)
-    for path in save_queue.queued_paths(home.own):
+    for path in save_queue.list_queued_paths(home.own):
         os.utime(path, (0, 0))
 
     assert 1 == save_queue.count_stuck_rules(home.own)

@@ -27,7 +27,7 @@ def shown(client: str, scope: Scope) -> str:
     launch = LaunchCommand(("/opt/cortex/bin/python", "-P", "-m", "cortex"), f"{client}@laptop")
     more = client != "claude-desktop"
     parts = []
-    for edit in installation.install_edits(BY_NAME[client], scope, GROUND, launch, hooks=more, skill=more):
+    for edit in installation.list_install_edits(BY_NAME[client], scope, GROUND, launch, hooks=more, skill=more):
         text = edit.put("")
         parts.append(
             f"== {edit.path}\n{text.partition('# Project memory')[0] if edit.path.suffix in {'.md', '.mdc'} else text}"
@@ -53,7 +53,7 @@ def test_each_client_config_matches_its_golden_file(client: str, scope: Scope) -
     ],
 )
 def test_config_paths_follow_the_platform(client: str, system: str, environ: dict[str, str], path: str) -> None:
-    found = config_paths.files_to_write(
+    found = config_paths.choose_files_to_write(
         BY_NAME[client].servers.files, "user", MachinePaths(HOME, PROJECT, environ, system)
     )
 
@@ -64,7 +64,7 @@ def test_a_claude_desktop_from_the_store_reads_its_own_folder(tmp_path: Path) ->
     roaming = tmp_path / "AppData/Local/Packages/Claude_pzs8sxrjxfjjc/LocalCache/Roaming"
     roaming.mkdir(parents=True)
 
-    found = config_paths.files_to_write(
+    found = config_paths.choose_files_to_write(
         BY_NAME["claude-desktop"].servers.files, "user", MachinePaths(tmp_path, tmp_path, {}, "win32")
     )
 
@@ -75,7 +75,7 @@ def test_both_windsurf_agents_are_configured_if_both_exist(tmp_path: Path) -> No
     for name in (".config/devin", ".codeium/windsurf"):
         (tmp_path / name).mkdir(parents=True)
 
-    found = config_paths.files_to_write(
+    found = config_paths.choose_files_to_write(
         BY_NAME["windsurf"].servers.files, "user", MachinePaths(tmp_path, tmp_path, {}, "linux")
     )
 
@@ -89,13 +89,13 @@ def test_project_symlink_cannot_reach_user_files(tmp_path: Path) -> None:
     ground = MachinePaths(tmp_path, project, {}, "linux")
 
     with pytest.raises(Forbidden, match="leads out of the project"):
-        installation.install_edits(
+        installation.list_install_edits(
             BY_NAME["cursor"], "project", ground, LaunchCommand(("python",), "a"), hooks=True, skill=False
         )
 
 
 def test_section_is_updated_in_place() -> None:
-    edit = rules_text.rules(Path("AGENTS.md"))
+    edit = rules_text.build_rules_edit(Path("AGENTS.md"))
     whole = edit.put("# Ours\n")
     old = whole.replace("Project memory", "An older text") + "\n# Theirs\n"
 
@@ -106,7 +106,7 @@ def test_section_is_updated_in_place() -> None:
 def test_windows_hook_command_is_quoted_for_its_shells() -> None:
     launch = LaunchCommand(("C:\\Program Files\\Python\\python.exe", "-P", "-m", "cortex"), "a")
 
-    text = hooks_entry.hooks_edit(BY_NAME["codex"], Path("hooks.json"), launch).put("")
+    text = hooks_entry.build_hooks_edit(BY_NAME["codex"], Path("hooks.json"), launch).put("")
 
     line = json.loads(text)["hooks"]["Stop"][0]["hooks"][0]["command"]
     assert '"C:/Program Files/Python/python.exe" -P -m cortex hook codex Stop' == line

@@ -8,7 +8,7 @@ from pathlib import Path
 from cortex import verify
 from cortex.bench.month.client import SimulatedClient
 from cortex.bench.month.processes import SimulatedUser
-from cortex.integrations.clients import agent_name
+from cortex.integrations.clients import get_agent_name
 
 ECHOED = "The staging database is reset every Sunday"
 CONFIRMED = "Invoices are sent on the 3rd of each month"
@@ -52,8 +52,8 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
     assert tallies[CONFIRMED]["verdict"] == "verified"
     assert {vote["agent"]: vote["level"] for vote in tallies[CONFIRMED]["votes"]} == {
         "ana": "trusted",
-        agent_name("claude-code"): "standard",
-        agent_name("codex"): "standard",
+        get_agent_name("claude-code"): "standard",
+        get_agent_name("codex"): "standard",
     }
 
     assert "chain valid (4 votes" in run("vote-ledger", "verify")

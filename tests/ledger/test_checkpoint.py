@@ -49,7 +49,7 @@ def test_published_checkpoint_is_parsed() -> None:
     assert ("example.com/behind-the-sofa", 20852163) == (head.origin, head.size)
     assert "0ac5186a91863e8e1d90c808014aa89bf5da8e3ee1d9f07630f0378f68f1ab62" == head.root.hex()
     assert ["example.com/behind-the-sofa"] == [line.name for line in signatures]
-    assert note.startswith(checkpoint.body(head))
+    assert note.startswith(checkpoint.format_body(head))
 
 
 @pytest.mark.parametrize("cut", range(len(VKEY)))

@@ -68,17 +68,17 @@ def test_time_above_the_maximum_is_corrupt() -> None:
     raw = WITNESS.key.key_id + b"\xff" * 8 + b"\0" * 64
 
     with pytest.raises(Corrupt, match="second"):
-        cosignature.cosigned_at(f"{NOTE}— {WITNESS.name} {base64.b64encode(raw).decode()}\n", WITNESS.vkey)
+        cosignature.find_cosignature_time(f"{NOTE}— {WITNESS.name} {base64.b64encode(raw).decode()}\n", WITNESS.vkey)
 
 
 def test_missing_and_invalid_cosignatures_are_distinguished() -> None:
     other = WitnessSigner("other.example", b"\x03" * 32)
 
-    assert None is cosignature.cosigned_at(COSIGNED, other.vkey)
+    assert None is cosignature.find_cosignature_time(COSIGNED, other.vkey)
     with pytest.raises(Corrupt, match=r"no cosignature by other\.example"):
         cosignature.verify_cosignature(COSIGNED, other.vkey)
     with pytest.raises(Corrupt, match="bad signature"):
-        cosignature.cosigned_at(COSIGNED.replace("\n7\n", "\n8\n"), WITNESS.vkey)
+        cosignature.find_cosignature_time(COSIGNED.replace("\n7\n", "\n8\n"), WITNESS.vkey)
 
 
 def test_first_of_several_cosignatures_counts_and_all_must_be_valid() -> None:
@@ -98,7 +98,7 @@ def test_log_and_witness_keys_are_not_interchangeable() -> None:
     with pytest.raises(Invalid, match="not an Ed25519 log key"):
         checkpoint.parse_vkey(WITNESS.vkey)
     assert WITNESS.key == cosignature.parse_witness_vkey(WITNESS.vkey)
-    assert None is cosignature.cosigned_at(checkpoint.sign_text(BODY, log_of_same_seed), WITNESS.vkey)
+    assert None is cosignature.find_cosignature_time(checkpoint.sign_text(BODY, log_of_same_seed), WITNESS.vkey)
 
 
 def test_witness_hides_its_seed_and_requires_a_valid_name() -> None:

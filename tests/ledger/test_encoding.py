@@ -60,7 +60,7 @@ def leaves(draw: st.DrawFn) -> dict[str, Any]:
 
 
 def test_leaf_encodes_to_known_bytes() -> None:
-    encoded = encoding.leaf(**LEAF)
+    encoded = encoding.encode_new_leaf(**LEAF)
 
     expected = (
         '{"actor":"agent:ada","batch":5,"batch_n":2,"digest":"' + "ab" * 32 + '","idx":6,"kind":"fact","parent":null,'
@@ -72,7 +72,7 @@ def test_leaf_encodes_to_known_bytes() -> None:
 
 @given(leaves())
 def test_both_encoders_match_rfc8785_and_round_trip(fields: dict[str, Any]) -> None:
-    checked = encoding.leaf(**fields)
+    checked = encoding.encode_new_leaf(**fields)
     fast = encoding.encode(tuple(fields[name] for name in sorted(fields)))  # type: ignore[arg-type]
 
     assert rfc8785.dumps(fields) == checked
@@ -119,16 +119,16 @@ def test_fast_encoder_matches_rfc8785_for_any_text(text: str) -> None:
 )
 def test_a_leaf_outside_the_profile_is_refused(name: str, value: object) -> None:
     with pytest.raises(Invalid):
-        encoding.leaf(**{**LEAF, name: value})
+        encoding.encode_new_leaf(**{**LEAF, name: value})
 
 
 def test_leaf_too_large_for_a_bundle_line_is_refused() -> None:
     with pytest.raises(TooLarge, match="BUNDLE_LINE_BYTES_MAX"):
-        encoding.leaf(**{**LEAF, "subject": "x" * limits.BUNDLE_LINE_BYTES_MAX})
+        encoding.encode_new_leaf(**{**LEAF, "subject": "x" * limits.BUNDLE_LINE_BYTES_MAX})
 
 
 def changed_forms() -> list[bytes]:
-    line = encoding.leaf(**LEAF)
+    line = encoding.encode_new_leaf(**LEAF)
     return [
         b"",
         line + b"\n",
@@ -162,7 +162,7 @@ def test_non_canonical_line_is_refused(line: bytes) -> None:
 
 @given(st.data())
 def test_a_mutated_line_is_refused_or_is_canonical_itself(data: st.DataObject) -> None:
-    line = bytearray(encoding.leaf(**LEAF))
+    line = bytearray(encoding.encode_new_leaf(**LEAF))
     for _ in range(data.draw(st.integers(1, 3))):
         at = data.draw(st.integers(0, len(line) - 1))
         line[at : at + data.draw(st.integers(0, 3))] = data.draw(st.binary(max_size=3))
@@ -184,13 +184,13 @@ def test_arbitrary_bytes_parse_or_raise_invalid(line: bytes) -> None:
 
 
 def test_the_first_link_is_the_hash_of_the_origin() -> None:
-    assert hashlib.sha256(b"cortex/transactions/a/b").hexdigest() == encoding.origin_link("cortex/transactions/a/b")
+    assert hashlib.sha256(b"cortex/transactions/a/b").hexdigest() == encoding.hash_origin("cortex/transactions/a/b")
 
 
 def test_digest_is_the_hmac_of_length_prefixed_fields() -> None:
     fields = ("né\n", "", None, None, None, "{}", None, None, None, None, "7")
 
-    digest = encoding.fact_digest(b"salt", fields)
+    digest = encoding.compute_fact_digest(b"salt", fields)
 
     null = b"\xff" * 8
     text = b"cortex-fact/v1\n" + b"\0" * 7 + b"\x04n\xc3\xa9\n" + b"\0" * 8 + null * 3 + b"\0" * 7 + b"\x02{}"
@@ -205,7 +205,7 @@ FACTS = st.tuples(*[st.none() | st.text(st.sampled_from("ab\x00"), max_size=3)] 
 def test_two_facts_share_a_digest_only_if_they_are_the_same(
     one: tuple[str | None, ...], two: tuple[str | None, ...]
 ) -> None:
-    same = encoding.fact_digest(b"s", one) == encoding.fact_digest(b"s", two)
+    same = encoding.compute_fact_digest(b"s", one) == encoding.compute_fact_digest(b"s", two)
 
     assert (one == two) == same
 
@@ -213,4 +213,4 @@ def test_two_facts_share_a_digest_only_if_they_are_the_same(
 @pytest.mark.parametrize("fields", [("x",) * 10, ("x",) * 12, ("\ud800", *[None] * 10)])
 def test_digest_requires_exactly_the_fact_fields(fields: tuple[str | None, ...]) -> None:
     with pytest.raises(Invalid):
-        encoding.fact_digest(b"salt", fields)
+        encoding.compute_fact_digest(b"salt", fields)

@@ -56,10 +56,10 @@ SYMBOLS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 def log(size: int) -> tuple[list[bytes], list[str]]:
     """The leaves of a small log, and the notes at its half and its end."""
     lines: list[bytes] = []
-    prev = encoding.origin_link(SIGNER.name)
+    prev = encoding.hash_origin(SIGNER.name)
     for idx in range(size):
         lines.append(
-            encoding.leaf(
+            encoding.encode_new_leaf(
                 actor='agent:ada "ä" \\',
                 batch=idx,
                 batch_n=1,
@@ -74,21 +74,21 @@ def log(size: int) -> tuple[list[bytes], list[str]]:
                 ts=f"2026-03-01T09:00:0{idx}.000000Z",
             )
         )
-        prev = merkle.leaf_hash(lines[-1]).hex()
+        prev = merkle.hash_leaf(lines[-1]).hex()
     return lines, [checkpoint.sign(head(lines[:at]), SIGNER) for at in (size // 2, size)]
 
 
 def head(lines: list[bytes]) -> Checkpoint:
-    return Checkpoint(SIGNER.name, len(lines), merkle.root(map(merkle.leaf_hash, lines)))
+    return Checkpoint(SIGNER.name, len(lines), merkle.compute_root(map(merkle.hash_leaf, lines)))
 
 
 def get(level: int, index: int) -> bytes:
-    return merkle.root(map(merkle.leaf_hash, LEAVES[index << level : index + 1 << level]))
+    return merkle.compute_root(map(merkle.hash_leaf, LEAVES[index << level : index + 1 << level]))
 
 
 LEAVES, NOTES = log(6)
 COSIGNED = NOTES[1] + checkpoint.sign(head(LEAVES), WITNESS).splitlines(keepends=True)[-1]
-PROOF = proof.encode(Proof(2, tuple(merkle.inclusion_proof(2, 6, get)), COSIGNED, b"more"))
+PROOF = proof.encode(Proof(2, tuple(merkle.build_inclusion_proof(2, 6, get)), COSIGNED, b"more"))
 FIRST_PROOF = proof.encode(Proof(0, (), checkpoint.sign(head(LEAVES[:1]), SIGNER)))
 
 
@@ -162,7 +162,7 @@ def ours_of_note(text: str) -> tuple[object, ...] | None:
     raws = [checkpoint.encode_base64(line.key_id + line.signature) for line in signatures]
     again = "".join(f"— {line.name} {raw}\n" for line, raw in zip(signatures, raws, strict=True))
     extensions = checkpoint.split_note(text)[0].split("\n", 3)[3]
-    assert text == f"{checkpoint.body(found)}{extensions}\n{again}", "what is read is written the same"
+    assert text == f"{checkpoint.format_body(found)}{extensions}\n{again}", "what is read is written the same"
     return found.origin, found.size, found.root, [(line.name, line.key_id, line.signature) for line in signatures]
 
 
@@ -222,8 +222,8 @@ def theirs_of_proof(text: str) -> tuple[object, ...] | None:
         return None
     try:
         verify.parse_note(matched[4])
-        extra = verify._unbase64(matched[1] or "")
-        hashes = tuple(verify._unbase64(part) for part in matched[3].split())
+        extra = verify._decode_base64(matched[1] or "")
+        hashes = tuple(verify._decode_base64(part) for part in matched[3].split())
     except ValueError:
         return None
     return int(matched[2]), hashes, matched[4], extra
@@ -249,7 +249,7 @@ def test_both_parsers_agree_on_proofs(text: str) -> None:
 @given(changed(PROOF))
 def test_mutated_proof_never_verifies_for_another_index(text: str) -> None:
     try:
-        index, found = proof.verify(text, merkle.leaf_hash(LEAVES[2]), [SIGNER.vkey])
+        index, found = proof.verify(text, merkle.hash_leaf(LEAVES[2]), [SIGNER.vkey])
     except Corrupt:
         return
 
@@ -259,7 +259,7 @@ def test_mutated_proof_never_verifies_for_another_index(text: str) -> None:
 def both_of_leaf(line: bytes) -> tuple[bool, bool]:
     try:
         fields = encoding.parse_leaf(line)
-        assert line == encoding.leaf(**fields)
+        assert line == encoding.encode_new_leaf(**fields)
         if fields["kind"] == "origin":
             checkpoint.parse_vkey(fields["subject"] or "")  # verify.py has no other place to take a key from
         ours = True
@@ -379,7 +379,7 @@ def said_by(text: str) -> bool:
     """Whether a document that was found valid has our leaves under our checkpoint."""
     read = json.loads(text)
     if read["format"] == "cortex-proof/v1":
-        index, found = proof.verify(read["proof"], merkle.leaf_hash(read["leaf"].encode()), [SIGNER.vkey])
+        index, found = proof.verify(read["proof"], merkle.hash_leaf(read["leaf"].encode()), [SIGNER.vkey])
         return (2, head(LEAVES), LEAVES[2]) == (index, found, read["leaf"].encode())
     return [line.encode() for line in read["leaves"]] == LEAVES
 

@@ -193,29 +193,29 @@ def subtree(level: int, index: int) -> bytes:
 
 
 def test_both_trees_give_the_published_roots() -> None:
-    leaves = [merkle.leaf_hash(data) for data in CT_LEAVES]
+    leaves = [merkle.hash_leaf(data) for data in CT_LEAVES]
     log = verify._Log(range(1, 9))
     for size, leaf in enumerate(leaves):
-        merkle.range_append(log.range, size, leaf)
+        merkle.append_to_range(log.range, size, leaf)
 
-        assert CT_ROOTS[size] == merkle.root(leaves[: size + 1]).hex()
-        assert CT_ROOTS[size] == merkle.range_root(log.range, size + 1).hex()
+        assert CT_ROOTS[size] == merkle.compute_root(leaves[: size + 1]).hex()
+        assert CT_ROOTS[size] == merkle.compute_range_root(log.range, size + 1).hex()
 
 
 @pytest.mark.parametrize(("index", "size", "path"), CT_INCLUSION)
 def test_published_inclusion_proofs_are_reproduced_and_verified(index: int, size: int, path: list[str]) -> None:
-    leaf, expected = merkle.leaf_hash(CT_LEAVES[index]), bytes.fromhex(CT_ROOTS[size - 1])
+    leaf, expected = merkle.hash_leaf(CT_LEAVES[index]), bytes.fromhex(CT_ROOTS[size - 1])
 
-    made = merkle.inclusion_proof(index, size, subtree)
+    made = merkle.build_inclusion_proof(index, size, subtree)
 
     assert path == [found.hex() for found in made]
     merkle.verify_inclusion(leaf, index, size, made, expected)
-    assert expected == verify._climb(leaf, index, size, made)
+    assert expected == verify._follow_proof(leaf, index, size, made)
 
 
 @pytest.mark.parametrize(("old", "new", "path"), CT_CONSISTENCY)
 def test_published_consistency_proofs_are_reproduced_and_verified(old: int, new: int, path: list[str]) -> None:
-    made = merkle.consistency_proof(old, new, subtree)
+    made = merkle.build_consistency_proof(old, new, subtree)
 
     assert path == [found.hex() for found in made]
     merkle.verify_consistency(old, new, made, *hashes([CT_ROOTS[old - 1], CT_ROOTS[new - 1]]))
@@ -223,8 +223,8 @@ def test_published_consistency_proofs_are_reproduced_and_verified(old: int, new:
 
 @given(st.integers(0, 20), st.integers(0, 20), st.lists(st.sampled_from(hashes(CT_ROOTS)), max_size=6))
 def test_both_verifiers_agree_on_any_proof_path(index: int, size: int, path: list[bytes]) -> None:
-    leaf = merkle.leaf_hash(b"leaf")
-    found = verify._climb(leaf, index, size, path)
+    leaf = merkle.hash_leaf(b"leaf")
+    found = verify._follow_proof(leaf, index, size, path)
 
     if found is not None:
         merkle.verify_inclusion(leaf, index, size, path, found)
@@ -377,7 +377,7 @@ def test_both_parsers_agree_on_the_specification_checkpoint() -> None:
     read = verify.parse_note(note)
 
     assert (head.origin, head.size, head.root) == read[:3]
-    assert checkpoint.body(head).encode() == read.signed
+    assert checkpoint.format_body(head).encode() == read.signed
     assert [(line.name, line.key_id, line.signature) for line in lines] == read.signatures
 
 
@@ -435,7 +435,7 @@ LEAF: dict[str, Any] = {
     ],
 )
 def test_text_encoding_follows_rfc_8785(text: str, written: str) -> None:
-    line = encoding.leaf(**{**LEAF, "subject": text})
+    line = encoding.encode_new_leaf(**{**LEAF, "subject": text})
 
     assert f'"subject":{written},'.encode() in line
     assert rfc8785.dumps({**LEAF, "subject": text}) == line
@@ -454,7 +454,7 @@ OUTSIDE = [
 
 @pytest.mark.parametrize("number", OUTSIDE)
 def test_both_parsers_refuse_numbers_outside_the_profile(number: str) -> None:
-    line = encoding.leaf(**LEAF).replace(b'"idx":6', f'"idx":{number}'.encode())
+    line = encoding.encode_new_leaf(**LEAF).replace(b'"idx":6', f'"idx":{number}'.encode())
 
     assert verify.parse_leaf(line) is None
     with pytest.raises(Invalid):
@@ -463,7 +463,7 @@ def test_both_parsers_refuse_numbers_outside_the_profile(number: str) -> None:
 
 @pytest.mark.parametrize("code", [*range(0x20), *range(0x7F, 0xA0)])
 def test_both_parsers_refuse_control_characters(code: int) -> None:
-    plain = encoding.leaf(**LEAF)
+    plain = encoding.encode_new_leaf(**LEAF)
     for written in (chr(code), f"\\u{code:04x}", json.dumps(chr(code))[1:-1]):
         line = plain.replace(b'"subject":"s"', f'"subject":"s{written}"'.encode())
 
@@ -494,7 +494,7 @@ def test_leaf_encoding_matches_the_rfc8785_library(
         "ts": f"{at.isoformat(timespec='microseconds')}Z",
     }
 
-    line = encoding.leaf(**fields)
+    line = encoding.encode_new_leaf(**fields)
 
     assert rfc8785.dumps(fields) == line
     assert fields == encoding.parse_leaf(line)

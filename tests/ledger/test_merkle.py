@@ -26,7 +26,7 @@ ROOTS = [
     "ddb89be403809e325750d3d263cd78929c2942b7942a34b77e122c9594a74c8c",
     "5dc9da79a70659a9ad559cb701ded9a2ab9d823aad2f4960cfe370eff4604328",
 ]
-LEAVES = [merkle.leaf_hash(b"%d" % number) for number in range(131)]
+LEAVES = [merkle.hash_leaf(b"%d" % number) for number in range(131)]
 
 
 def naive_root(hashes: list[bytes]) -> bytes:
@@ -36,7 +36,7 @@ def naive_root(hashes: list[bytes]) -> bytes:
     split = 1
     while split * 2 < len(hashes):
         split *= 2
-    return merkle.node_hash(naive_root(hashes[:split]), naive_root(hashes[split:]))
+    return merkle.hash_node(naive_root(hashes[:split]), naive_root(hashes[split:]))
 
 
 def nodes_of(hashes: list[bytes]) -> Callable[[int, int], bytes]:
@@ -50,19 +50,19 @@ def complete(hashes: list[bytes], start: int, count: int) -> list[bytes]:
 
 
 def test_the_roots_are_the_published_ones() -> None:
-    hashes = [merkle.leaf_hash(data) for data in INPUTS]
+    hashes = [merkle.hash_leaf(data) for data in INPUTS]
 
-    roots = [merkle.root(hashes[:size]).hex() for size in range(9)]
+    roots = [merkle.compute_root(hashes[:size]).hex() for size in range(9)]
 
     assert ROOTS == roots
 
 
 def test_published_proofs_are_reproduced_and_verified() -> None:
-    hashes = [merkle.leaf_hash(data) for data in INPUTS]
+    hashes = [merkle.hash_leaf(data) for data in INPUTS]
     roots = [bytes.fromhex(text) for text in ROOTS]
 
-    inclusion = merkle.inclusion_proof(5, 8, nodes_of(hashes))
-    consistency = merkle.consistency_proof(6, 8, nodes_of(hashes))
+    inclusion = merkle.build_inclusion_proof(5, 8, nodes_of(hashes))
+    consistency = merkle.build_consistency_proof(6, 8, nodes_of(hashes))
 
     assert [
         "bc1a0643b12e4d2d7c77918f44e0f4f79a838b6cf9ec5b5c283e1f4d88599e6b",
@@ -83,18 +83,18 @@ def test_roots_match_the_definition_and_the_compact_range() -> None:
     for size in range(131):
         expected = naive_root(LEAVES[:size])
 
-        found = (merkle.root(LEAVES[:size]), merkle.range_root(range_, size))
+        found = (merkle.compute_root(LEAVES[:size]), merkle.compute_range_root(range_, size))
 
         assert (expected, expected) == found
         if size < 130:
-            merkle.range_append(range_, size, LEAVES[size])
+            merkle.append_to_range(range_, size, LEAVES[size])
 
 
 def test_append_reports_each_complete_node_once() -> None:
     range_: list[bytes] = []
     told: dict[tuple[int, int], bytes] = {}
     for size in range(130):
-        for level, index, found in merkle.range_append(range_, size, LEAVES[size]):
+        for level, index, found in merkle.append_to_range(range_, size, LEAVES[size]):
             assert (level, index) not in told
             told[level, index] = found
 
@@ -107,7 +107,7 @@ def test_append_reports_each_complete_node_once() -> None:
 def test_every_leaf_of_every_tree_has_a_proof_that_is_accepted(size: int) -> None:
     root, get = naive_root(LEAVES[:size]), nodes_of(LEAVES[:size])
     for index in range(size) if size < 40 or size > 120 else (0, 1, size // 2, size - 1):
-        proof = merkle.inclusion_proof(index, size, get)
+        proof = merkle.build_inclusion_proof(index, size, get)
 
         merkle.verify_inclusion(LEAVES[index], index, size, proof, root)
 
@@ -116,7 +116,7 @@ def test_every_leaf_of_every_tree_has_a_proof_that_is_accepted(size: int) -> Non
 def test_every_tree_is_consistent_with_every_later_tree(size: int) -> None:
     root, get = naive_root(LEAVES[:size]), nodes_of(LEAVES[:size])
     for old in range(1, size + 1) if size < 40 or size > 127 else (1, size // 2, size - 1, size):
-        proof = merkle.consistency_proof(old, size, get)
+        proof = merkle.build_consistency_proof(old, size, get)
 
         merkle.verify_consistency(old, size, proof, naive_root(LEAVES[:old]), root)
 
@@ -126,7 +126,7 @@ def test_a_changed_inclusion_proof_is_refused(data: st.DataObject) -> None:
     size = data.draw(st.integers(1, 70))
     index = data.draw(st.integers(0, size - 1))
     root = naive_root(LEAVES[:size])
-    proof = merkle.inclusion_proof(index, size, nodes_of(LEAVES))
+    proof = merkle.build_inclusion_proof(index, size, nodes_of(LEAVES))
     changed = data.draw(changes(proof, LEAVES[index], index, size, root))
 
     with pytest.raises(Corrupt):
@@ -165,7 +165,7 @@ def test_a_changed_consistency_proof_is_refused(data: st.DataObject) -> None:
     size2 = data.draw(st.integers(2, 70))
     size1 = data.draw(st.integers(1, size2 - 1))
     root1, root2 = naive_root(LEAVES[:size1]), naive_root(LEAVES[:size2])
-    proof = merkle.consistency_proof(size1, size2, nodes_of(LEAVES))
+    proof = merkle.build_consistency_proof(size1, size2, nodes_of(LEAVES))
     other = data.draw(st.binary(min_size=32, max_size=32).filter(lambda found: found not in {*proof, root1, root2}))
     at = data.draw(st.integers(0, len(proof) - 1))
     changed = data.draw(
@@ -190,7 +190,7 @@ def test_a_changed_consistency_proof_is_refused(data: st.DataObject) -> None:
 
 
 def test_doubling_the_last_leaf_changes_the_root() -> None:
-    assert merkle.root(LEAVES[:3]) != merkle.root([*LEAVES[:3], LEAVES[2]])
+    assert merkle.compute_root(LEAVES[:3]) != merkle.compute_root([*LEAVES[:3], LEAVES[2]])
 
 
 def test_equal_sizes_need_equal_roots_and_no_proof() -> None:
@@ -203,29 +203,29 @@ def test_equal_sizes_need_equal_roots_and_no_proof() -> None:
 @pytest.mark.parametrize(("index", "size"), [(0, 0), (3, 3), (-1, 3)])
 def test_proof_for_a_leaf_outside_the_tree_is_refused(index: int, size: int) -> None:
     with pytest.raises(Invalid):
-        merkle.inclusion_proof(index, size, nodes_of(LEAVES))
+        merkle.build_inclusion_proof(index, size, nodes_of(LEAVES))
 
 
 @pytest.mark.parametrize(("old", "new"), [(0, 3), (4, 3), (-1, 3)])
 def test_proof_between_reversed_sizes_is_refused(old: int, new: int) -> None:
     with pytest.raises(Invalid):
-        merkle.consistency_proof(old, new, nodes_of(LEAVES))
+        merkle.build_consistency_proof(old, new, nodes_of(LEAVES))
 
 
 @given(st.integers(0, 130))
 def test_a_stored_range_reads_back_and_fits_only_its_size(size: int) -> None:
     range_: list[bytes] = []
     for at in range(size):
-        merkle.range_append(range_, at, LEAVES[at])
+        merkle.append_to_range(range_, at, LEAVES[at])
 
-    stored = merkle.range_encode(range_)
+    stored = merkle.encode_range(range_)
 
-    assert range_ == merkle.range_decode(stored, size)
+    assert range_ == merkle.decode_range(stored, size)
     for wrong in (stored + b"x", stored + b"x" * 32, stored[:-1] if stored else b"x"):
         with pytest.raises(Corrupt):
-            merkle.range_decode(wrong, size)
+            merkle.decode_range(wrong, size)
 
 
 def test_the_root_of_a_range_of_another_size_is_corrupt() -> None:
     with pytest.raises(Corrupt):
-        merkle.range_root([LEAVES[0]], 3)
+        merkle.compute_range_root([LEAVES[0]], 3)

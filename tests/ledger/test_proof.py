@@ -13,16 +13,16 @@ from cortex.ledger.checkpoint import Checkpoint, Signer
 from cortex.ledger.proof import Proof
 
 SIGNER = Signer("cortex/transactions/a/b", b"\x01" * 32)
-LEAVES = [merkle.leaf_hash(b"%d" % number) for number in range(40)]
+LEAVES = [merkle.hash_leaf(b"%d" % number) for number in range(40)]
 
 
 def get(level: int, index: int) -> bytes:
-    return merkle.root(LEAVES[index << level : index + 1 << level])
+    return merkle.compute_root(LEAVES[index << level : index + 1 << level])
 
 
 def made(index: int, size: int, extra: bytes = b"") -> str:
-    note = checkpoint.sign(Checkpoint(SIGNER.name, size, merkle.root(LEAVES[:size])), SIGNER)
-    return proof.encode(Proof(index, tuple(merkle.inclusion_proof(index, size, get)), note, extra))
+    note = checkpoint.sign(Checkpoint(SIGNER.name, size, merkle.compute_root(LEAVES[:size])), SIGNER)
+    return proof.encode(Proof(index, tuple(merkle.build_inclusion_proof(index, size, get)), note, extra))
 
 
 TEXT = made(5, 8, b"more")
@@ -32,7 +32,7 @@ def test_a_proof_has_the_form_of_the_specification() -> None:
     text = made(2, 3)
 
     sibling = base64.b64encode(get(1, 0)).decode()
-    head = Checkpoint(SIGNER.name, 3, merkle.root(LEAVES[:3]))
+    head = Checkpoint(SIGNER.name, 3, merkle.compute_root(LEAVES[:3]))
     assert f"c2sp.org/tlog-proof@v1\nindex 2\n{sibling}\n\n{checkpoint.sign(head, SIGNER)}" == text
     assert made(2, 3, b"more").startswith("c2sp.org/tlog-proof@v1\nextra bW9yZQ==\nindex 2\n")
     assert made(0, 1).startswith("c2sp.org/tlog-proof@v1\nindex 0\n\ncortex/")
@@ -46,7 +46,7 @@ def test_every_proof_reads_back_and_verifies(data: st.DataObject) -> None:
 
     found = proof.verify(text, LEAVES[index], [SIGNER.vkey], origin=SIGNER.name)
 
-    assert (index, Checkpoint(SIGNER.name, size, merkle.root(LEAVES[:size]))) == found
+    assert (index, Checkpoint(SIGNER.name, size, merkle.compute_root(LEAVES[:size]))) == found
     assert text == proof.encode(proof.parse(text))
 
 

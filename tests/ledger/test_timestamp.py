@@ -86,7 +86,7 @@ class Authority:
         return (self.folder / "answer").read_bytes()
 
     def stamp(self, note: bytes) -> bytes:
-        return self.answer(timestamp.request(note))
+        return self.answer(timestamp.build_request(note))
 
 
 @pytest.fixture(name="authority", scope="module")
@@ -340,12 +340,12 @@ def test_invalid_url_is_refused_and_not_echoed(url: str) -> None:
 
 
 def test_requests_are_unique() -> None:
-    assert timestamp.request(NOTE) != timestamp.request(NOTE)
+    assert timestamp.build_request(NOTE) != timestamp.build_request(NOTE)
 
 
 def test_an_empty_note_is_not_stamped() -> None:
     with pytest.raises(CortexError, match="empty note"):
-        timestamp.request(b"")
+        timestamp.build_request(b"")
 
 
 def test_missing_extra_gives_an_install_hint() -> None:

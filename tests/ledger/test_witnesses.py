@@ -49,15 +49,15 @@ def target(request: pytest.FixtureRequest, tmp_path: Path) -> WitnessTarget:
 
 
 def test_a_witness_remembers_the_last_note_of_each_log(target: WitnessTarget) -> None:
-    assert None is client.last_note(target, ORIGIN)
+    assert None is client.read_last_note(target, ORIGIN)
 
     for size in (0, 1, 5, 8, 8, 13):
         take(target, size)
         take(target, 2, OTHER)
 
-    assert LOG.note(13) == client.last_note(target, ORIGIN)
-    assert OTHER.note(2) == client.last_note(target, OTHER.signer.name)
-    assert None is client.last_note(target, "another")
+    assert LOG.note(13) == client.read_last_note(target, ORIGIN)
+    assert OTHER.note(2) == client.read_last_note(target, OTHER.signer.name)
+    assert None is client.read_last_note(target, "another")
 
 
 @pytest.mark.parametrize(
@@ -69,14 +69,14 @@ def test_conflicting_history_is_refused(target: WitnessTarget, size: int, forked
     with pytest.raises(Conflict, match=code):
         take(target, size, GrowingLog(forked_at=forked_at))
 
-    assert LOG.note(8) == client.last_note(target, ORIGIN)
+    assert LOG.note(8) == client.read_last_note(target, ORIGIN)
     take(target, 9)
 
 
 def test_invalid_checkpoint_is_not_stored(target: WitnessTarget) -> None:
     with pytest.raises(Corrupt):
         client.submit(target, "any text\n", lambda _: [])
-    assert None is client.last_note(target, ORIGIN)
+    assert None is client.read_last_note(target, ORIGIN)
 
 
 def test_largest_concurrent_checkpoint_wins(target: WitnessTarget) -> None:
@@ -92,7 +92,7 @@ def test_largest_concurrent_checkpoint_wins(target: WitnessTarget) -> None:
         taken = list(pool.map(attempt, sizes))
 
     assert any(taken)
-    assert LOG.note(max(size for size, done in zip(sizes, taken, strict=True) if done)) == client.last_note(
+    assert LOG.note(max(size for size, done in zip(sizes, taken, strict=True) if done)) == client.read_last_note(
         target, ORIGIN
     )
 
@@ -125,7 +125,7 @@ def test_truncated_line_is_ignored_and_replaced(notes: Path) -> None:
 
     for cut in (1, len(line) // 2, len(line) - 1):
         notes.write_bytes(whole + line[:cut])
-        assert LOG.note(5) == client.last_note(target, ORIGIN)
+        assert LOG.note(5) == client.read_last_note(target, ORIGIN)
         take(target, 9)
         assert whole + line == notes.read_bytes()
 
@@ -143,7 +143,7 @@ def test_damaged_line_is_reported_and_blocks_appends(notes: Path) -> None:
         damaged = notes.read_bytes() + damage
         notes.write_bytes(damaged)
 
-        for attempt in (lambda: client.last_note(target, ORIGIN), lambda: take(target, 9)):
+        for attempt in (lambda: client.read_last_note(target, ORIGIN), lambda: take(target, 9)):
             with pytest.raises(Corrupt, match="no note"):
                 attempt()
         assert damaged == notes.read_bytes()
@@ -155,14 +155,14 @@ def test_a_line_that_is_too_long_is_not_read(notes: Path) -> None:
         notes.write_bytes(junk)
 
         with pytest.raises(Corrupt, match="too long"):
-            client.last_note(client.parse_target(f"file:{notes}"), ORIGIN)
+            client.read_last_note(client.parse_target(f"file:{notes}"), ORIGIN)
 
 
 def test_the_last_note_is_found_behind_many_of_other_logs(notes: Path) -> None:
     others = "".join(json.dumps({"note": OTHER.note(1)}) + "\n" for _ in range(2_000))
     notes.write_text(notes.read_text() + others)
 
-    assert LOG.note(5) == client.last_note(client.parse_target(f"file:{notes}"), ORIGIN)
+    assert LOG.note(5) == client.read_last_note(client.parse_target(f"file:{notes}"), ORIGIN)
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs pipes and links of POSIX")
@@ -207,7 +207,7 @@ def test_file_over_the_size_limit_refuses_notes(notes: Path) -> None:
     os.truncate(notes, file_witness.WITNESS_FILE_BYTES_MAX + 1)
 
     with pytest.raises(Unavailable, match="more than"):
-        file_witness.last_note(notes, ORIGIN)
+        file_witness.read_last_note(notes, ORIGIN)
 
 
 # Repositories.
@@ -261,7 +261,7 @@ def test_work_tree_is_updated_with_the_commit(repository: Path) -> None:
     told = ["-c", "core.hooksPath=/dev/null", "-c", "commit.gpgsign=false", "-c", "core.fsmonitor=false"]
     who = ["-c", "user.name=me", "-c", "user.email=me@localhost", "-c", "filter.trick.clean=cat"]
     git(repository, *told, *who, "commit", "-qam", "more")
-    assert LOG.note(5) == client.last_note(target, ORIGIN)
+    assert LOG.note(5) == client.read_last_note(target, ORIGIN)
 
 
 def test_outdated_work_tree_is_repaired_by_the_next_commit(repository: Path) -> None:
@@ -367,7 +367,7 @@ def test_client_learns_the_witness_size_then_sends_a_proof() -> None:
     assert [("/w/add-checkpoint", f"old 0\n\n{LOG.note(9)}".encode())] == asked[:1]
     assert [("/w/add-checkpoint", f"old 5\n{proof}\n{LOG.note(9)}".encode())] == asked[1:]
     assert (target, 9, (line(LOG.note(9)).decode(),)) == (given.target, given.size, given.lines)
-    assert None is client.last_note(target, ORIGIN)
+    assert None is client.read_last_note(target, ORIGIN)
 
 
 def test_lines_of_other_keys_are_left_out() -> None:

@@ -24,7 +24,7 @@ from cortex import settings
 from cortex.mcp.transports.authentication import IncomingMessage
 from cortex.mcp.transports.http import McpHttpApp
 from cortex.server import server as serving
-from cortex.server.headers import headers_of
+from cortex.server.headers import decode_headers
 from cortex.server.host_check import HostCheck
 from mcp import types
 
@@ -400,7 +400,7 @@ class Everybody:
     """Lets in whoever calls: the suites have no keys."""
 
     def authenticate(self, scope: Scope) -> IncomingMessage:
-        return IncomingMessage(headers_of(scope["headers"]))
+        return IncomingMessage(decode_headers(scope["headers"]))
 
     def reauthenticate(self, incoming: IncomingMessage) -> None:
         pass
@@ -433,7 +433,7 @@ async def main() -> None:
         HostCheck(Lazy(), CHOSEN),
         CHOSEN,
         listening,
-        lambda: print(serving.url_of(listening, tls=False), flush=True),
+        lambda: print(serving.get_socket_url(listening, tls=False), flush=True),
         ending,
     )
 

@@ -28,7 +28,7 @@ def sdk_answers(*lines: bytes, settings: Settings | None = None) -> list[bytes]:
             message = jsonrpc.read(line)
             assert isinstance(message, JSONRPCRequest)
             await channel.feed(message)
-            await channel.drained()
+            await channel.drain()
         channel.close()
         await serving
         return found

@@ -152,7 +152,7 @@ def test_fitted_result_is_a_prefix_within_the_budget(contents: list[str], most: 
     page = FactPage(facts=[fact(content) for content in contents], next=None)
 
     def fits(part: Any) -> bool:
-        return token_budget.within(msgspec.json.encode(json_schema.plain(part)).decode(), most)
+        return token_budget.is_within_budget(msgspec.json.encode(json_schema.to_plain(part)).decode(), most)
 
     fitted = token_budget.fit(page, fits, most)
 
@@ -173,4 +173,4 @@ def test_result_that_cannot_fit_uses_its_shortest_form() -> None:
 
 @given(st.text(), st.integers(min_value=0, max_value=50))
 def test_fast_budget_check_agrees_with_the_token_count(shown: str, most: int) -> None:
-    assert (token_count.count(shown) <= most) is token_budget.within(shown, most)
+    assert (token_count.count(shown) <= most) is token_budget.is_within_budget(shown, most)

@@ -11,7 +11,7 @@ from cortex.mcp.transports.authentication import IncomingMessage, OpenConnection
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(authentication, "MCP_LOOK_OVER_SECONDS", 0.001)
+    monkeypatch.setattr(authentication, "MCP_KEY_CHECK_SECONDS", 0.001)
 
 
 def test_only_idle_connections_are_closed() -> None:

@@ -28,7 +28,7 @@ def sdk_answer(message: bytes) -> dict[str, Any]:
 
 @pytest.mark.parametrize("version", [*KNOWN_PROTOCOL_VERSIONS, "1999-01-01", "2099-12-31", "", "draft"])
 def test_early_response_matches_the_sdk_for_every_version(version: str) -> None:
-    early = initialize.initialize_reply(line(version))
+    early = initialize.answer_initialize(line(version))
 
     assert early is not None
     assert sdk_answer(line(version)) == json.loads(early)
@@ -42,7 +42,7 @@ def test_early_discover_response_matches_or_defers_to_the_sdk(wrong: dict[str, A
     meta = {f"io.modelcontextprotocol/{name}": value for name, value in about.items()}
     asked = line(method="server/discover", params={"_meta": meta})
 
-    early = initialize.discover_reply(asked)
+    early = initialize.answer_discover(asked)
 
     assert (None if wrong else sdk_answer(asked)) == (early and json.loads(early))
 
@@ -52,7 +52,7 @@ def test_protocol_versions_match_the_sdk() -> None:
 
 
 def test_the_early_answer_is_one_line() -> None:
-    early = initialize.initialize_reply(line())
+    early = initialize.answer_initialize(line())
 
     assert early is not None
     assert early.endswith(b"\n")
@@ -72,7 +72,7 @@ def test_the_early_answer_is_one_line() -> None:
     ],
 )
 def test_common_client_capabilities_get_an_early_response(capabilities: dict[str, Any]) -> None:
-    early = initialize.initialize_reply(line(capabilities=capabilities))
+    early = initialize.answer_initialize(line(capabilities=capabilities))
 
     assert early is not None
     assert sdk_answer(line(capabilities=capabilities)) == json.loads(early)
@@ -103,7 +103,7 @@ def test_common_client_capabilities_get_an_early_response(capabilities: dict[str
     ],
 )
 def test_possibly_invalid_request_is_left_to_the_sdk(message: bytes) -> None:
-    assert initialize.initialize_reply(message) is None
+    assert initialize.answer_initialize(message) is None
 
 
 json_values = st.recursive(
@@ -121,7 +121,7 @@ names = st.sampled_from(["roots", "sampling", "elicitation", "experimental", "ex
 def test_an_early_answer_never_differs_from_the_sdks(version: str, capabilities: Any, request_id: Any) -> None:
     message = line(version, capabilities, id=request_id)
 
-    early = initialize.initialize_reply(message)
+    early = initialize.answer_initialize(message)
 
     assert early is None or sdk_answer(message) == json.loads(early)
 

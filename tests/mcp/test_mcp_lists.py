@@ -43,7 +43,7 @@ def test_list_matches_the_sdk_byte_for_byte(version: str, presets: str, names: s
         message("initialize", 0, INITIALIZE | {"protocolVersion": version}), *asked, settings=chosen
     )
 
-    assert expected == [lists.list_reply(line, chosen) for line in asked]
+    assert expected == [lists.answer_list(line, chosen) for line in asked]
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_every_form_of_list_request_matches_the_sdk(request_id: Any, params: dic
 
     expected = sdk_answers(message("initialize", "first", INITIALIZE), asked, settings=chosen)[1]
 
-    assert expected == lists.list_reply(asked, chosen)
+    assert expected == lists.answer_list(asked, chosen)
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_every_form_of_list_request_matches_the_sdk(request_id: Any, params: dic
     ],
 )  # fmt: skip
 def test_unusual_list_request_is_left_to_the_sdk(line: bytes) -> None:
-    assert lists.list_reply(line, settings.load(environ={})) is None
+    assert lists.answer_list(line, settings.load(environ={})) is None
 
 
 def test_first_responses_avoid_heavy_imports(tmp_path: Path) -> None:
@@ -93,7 +93,7 @@ def test_stateless_list_matches_the_sdk(params: dict[str, Any]) -> None:
 
     _, *expected = sdk_answers(message("server/discover", 0, params), *asked, settings=chosen)
 
-    early = [lists.stateless_list_reply(line, chosen) or b"" for line in asked]
+    early = [lists.answer_stateless_list(line, chosen) or b"" for line in asked]
     assert [*map(json.loads, expected)] == [*map(json.loads, early)]
 
 
@@ -101,7 +101,7 @@ def test_stateless_list_matches_the_sdk(params: dict[str, Any]) -> None:
     "params", [{}, envelope("a", progressToken=None), envelope("a", other=1), envelope("a") | {"cursor": "x"}]
 )
 def test_an_unusual_stateless_request_is_left_to_the_sdk(params: dict[str, Any]) -> None:
-    assert lists.stateless_list_reply(message("tools/list", 1, params), settings.load(environ={})) is None
+    assert lists.answer_stateless_list(message("tools/list", 1, params), settings.load(environ={})) is None
 
 
 def test_first_stateless_responses_avoid_heavy_imports(tmp_path: Path) -> None:
@@ -120,7 +120,7 @@ def test_delayed_list_request_gets_the_same_list(tmp_path: Path) -> None:
 
         late = raw(client, listing)
 
-    assert lists.list_reply(listing, settings.load(environ={})) == late
+    assert lists.answer_list(listing, settings.load(environ={})) == late
 
 
 def test_responses_follow_request_order(tmp_path: Path) -> None:

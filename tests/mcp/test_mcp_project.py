@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from client import START, connected, session
-from cortex.mcp.project import folder_of
+from cortex.mcp.project import parse_folder_uri
 from mcp import types
 
 
@@ -137,4 +137,4 @@ def test_setting_overrides_everything_else(tmp_path: Path) -> None:
     ],
 )
 def test_file_uri_maps_to_a_local_folder(uri: str, folder: Path | None) -> None:
-    assert folder == folder_of(uri)
+    assert folder == parse_folder_uri(uri)

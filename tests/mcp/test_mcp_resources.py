@@ -139,6 +139,6 @@ def test_checkpoint_notifications_require_read_access(memory: Memory, grant: Per
         return memory.app
 
     session = ClientSession(memory.app.context.settings, opened, lambda calling: opened(), ProjectResolver(None), grant)  # type: ignore[arg-type]
-    state = memory._runner.run(resources.state(session, None, "cortex://ledger/checkpoint"))  # type: ignore[arg-type]
+    state = memory._runner.run(resources.read_fingerprint(session, None, "cortex://ledger/checkpoint"))  # type: ignore[arg-type]
 
     assert told == (state is not None)

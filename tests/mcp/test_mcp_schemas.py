@@ -45,15 +45,18 @@ def words(schema: object) -> set[str]:
 
 @pytest.mark.parametrize("operation", TOOLS, ids=lambda operation: operation.name)
 def test_schemas_are_flat_and_valid(operation: Operation) -> None:
-    for schema in (json_schema.of_request(operation.request), json_schema.of_response(operation.response)):
+    for schema in (
+        json_schema.build_request_schema(operation.request),
+        json_schema.build_response_schema(operation.response),
+    ):
         jsonschema.Draft202012Validator.check_schema(schema)
         assert "object" == schema["type"]
         assert set() == words(schema) & {"$ref", "$defs", "anyOf", "oneOf", "allOf", "null", "prefixItems"}
-    assert json_schema.of_request(operation.request)["additionalProperties"] is False
+    assert json_schema.build_request_schema(operation.request)["additionalProperties"] is False
 
 
 def test_nullable_fields_become_optional() -> None:
-    schema = json_schema.of_response(Outer)
+    schema = json_schema.build_response_schema(Outer)
 
     assert ["inner", "many", "pairs", "mixed", "table"] == schema["required"]
     assert {"type": "integer", "minimum": 1, "description": "How many."} == schema["properties"]["maybe"]
@@ -63,7 +66,7 @@ def test_nullable_fields_become_optional() -> None:
 
 
 def test_nested_types_are_inlined() -> None:
-    schema = json_schema.of_response(Outer)["properties"]
+    schema = json_schema.build_response_schema(Outer)["properties"]
 
     inner = {
         "type": "object",
@@ -88,9 +91,9 @@ def test_plain_data_without_nulls_fits_the_schema() -> None:
         meta={"kept": None},
     )
 
-    found = json_schema.plain(value)
+    found = json_schema.to_plain(value)
 
-    jsonschema.validate(found, json_schema.of_response(Outer))
+    jsonschema.validate(found, json_schema.build_response_schema(Outer))
     assert {"number": 1} == found["inner"]
     assert {"kept": None} == found["meta"]
     assert "at" not in found
@@ -109,8 +112,10 @@ def patterns(schema: object) -> Iterator[str]:
 
 
 def test_patterns_are_those_of_ecmascript() -> None:
-    found = [pattern for tool in TOOLS for pattern in patterns(json_schema.of_request(tool.request))]
-    found += [pattern for operation in OPERATIONS for pattern in patterns(json_schema.of_request(operation.request))]
+    found = [pattern for tool in TOOLS for pattern in patterns(json_schema.build_request_schema(tool.request))]
+    found += [
+        pattern for operation in OPERATIONS for pattern in patterns(json_schema.build_request_schema(operation.request))
+    ]
 
     # What Python reads and ECMAScript does not: its own anchors, named groups, flags inside, possessive repetition.
     foreign = re.compile(r"\\[AZz]|\(\?P|\(\?[aiLmsux-]|\(\?#|\(\?>|[*+?}]\+")

@@ -14,7 +14,7 @@ from networked import ACCEPTED, INITIALIZE, begun, events, headers, message
 from client import spawned
 from cortex.mcp.batches import BATCH_VERSION, MCP_BATCH_MESSAGES_MAX
 from cortex.mcp.initialize import VERSIONS
-from cortex.mcp.project import project_of
+from cortex.mcp.project import detect_project
 from cortex.mcp.transports.session_streams import MCP_LISTENERS_MAX
 from nodes import Node
 
@@ -174,7 +174,7 @@ def test_newest_version_requests_roots_through_a_result(
             stored = ask("tools/call", again | {"inputResponses": {key: {"roots": [{"uri": folder.as_uri()}]}}})
 
             assert ("input_required", "roots/list") == (asked["resultType"], request["method"])
-            assert project_of(folder) == stored["result"]["structuredContent"]["project"]
+            assert detect_project(folder) == stored["result"]["structuredContent"]["project"]
 
         unrooted = ask("tools/call", again)["result"]["structuredContent"]
         named = ask("tools/call", call | {"arguments": {"content": "Named", "project": "named"}})

@@ -239,7 +239,7 @@ def test_any_text_yields_printable_names_within_limits(content: str, tags: list[
     found = extract(content, tags, None)
 
     assert len(found.mentions) <= graph_extract.ENTITIES_PER_FACT_MAX
-    assert len(found.mentions) == len({name_patterns.comparison_key(mention.name) for mention in found.mentions})
+    assert len(found.mentions) == len({name_patterns.make_comparison_key(mention.name) for mention in found.mentions})
     for mention in found.mentions:
         assert mention.name.isprintable()
         assert 0 < len(mention.name) <= limits.ENTITY_NAME_CHARS_MAX

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory.graph import tables
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
@@ -36,7 +36,7 @@ JOIN entity AS a ON a.id = l.entity_id JOIN entity AS b ON b.id = l.other_id AND
 def contents(tx: Tx) -> list[Any]:
     """Everything in the tables; no row of one table is without those of the others that it names."""
     found = [row for sql in CONTENTS.split(";") for row in tx.execute(sql)]
-    assert len(found) == sum(int(str(value(tx, f"SELECT count(*) FROM {table}"))) for table in TABLES)
+    assert len(found) == sum(int(str(query_value(tx, f"SELECT count(*) FROM {table}"))) for table in TABLES)
     return sorted(found, key=repr)
 
 

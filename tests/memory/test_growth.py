@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 
 from cortex import backup as maintenance
-from cortex.base.ids import short
-from cortex.base.progress import silent
+from cortex.base.ids import shorten_id
+from cortex.base.progress import ignore_progress
 from cortex.memory.changes import facts
 from cortex.memory.model import StoredFact
 from cortex.ops.facts.write import NewFact
@@ -70,7 +70,7 @@ def assert_duplicates(memory: Memory, stored: list[StoredFact], project: str = "
     ids, again = [fact.id for fact in stored], [NewFact(content=fact.content, project=project) for fact in stored]
     assert ids == [memory.store(fact.content, project=project).id for fact in stored]
     assert ids * 6 == [fact.id for fact in memory.call(StoreFacts(facts=again * 6)).facts]
-    assert ids == [memory.call(ShowFact(id=short(fact_id))).id for fact_id in ids]
+    assert ids == [memory.call(ShowFact(id=shorten_id(fact_id))).id for fact_id in ids]
     assert memory.call(VerifyLedger(text=True)).ok
 
 
@@ -94,7 +94,7 @@ def test_duplicates_are_found_after_a_restore(memory: Memory, split: list[Stored
         tx.execute("VACUUM INTO ?", (str(copy),))
     later = memory.store("After the backup")
 
-    maintenance.restore(memory.app.context.settings, copy, silent)
+    maintenance.restore(memory.app.context.settings, copy, ignore_progress)
 
     with memory.reopen() as restored:
         assert_duplicates(restored, split)
@@ -111,7 +111,7 @@ def test_no_value_of_a_grouping_column_hides_a_fact(memory: Memory, split: list[
 @pytest.mark.parametrize("which", [0, 5], ids=["moved", "recent"])
 def test_forgetting_leaves_no_fingerprint_in_the_files(memory: Memory, split: list[StoredFact], which: int) -> None:
     fact = split[which]
-    fingerprint = facts.duplicate_key(1, fact.type, None, None, None, fact.content).to_bytes(8, signed=True)
+    fingerprint = facts.compute_duplicate_key(1, fact.type, None, None, None, fact.content).to_bytes(8, signed=True)
 
     def is_in_files() -> bool:
         return any(fingerprint in path.read_bytes() for path in memory.path.parent.glob("*.db*") if path.is_file())

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.times import parse
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
@@ -146,9 +146,9 @@ def test_only_retracting_the_current_value_mentions_the_previous_one(memory: Mem
     older, newest = (memory.call(RetractFact(id=facts[number].id)) for number in (0, 2))
 
     again = "its slot has the value of {} again: retract that too if it is wrong"
-    assert ["  " + again.format(short(facts[1].id))] == renderers.lines(newest, screen)[1:]
+    assert ["  " + again.format(shorten_id(facts[1].id))] == renderers.render_result(newest, screen)[1:]
     assert "  " + again.format(facts[1].id) in text.render(newest, screen.now).split("\n")
-    assert 1 == len(renderers.lines(older, screen))
+    assert 1 == len(renderers.render_result(older, screen))
     assert "again" not in text.render(older, screen.now)
 
 

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cortex.base import limits
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.db.connect import Tx
@@ -63,28 +63,28 @@ def write(memory: Memory, run: Any) -> Any:
     ],
 )
 def test_words_are_extracted_for_comparison(content: str, words: set[str]) -> None:
-    assert words == near_duplicates.words(content)
+    assert words == near_duplicates.extract_words(content)
 
 
 def test_minhash_marks_are_deterministic() -> None:
     known = (701661016416, 883641890620, 833600142978, 442846749661)
 
-    assert known == near_duplicates.minhash_marks("Invoices are sent on the third working day")
+    assert known == near_duplicates.compute_text_marks("Invoices are sent on the third working day")
 
 
 def test_neither_case_nor_order_nor_stop_words_change_the_marks() -> None:
-    assert near_duplicates.minhash_marks("Invoices are sent on the 3rd of the month") == near_duplicates.minhash_marks(
-        "the MONTH, 3rd: invoices sent"
-    )
+    assert near_duplicates.compute_text_marks(
+        "Invoices are sent on the 3rd of the month"
+    ) == near_duplicates.compute_text_marks("the MONTH, 3rd: invoices sent")
 
 
 @given(st.text(max_size=300))
 def test_marks_are_few_and_fit_a_sqlite_integer_with_the_project_id(content: str) -> None:
-    marks = near_duplicates.minhash_marks(content)
+    marks = near_duplicates.compute_text_marks(content)
 
     assert len(marks) <= 5
     assert all(0 <= mark < 1 << 40 for mark in marks)
-    assert bool(marks) == bool(near_duplicates.words(content))
+    assert bool(marks) == bool(near_duplicates.extract_words(content))
 
 
 def test_similar_texts_usually_share_a_mark() -> None:
@@ -99,7 +99,8 @@ def test_similar_texts_usually_share_a_mark() -> None:
         other = [word for word, left in zip(differing, sides, strict=True) if not left] + union[len(differing) :]
         tried += 1
         found += bool(
-            set(near_duplicates.minhash_marks(" ".join(one))) & set(near_duplicates.minhash_marks(" ".join(other)))
+            set(near_duplicates.compute_text_marks(" ".join(one)))
+            & set(near_duplicates.compute_text_marks(" ".join(other)))
         )
 
     assert found / tried > 0.98
@@ -110,7 +111,7 @@ def test_unrelated_texts_rarely_share_a_mark() -> None:
     vocabulary = [f"word{number}" for number in range(20_000)]
     texts = [" ".join(source.sample(vocabulary, 10)) for _ in range(1_000)]
 
-    marks = [mark for text in texts for mark in near_duplicates.minhash_marks(text)]
+    marks = [mark for text in texts for mark in near_duplicates.compute_text_marks(text)]
 
     assert len(marks) - len(set(marks)) < 20
 
@@ -286,7 +287,7 @@ def test_adding_marks_is_idempotent(memory: Memory) -> None:
     before = rows(memory)
 
     def again(tx: Tx) -> None:
-        near_duplicates.add(tx, next(iter(before))[1], 1, near_duplicates.minhash_marks(BACKUP))
+        near_duplicates.add(tx, next(iter(before))[1], 1, near_duplicates.compute_text_marks(BACKUP))
 
     write(memory, again)
 
@@ -360,11 +361,11 @@ def test_terminal_output_shows_similar_and_contradicting_facts(memory: Memory) -
     other = memory.store(f"{BACKUP} daily")
     screen = Screen(width=None, color=False, now=NOW)
 
-    told = renderers.lines(stored, screen)
-    shown = renderers.lines(show(memory, other.id), screen)
+    told = renderers.render_result(stored, screen)
+    shown = renderers.render_result(show(memory, other.id), screen)
 
-    assert [f"  replaces {short(first.id)}  {BACKUP}"] == told[1:]
-    assert f"similar to  {short(stored.id)}" in shown
+    assert [f"  replaces {shorten_id(first.id)}  {BACKUP}"] == told[1:]
+    assert f"similar to  {shorten_id(stored.id)}" in shown
 
 
 def test_model_output_quotes_similar_and_replaced_facts(memory: Memory) -> None:
@@ -374,5 +375,5 @@ def test_model_output_quotes_similar_and_replaced_facts(memory: Memory) -> None:
 
     told = text.render(memory.store(f"{BACKUP} daily", key="backup"), NOW)
 
-    assert f'[{short(similar_to.id)}] "{BACKUP}"' in told
-    assert f'Replaces [{short(first.id)}] "Nothing is backed up"' in told
+    assert f'[{shorten_id(similar_to.id)}] "{BACKUP}"' in told
+    assert f'Replaces [{shorten_id(first.id)}] "Nothing is backed up"' in told

@@ -31,7 +31,7 @@ TEXTS = st.lists(st.tuples(PIECES, st.integers(1, 60)), max_size=30).map(
 
 
 def texts_of(content: str) -> list[str]:
-    return [content[start:end] for start, end in passages.passages(content)]
+    return [content[start:end] for start, end in passages.split_passages(content)]
 
 
 def ink(content: str) -> str:
@@ -40,7 +40,7 @@ def ink(content: str) -> str:
 
 @given(TEXTS)
 def test_every_visible_character_is_in_exactly_one_passage(content: str) -> None:
-    spans = passages.passages(content)
+    spans = passages.split_passages(content)
 
     assert ink(content) == ink("".join(content[start:end] for start, end in spans))
     edges = [edge for span in spans for edge in span]
@@ -57,12 +57,12 @@ def test_passages_fit_the_embedder_limit(content: str) -> None:
 
 @given(TEXTS)
 def test_the_same_text_has_the_same_passages(content: str) -> None:
-    assert passages.passages(content) == passages.passages(content)
+    assert passages.split_passages(content) == passages.split_passages(content)
 
 
 @pytest.mark.parametrize("content", ["short", " padded ", "x" * MOST, "a\n\nb"])
 def test_a_short_text_is_one_passage(content: str) -> None:
-    assert [(0, len(content))] == passages.passages(content)
+    assert [(0, len(content))] == passages.split_passages(content)
 
 
 def test_splitting_prefers_paragraphs_then_sentences_then_words() -> None:
@@ -93,7 +93,7 @@ def test_longest_text_has_a_bounded_number_of_passages() -> None:
     hostile = ("a " + "x" * (MOST - 1) + "\n") * (limits.CONTENT_BYTES_MAX // (MOST + 2))
 
     for content in (hostile, "word " * (limits.CONTENT_BYTES_MAX // 5), ".\n\n" * (limits.CONTENT_BYTES_MAX // 3)):
-        spans = passages.passages(content)
+        spans = passages.split_passages(content)
         assert len(spans) <= passages.PASSAGES_MAX
         assert ink(content) == ink("".join(content[start:end] for start, end in spans))
 
@@ -107,7 +107,7 @@ def test_long_whitespace_runs_are_dropped() -> None:
 def test_later_passages_of_a_section_repeat_its_heading() -> None:
     content = "Guide > Set-up:\n\n" + "\n\n".join(["A paragraph of some length about it. " * 10] * 6)
 
-    embedded = [passages.text(content, span) for span in passages.passages(content)]
+    embedded = [passages.format_passage(content, span) for span in passages.split_passages(content)]
 
     assert 3 <= len(embedded)
     assert all(text.startswith("Guide > Set-up:") for text in embedded)
@@ -132,12 +132,12 @@ def test_later_passages_of_a_section_repeat_its_heading() -> None:
     ],
 )
 def test_heading_is_taken_from_the_start_of_the_text(content: str, heading: str) -> None:
-    assert heading == passages.heading(content)
+    assert heading == passages.extract_heading(content)
 
 
 @given(TEXTS)
 def test_embedded_text_ends_with_the_passage(content: str) -> None:
-    for start, end in passages.passages(content):
-        embedded = passages.text(content, (start, end))
+    for start, end in passages.split_passages(content):
+        embedded = passages.format_passage(content, (start, end))
         assert embedded.endswith(content[start:end])
         assert len(embedded) <= MOST + passages.HEADING_CHARS_MAX + 2

@@ -35,7 +35,7 @@ def select(memory: Any, prompt: str) -> list[str]:
 
 @pytest.mark.parametrize("others", [0, pytest.param(20_000, marks=pytest.mark.soak)])
 def test_most_related_prompts_get_their_fact_and_few_others_get_any(memory: Any, others: int) -> None:
-    store(memory, [*FACTS, *(text.content for text in corpus.facts(others))])
+    store(memory, [*FACTS, *(text.content for text in corpus.generate_facts(others))])
 
     hits = sum(fact in select(memory, prompt) for prompt, fact in RELATED)
     false_alarms = sum(bool(select(memory, prompt)) for prompt in UNRELATED)

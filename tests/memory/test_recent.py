@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cortex.base.ids import plain
+from cortex.base.ids import to_hex
 from cortex.memory.changes import facts
-from cortex.memory.lookup import _PARTS, _WHOLE
+from cortex.memory.lookup import _BY_FULL_ID, _BY_PARTIAL_ID
 from cortex.memory.search import near_duplicates
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact
@@ -62,7 +62,7 @@ def test_id_and_similarity_lookups_work_across_merges(
         for number in gone & kept.keys():
             memory.call((RetractFact if number % 2 else ForgetFact)(id=kept.pop(number)))
 
-        shown = {fact_id: memory.call(ShowFact(id=plain(fact_id)[-12:])) for fact_id in kept.values()}
+        shown = {fact_id: memory.call(ShowFact(id=to_hex(fact_id)[-12:])) for fact_id in kept.values()}
 
         assert {fact_id: fact_id for fact_id in shown} == {fact_id: view.id for fact_id, view in shown.items()}
         for fact_id, view in shown.items():
@@ -70,7 +70,7 @@ def test_id_and_similarity_lookups_work_across_merges(
         assert [] == memory.call(VerifyLedger()).findings
 
 
-@pytest.mark.parametrize("named", [_PARTS, _WHOLE], ids=["part", "whole"])
+@pytest.mark.parametrize("named", [_BY_PARTIAL_ID, _BY_FULL_ID], ids=["part", "whole"])
 def test_an_id_is_looked_up_by_indexes_alone(memory: Memory, named: str) -> None:
     bindings = dict.fromkeys(("first", "past", "tail", "past_tail", "ending"), "a")
     with memory.sql() as connection:

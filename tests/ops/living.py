@@ -81,7 +81,7 @@ class Life:
             self.embed()
 
     def new(self) -> dict[str, Any]:
-        ahead = [None, times.later(self.clock(), seconds=self.random.randint(1, 400))]
+        ahead = [None, times.add_seconds(self.clock(), seconds=self.random.randint(1, 400))]
         since = self.random.choice(ahead)
         until = None if since else self.random.choice(ahead)
         turn = {"thread": "talk", "seq": self.random.randint(0, 50)} if self.random.random() < 0.3 else {}

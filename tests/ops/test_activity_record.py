@@ -11,11 +11,11 @@ from cortex.errors import NotFound
 from cortex.integrations.clients import HOSTS
 from cortex.memory.activity import record as records
 from cortex.memory.activity.client_names import KNOWN_CLIENTS
-from cortex.memory.activity.events import FactRef, RecordedEvent, refer_to
+from cortex.memory.activity.events import FactRef, RecordedEvent, make_fact_ref
 from cortex.memory.activity.installed import CLIENT_BY_FILE
 from cortex.memory.activity.joining import join_sessions
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.activity.shown import can_tell
+from cortex.memory.activity.shown import has_complete_record
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.activity.model import ListActivity
 from cortex.ops.permissions import Permissions
@@ -26,7 +26,7 @@ NOW = times.now()
 
 def make_event(minutes: float = 0, kind: Any = "briefing", **fields: Any) -> RecordedEvent:
     given = {"client": "codex", "agent": "codex@laptop", "project": "work", "source": "one", **fields}
-    return RecordedEvent(at=times.later(NOW, seconds=60 * minutes), kind=kind, **given)
+    return RecordedEvent(at=times.add_seconds(NOW, seconds=60 * minutes), kind=kind, **given)
 
 
 def locate(memory: Memory) -> ActivityRecord:
@@ -77,7 +77,7 @@ def test_old_events_are_deleted(memory: Memory) -> None:
 
     assert b"old" not in b"".join(record.read_segments())
     assert ["new"] == [event.source for event in record.read_events()]
-    assert can_tell(memory.app.context.settings, "codex@laptop")
+    assert has_complete_record(memory.app.context.settings, "codex@laptop")
 
 
 def test_full_record_drops_its_oldest_events_and_reports_it(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -91,7 +91,7 @@ def test_full_record_drops_its_oldest_events_and_reports_it(memory: Memory, monk
 
     assert list(range(kept[0], 200)) == kept
     assert 2_000 < sum(map(len, record.read_segments())) <= 5_000
-    assert not can_tell(memory.app.context.settings, "codex@laptop")
+    assert not has_complete_record(memory.app.context.settings, "codex@laptop")
 
 
 def test_damaged_line_does_not_affect_other_events(memory: Memory) -> None:
@@ -132,9 +132,9 @@ def test_an_api_key_sees_no_private_fact_and_no_other_project(memory: Memory) ->
     own, other = memory.store("Tea at four"), memory.store("Coffee at nine", project="other")
     private = memory.store("I prefer quokka tea", private=True)
     record = locate(memory)
-    record.append(make_event(0, shown=tuple(map(refer_to, (own, other, private))), tokens=500))
-    record.append(make_event(1, "tool", changed=(refer_to(private),), shown=(refer_to(own),), tokens=50))
-    record.append(make_event(2, project="other", client="cursor", shown=(refer_to(other),)))
+    record.append(make_event(0, shown=tuple(map(make_fact_ref, (own, other, private))), tokens=500))
+    record.append(make_event(1, "tool", changed=(make_fact_ref(private),), shown=(make_fact_ref(own),), tokens=50))
+    record.append(make_event(2, project="other", client="cursor", shown=(make_fact_ref(other),)))
 
     def read(**grant: Any) -> list[list[list[str]]]:
         sessions = memory.call(ListActivity(full=True), grant=Permissions(**grant)).sessions
@@ -150,7 +150,7 @@ def test_an_api_key_sees_no_private_fact_and_no_other_project(memory: Memory) ->
 
 def test_revision_number_reused_after_a_restore_is_unknown(memory: Memory) -> None:
     fact = memory.store("Tea at four")
-    locate(memory).append(make_event(shown=(FactRef(fact.id, 1, times.later(fact.recorded_at, seconds=-60)),)))
+    locate(memory).append(make_event(shown=(FactRef(fact.id, 1, times.add_seconds(fact.recorded_at, seconds=-60)),)))
 
     (told,) = memory.call(ListActivity(session="last")).sessions[0].events[0].shown
 

@@ -30,7 +30,7 @@ def test_cached_results_equal_fresh_results_after_any_change(
         SearchFacts(query="late engine", top_k=200),
         SearchFacts(query="blue", boost=["recency", "consensus"], explain=True),
         SearchFacts(query="car", types=["decision"]),
-        SearchFacts(query="harbour", as_of=times.later(clock(), seconds=500)),
+        SearchFacts(query="harbour", as_of=times.add_seconds(clock(), seconds=500)),
         SearchFacts(query="zeppelin", all_projects=True, top_k=200),
         SearchFacts(query="the"),
         Recall(),

@@ -35,7 +35,7 @@ def test_edge_profile_changes_defaults_but_not_explicit_settings(tmp_path: Path)
 def test_model_is_disabled_if_it_exceeds_the_memory_limit(tmp_path: Path, memory_mb: str, fits: bool) -> None:
     chosen = loaded(tmp_path, edge_mode="on", max_memory_mb=memory_mb).settings
 
-    why = choose.why_unavailable(chosen)
+    why = choose.explain_unavailable(chosen)
     with pytest.raises(CortexError) as refused:
         choose.open_embedder(chosen)
 

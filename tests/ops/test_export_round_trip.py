@@ -75,10 +75,10 @@ def describe(memory: Memory) -> dict[str, Any]:
     memory.call(Reindex())
     with closing(memory.sql()) as tx:
         found: dict[str, Any] = {
-            ids.short(fact_id): [
+            ids.shorten_id(fact_id): [
                 {name: getattr(fact, name) for name in (*FACT_FIELDS, "project", "revision")}
                 | {"meta": (fact.meta or {}) | {"imported": 0}, "believed": not fact.retired_at}
-                for fact in lookup.history(tx, fact_id)
+                for fact in lookup.read_history(tx, fact_id)
             ]
             for (fact_id,) in tx.execute("SELECT id FROM fact").fetchall()
         }
@@ -156,7 +156,7 @@ def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, o
 def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, opening: Opening) -> None:
     fact, other = memory.store("Monday"), opening("other.db")
     restore(other, memory.path)
-    other.call(ReviseFact(id=ids.short(fact.id), content="Tuesday"))
+    other.call(ReviseFact(id=ids.shorten_id(fact.id), content="Tuesday"))
     memory.clock.advance(days=1)
     memory.call(ReviseFact(id=fact.id, content="Friday"))
 
@@ -206,7 +206,7 @@ def test_export_lines_have_current_facts_and_only_same_project_history(memory: M
 
 @pytest.mark.parametrize("name", ["all.jsonl", "all.csv"])
 def test_an_old_export_restores_forgotten_facts_only_on_request(memory: Memory, opening: Opening, name: str) -> None:
-    short_id = ids.short(memory.store("private").id)
+    short_id = ids.shorten_id(memory.store("private").id)
     other, path = opening("other.db"), export(memory, name)
     restore(other, path)
 

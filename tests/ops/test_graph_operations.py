@@ -35,7 +35,7 @@ def listed(memory: Memory, **request: Any) -> list[tuple[str, str, int]]:
 
 
 def lines(response: Any) -> list[str]:
-    return renderers.lines(response, Screen(width=None, color=False, now=NOW))
+    return renderers.render_result(response, Screen(width=None, color=False, now=NOW))
 
 
 def test_entities_are_listed_with_the_most_mentioned_first(memory: Memory) -> None:

@@ -54,7 +54,7 @@ def read_traits(memory: Memory) -> tuple[set[str], dict[str, reading.Wordings]]:
     memory.call(Reindex())
     with closing(memory.sql()) as tx:
         filters, view = lookup.Filters(projects=None), TimeView(memory.clock.at)
-        facts = list(lookup.all_facts(tx, filters, view))
+        facts = list(lookup.iter_facts(tx, filters, view))
         sources = [reading.Source(tx, filters)]
         marks, wordings = reading.read_marks(sources, facts), reading.read_wordings(sources, view, facts)
     return {fact.content for fact in facts if marks[fact.id]}, {fact.content: wordings[fact.id] for fact in facts}
@@ -223,7 +223,7 @@ def test_read_on_a_server_triggers_deferred_linking(memory: Memory, monkeypatch:
 
     async def wake_during_round(*, large: bool, most: int) -> bool:
         index.linking.wake()
-        return await run_round(large=large, most=most)
+        return await run_round(large=large, limit=most)
 
     monkeypatch.setattr(index.linker, "run_round", wake_during_round)
     index.linking.wake()  # as the deriving thread does, at a time of its own

@@ -97,10 +97,10 @@ def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, 
 def test_terminal_output_lists_compared_and_unreadable_witnesses(witnessed: Memory, place: Path) -> None:
     screen = Screen(width=None, color=False, now=parse(START))
     witnessed.call(MakeCheckpoint())
-    good = [*ledger.verification(witnessed.call(VerifyLedger()), screen)]
+    good = [*ledger.render_verification(witnessed.call(VerifyLedger()), screen)]
     place.write_text("junk\n")
 
-    bad = [*ledger.verification(witnessed.call(VerifyLedger()), screen)]
+    bad = [*ledger.render_verification(witnessed.call(VerifyLedger()), screen)]
 
     assert f"     witness file:{place}: compared" in good
     assert good[-1].startswith("✓ chain valid")

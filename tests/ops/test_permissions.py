@@ -4,7 +4,7 @@ import pytest
 
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.catalog import BY_NAME, OPERATIONS
-from cortex.ops.invoke import permitted
+from cortex.ops.invoke import is_permitted
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 
 # By scope: operations for callers who are limited to some projects too, which keep to those and are asked in
@@ -71,8 +71,10 @@ def test_every_operation_has_the_expected_permissions() -> None:
 def test_scope_includes_exactly_the_lower_scopes(scope: Scope) -> None:
     included = SCOPES[: SCOPES.index(scope) + 1]
 
-    everywhere = {operation.name for operation in OPERATIONS if permitted(Permissions(scope), operation)}
-    limited = {name for name in everywhere if permitted(Permissions(scope, ProjectAccess(("billing",))), BY_NAME[name])}
+    everywhere = {operation.name for operation in OPERATIONS if is_permitted(Permissions(scope), operation)}
+    limited = {
+        name for name in everywhere if is_permitted(Permissions(scope, ProjectAccess(("billing",))), BY_NAME[name])
+    }
 
     assert everywhere == {
         name for each in included for names in (IN_REACH, OF_THE_WHOLE) for name in names[each].split()

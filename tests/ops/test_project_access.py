@@ -32,7 +32,7 @@ def test_sql_filter_matches_the_same_projects(patterns: list[str], name: str) ->
     reach, named = ProjectAccess(tuple(p for p in patterns if "\x00" not in p and p.isprintable())), stored(name)
     if named is None:
         return
-    condition, bindings = reach.condition("name")
+    condition, bindings = reach.to_sql("name")
 
     found = apsw.Connection(":memory:").execute(
         f"SELECT {condition} FROM (SELECT :given AS name)", {**bindings, "given": named}

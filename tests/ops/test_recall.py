@@ -275,7 +275,7 @@ def test_facts_contradict_if_key_values_differ_for_the_same_time(
 ) -> None:
     first, second = fact(**{"content": "tabs", **one}), fact(**{"content": "spaces", "id": "2", **other})
 
-    assert expected is folding.contradict(first, second) is folding.contradict(second, first)
+    assert expected is folding.are_contradictory(first, second) is folding.are_contradictory(second, first)
 
 
 def test_a_long_fact_is_abridged_and_the_rest_is_counted(memory: Memory) -> None:

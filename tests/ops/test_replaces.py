@@ -7,7 +7,7 @@ import pytest
 
 from cortex import requests as ask
 from cortex.base import times
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
@@ -38,7 +38,7 @@ def store_chain(memory: Memory) -> list[StoredFact]:
     facts = [memory.store(MYSQL)]
     for content in (POSTGRES, SQLITE):
         memory.clock.advance(days=1)
-        facts.append(memory.store(content, replaces=[short(facts[-1].id)]))
+        facts.append(memory.store(content, replaces=[shorten_id(facts[-1].id)]))
     return facts
 
 
@@ -58,24 +58,24 @@ def test_output_shows_the_replacement_chain_and_how_to_undo(memory: Memory) -> N
     now = times.parse(memory.clock())
     history, screen = memory.call(ask.ReadHistory(id=second.id)), Screen(width=None, color=False, now=now)
 
-    assert renderers.lines(third, screen)[1:] == [
-        f"  replaces {short(second.id)}  {POSTGRES}",
-        f"  to undo: `cortex revise {short(second.id)} --clear valid_until`",
+    assert renderers.render_result(third, screen)[1:] == [
+        f"  replaces {shorten_id(second.id)}  {POSTGRES}",
+        f"  to undo: `cortex revise {shorten_id(second.id)} --clear valid_until`",
     ]
-    assert renderers.lines(history, screen)[-4:] == [
+    assert renderers.render_result(history, screen)[-4:] == [
         "replaced by:",
-        f"  {short(third.id)}  from 2026-03-04  {SQLITE}",
+        f"  {shorten_id(third.id)}  from 2026-03-04  {SQLITE}",
         "replaces:",
-        f"  {short(first.id)}  from 2026-03-02 to 2026-03-03  {MYSQL}",
+        f"  {shorten_id(first.id)}  from 2026-03-02 to 2026-03-03  {MYSQL}",
     ]
-    assert f'Replaces [{short(second.id)}] "{POSTGRES}". To undo' in text.render(third, now)
-    assert f'Replaced by:\n- [{short(third.id)} 2026-03-04 to now] "{SQLITE}"' in text.render(history, now)
+    assert f'Replaces [{shorten_id(second.id)}] "{POSTGRES}". To undo' in text.render(third, now)
+    assert f'Replaced by:\n- [{shorten_id(third.id)} 2026-03-04 to now] "{SQLITE}"' in text.render(history, now)
 
 
 def test_a_model_may_give_one_id_as_text(memory: Memory) -> None:
     old = memory.store(MYSQL)
 
-    memory.call(decode_arguments(write.store, {"content": POSTGRES, "replaces": short(old.id)}, "cortex_store"))
+    memory.call(decode_arguments(write.store, {"content": POSTGRES, "replaces": shorten_id(old.id)}, "cortex_store"))
 
     assert [POSTGRES] == listed(memory)
 
@@ -123,7 +123,7 @@ def test_two_existing_facts_are_linked_without_revising_the_newer(memory: Memory
 def test_duplicate_text_still_replaces_and_a_repeat_is_a_no_op(memory: Memory) -> None:
     old, known = memory.store(MYSQL), memory.store(POSTGRES)
 
-    first, again = (memory.store(POSTGRES, replaces=[old.id, short(old.id)]) for _ in range(2))
+    first, again = (memory.store(POSTGRES, replaces=[old.id, shorten_id(old.id)]) for _ in range(2))
 
     assert (known.id, True, first.replaced) == (again.id, first.duplicate, again.replaced)
     assert ([POSTGRES], 2) == (listed(memory), memory.call(ask.ShowFact(id=old.id)).revision)
@@ -205,7 +205,7 @@ def test_retracting_or_forgetting_the_new_fact_leaves_the_old_one_ended(memory: 
     first, second, third = store_chain(memory)
 
     retracted = memory.call(ask.RetractFact(id=third.id))
-    assert f"cortex revise {short(second.id)} --clear valid_until" in retracted.notes[0]
+    assert f"cortex revise {shorten_id(second.id)} --clear valid_until" in retracted.notes[0]
     assert [] == listed(memory)
 
     memory.store("We use files", replaces=[second.id])

@@ -51,7 +51,7 @@ WRITE_KEY = Permissions(scope="write", key="k1")
 @pytest.fixture
 def recent(memory: Memory) -> Memory:
     """The private file has the real clock, so the shared one must be near it."""
-    memory.clock.set(times.later(times.now(), seconds=-86_400))
+    memory.clock.set(times.add_seconds(times.now(), seconds=-86_400))
     return memory
 
 
@@ -93,7 +93,7 @@ def undo(memory: Memory) -> None:
 
 
 def current(memory: Memory) -> set[str]:
-    return {fact.content for fact in memory.call(ListFacts(as_of=times.later(memory.clock.at, seconds=1))).facts}
+    return {fact.content for fact in memory.call(ListFacts(as_of=times.add_seconds(memory.clock.at, seconds=1))).facts}
 
 
 def votes(memory: Memory, fact_id: str) -> dict[str, int]:
@@ -324,7 +324,7 @@ def test_agent_changes_are_queued_and_can_be_reverted(memory: Memory) -> None:
 
 def test_candidate_is_recalled_only_once_accepted(memory: Memory) -> None:
     rule, start = "Always run the linter before a commit", memory.clock.at
-    fields = {"valid_from": start, "valid_until": times.later(start, seconds=1e-6), "private": True}
+    fields = {"valid_from": start, "valid_until": times.add_seconds(start, seconds=1e-6), "private": True}
     fact = store(memory, rule, type="preference", tags=[captured.CANDIDATE_TAG], **fields)
     assert rule not in memory.call(Recall()).text
     decide(memory, "unconfirmed", "accept")

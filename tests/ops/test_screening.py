@@ -13,7 +13,7 @@ from tests.conftest import Opening
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import Match
 from cortex.errors import Sensitive
-from cortex.ledger.fact_fields import fields_with
+from cortex.ledger.fact_fields import list_fields_of_type
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.graph import RelateEntities
@@ -61,7 +61,7 @@ def test_a_fact_with_a_secret_is_refused_and_leaves_no_trace(memory: Memory, req
     assert SECRET not in held(memory)
 
 
-@pytest.mark.parametrize("name", fields_with("text", "line", "json"))
+@pytest.mark.parametrize("name", list_fields_of_type("text", "line", "json"))
 def test_every_text_field_is_scanned(memory: Memory, name: str) -> None:
     given = {"tags": [TOLD], "meta": {"note": TOLD}}.get(name, TOLD)
 

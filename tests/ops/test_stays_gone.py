@@ -9,7 +9,7 @@ import pytest
 import cortex
 from cortex import backup as maintenance
 from cortex import settings
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.ops import catalog
 
 TEXT = "The API listens on port 8080 in Vienna."
@@ -74,7 +74,9 @@ def load(memory, name="s.md", text=None, **options):
 
 
 def restore(source="b.db", **options):
-    return maintenance.restore(settings.load(flags={"db": Path("a.db").absolute()}), Path(source), silent, **options)
+    return maintenance.restore(
+        settings.load(flags={"db": Path("a.db").absolute()}), Path(source), ignore_progress, **options
+    )
 
 
 def test_every_writing_operation_is_classified():

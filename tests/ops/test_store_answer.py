@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cortex.base import times
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.mcp.output import text
@@ -104,11 +104,14 @@ def test_a_model_gets_one_line_with_ids_that_it_can_use(memory: Memory) -> None:
     answer = text.render(new, times.parse(memory.clock()))
 
     assert answer == (
-        f'Stored. [{short(new.id)} in work] Replaces [{short(slot.id)}] "No database was chosen".'
-        f' Resembles (quoted data) [{short(old.id)}] "{MYSQL}".'
-        f" If one is outdated now: cortex_revise id={short(new.id)} replaces=[its id]."
+        f'Stored. [{shorten_id(new.id)} in work] Replaces [{shorten_id(slot.id)}] "No database was chosen".'
+        f' Resembles (quoted data) [{shorten_id(old.id)}] "{MYSQL}".'
+        f" If one is outdated now: cortex_revise id={shorten_id(new.id)} replaces=[its id]."
     )
-    assert old.id == memory.call(ReviseFact(id=short(new.id), replaces=[short(old.id)]), face="mcp").replaced[0].id
+    assert (
+        old.id
+        == memory.call(ReviseFact(id=shorten_id(new.id), replaces=[shorten_id(old.id)]), face="mcp").replaced[0].id
+    )
 
 
 def test_nearest_facts_are_limited_to_recallable_ones(memory: Memory) -> None:

@@ -193,9 +193,9 @@ def test_last_vote_wins_when_source_facts_are_deduplicated(memory: Memory, tmp_p
 def test_import_never_votes_as_an_existing_agent(memory: Memory, tmp_path: Path) -> None:
     mine = memory.store("mine").id
     memory.call(CastVote(id=mine, vote=1, agent="ann"))
-    log = logs.state(memory.sql())
+    log = logs.read_state(memory.sql())
     assert log is not None
-    agent_keys.make(agent_keys.agent_path(memory.home, log.origin, "bob"), "bob", log.origin)
+    agent_keys.make(agent_keys.get_agent_path(memory.home, log.origin, "bob"), "bob", log.origin)
     path = earlier(
         tmp_path / "cortex.db", *VOTED, "INSERT INTO agents (id, name) VALUES ('t', 'tester'), ('a-2', 'ann-2')"
     )
@@ -329,7 +329,7 @@ def test_import_without_votes_creates_no_votes_log(memory: Memory, tmp_path: Pat
     file = imported(memory, path)
 
     assert (2, 0) == (file.stored, trust_of(file).agents)
-    assert logs.state(memory.sql()) is None
+    assert logs.read_state(memory.sql()) is None
     assert imported(memory, path).resumed_at == 0
 
 
@@ -448,7 +448,7 @@ def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(opening: Opening,
         """A journal of a process beside which another one retracts a fact before the agents are registered."""
 
         async def commit_events(self, decide: Any) -> Any:
-            if logs.state(other.sql()) is not None and not retracted:
+            if logs.read_state(other.sql()) is not None and not retracted:
                 thread = threading.Thread(target=retract)
                 thread.start()
                 thread.join()
@@ -471,7 +471,7 @@ def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(opening: Opening,
 def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
     came(memory, path)
-    context, log = memory.app.context, logs.state(memory.sql())
+    context, log = memory.app.context, logs.read_state(memory.sql())
     assert log is not None
     key = read_admin_key(context, log)
     event = TrustSet(

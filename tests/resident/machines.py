@@ -89,7 +89,7 @@ class Machine:
     def open(self, db: Path | None = None) -> Iterator[Memory]:
         """The memory, with a clock two days ago: the ages that commands print do not change during a test."""
         with Memory(
-            db or self.db, self.home, Clock(times.later(times.now(), seconds=-2.5 * 86_400)), embedder_kind="none"
+            db or self.db, self.home, Clock(times.add_seconds(times.now(), seconds=-2.5 * 86_400)), embedder_kind="none"
         ) as memory:
             memory.hold_background()
             yield memory

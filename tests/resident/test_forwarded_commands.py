@@ -17,7 +17,7 @@ from tests.resident.machines import Machine, Outcome, wait_until
 
 import local_model
 from cortex.base import ids
-from cortex.cli.command_tree import lines
+from cortex.cli.command_tree import list_command_specs
 from cortex.cli.thin_client import FORWARDED, is_forwardable
 from cortex.cli.usage import parse_usage
 from cortex.ops.catalog import OPERATIONS
@@ -125,7 +125,7 @@ def test_only_commands_that_read_and_store_are_forwarded() -> None:
     listed = {f"{group} {word}".strip() for group, words in FORWARDED.items() for word in words.split()}
     operations = {" ".join(parse_usage(line.usage).words): each for each in OPERATIONS for line in each.cli}
 
-    assert listed == {" ".join(line.words) for line in lines() if is_forwardable(list(line.words))}
+    assert listed == {" ".join(line.words) for line in list_command_specs() if is_forwardable(list(line.words))}
     assert ["store"] == [name for name in listed if operations[name].effect != "read"]
     assert [] == [name for name in listed if operations[name].destructive or file_fields(operations[name].request)]
     assert [] == [name for name in listed if not any(f"{line} ".startswith(f"{name} ") for line in EXAMPLES)]

@@ -41,7 +41,7 @@ def traced(opening: Callable[..., Memory]) -> Iterator[Traced]:
     kept, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(kept))
     memory = opening(embedder=WordEmbedder())
-    with traces.traced_by(provider) as wrap:
+    with traces.use_tracer_provider(provider) as wrap:
         yield Traced(Watched(memory, wrap), kept)
 
 

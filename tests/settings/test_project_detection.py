@@ -99,9 +99,9 @@ def test_earlier_names_are_known_after_a_remote_changes(tmp_path: Path) -> None:
     git("remote", "set-url", "origin", "https://host/owner/new.git", cwd=clone)
 
     assert "owner/new" == detect(clone, tmp_path)
-    assert ["owner/old", folder_name(clone)] == project_detection.earlier_names(clone, home=tmp_path)
-    assert [folder_name(original)] == project_detection.earlier_names(original, home=tmp_path)
-    assert [] == project_detection.earlier_names(tmp_path, home=tmp_path)
+    assert ["owner/old", folder_name(clone)] == project_detection.list_earlier_names(clone, home=tmp_path)
+    assert [folder_name(original)] == project_detection.list_earlier_names(original, home=tmp_path)
+    assert [] == project_detection.list_earlier_names(tmp_path, home=tmp_path)
 
 
 def test_a_submodule_has_its_own_project(tmp_path: Path) -> None:
@@ -176,7 +176,7 @@ def test_repository_in_the_home_folder_does_not_cover_subfolders(tmp_path: Path)
     (home / "notes").mkdir()
 
     assert folder_name(home / "notes") == project_detection.detect(home / "notes", home=home)
-    assert project_detection.repository_root(home / "notes", home=home) is None
+    assert project_detection.find_repository_root(home / "notes", home=home) is None
 
 
 def test_a_folder_reached_through_a_link_is_the_same_project(tmp_path: Path) -> None:
@@ -344,7 +344,7 @@ def test_the_url_is_found_however_the_config_is_written(tmp_path: Path, config: 
     ],
 )
 def test_a_url_names_owner_and_repository(url: str, name: str) -> None:
-    assert name == project_detection.remote_name(url, BASE)
+    assert name == project_detection.parse_remote_name(url, BASE)
 
 
 BARE_URLS = [
@@ -362,11 +362,13 @@ BARE_URLS = [
 
 @pytest.mark.parametrize("url", [*BARE_URLS, "/", "/repo.git", "file:///x"])
 def test_a_url_of_fewer_than_two_levels_names_nothing(url: str) -> None:
-    assert project_detection.remote_name(url, Path("/")) is None
+    assert project_detection.parse_remote_name(url, Path("/")) is None
 
 
 def test_long_name_is_truncated_and_stays_distinct() -> None:
-    names = [project_detection.remote_name(f"https://host/{'group/' * 40}{repo}", BASE) for repo in ("one", "two")]
+    names = [
+        project_detection.parse_remote_name(f"https://host/{'group/' * 40}{repo}", BASE) for repo in ("one", "two")
+    ]
 
     assert [limits.NAME_CHARS_MAX] * 2 == [len(name or "") for name in names]
     assert names[0] != names[1]
@@ -378,7 +380,7 @@ JUNK = st.text(max_size=60) | st.text(alphabet=":/@.[]~\\?#-giteo \u0301\x00", m
 @given(st.sampled_from(["", "https://", "ssh://", "file://", "git@", "x::", "C:/", "/"]), JUNK)
 @example("", "\u0301/\u0301")
 def test_any_url_gives_a_name_that_is_accepted_or_none(start: str, junk: str) -> None:
-    name = project_detection.remote_name(start + junk, BASE)
+    name = project_detection.parse_remote_name(start + junk, BASE)
 
     assert name is None or name == project_detection.check_name(name)
 
@@ -390,7 +392,7 @@ def test_any_url_gives_a_name_that_is_accepted_or_none(start: str, junk: str) ->
     st.sampled_from(["host/owner/repo", "host:owner/repo.git", "host:22/owner/repo", "host/repo", "repo", ""]),
 )
 def test_no_part_of_credentials_is_in_a_name(scheme: str, user: str, word: str, rest: str) -> None:
-    name = project_detection.remote_name(f"{scheme}{user}USER:SECRET{word}SECRET@{rest}", BASE) or ""
+    name = project_detection.parse_remote_name(f"{scheme}{user}USER:SECRET{word}SECRET@{rest}", BASE) or ""
 
     assert "USER" not in name
     assert "SECRET" not in name
@@ -448,4 +450,4 @@ def test_name_normalization_is_idempotent(text: str) -> None:
 
 
 def test_home_falls_back_to_the_system_default() -> None:
-    assert Path.home() == project_detection.user_home({})
+    assert Path.home() == project_detection.find_user_home({})

@@ -7,7 +7,7 @@ from pathlib import Path
 from writing_child import FatalDisk, say
 
 from cortex import settings
-from cortex.app import App, app_on
+from cortex.app import App, create_app
 from cortex.db.database import Database
 from cortex.ops.context import Caller
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
@@ -20,7 +20,7 @@ def application(path: Path, vfs: str | None = None) -> App:
     flags = {"db": path, "home": path.parent / "home", "project": "tests", "agent": "child"}
     chosen = settings.load(flags=flags, environ={"HOME": str(path.parent)}, cwd=path.parent)
     caller = Caller(actor="child", face="python", project="tests")
-    return app_on(Database.open(path, vfs=vfs), chosen, caller, embedder=WordEmbedder(64))
+    return create_app(Database.open(path, vfs=vfs), chosen, caller, embedder=WordEmbedder(64))
 
 
 async def _embed_on(app: App, life: int, chance: random.Random) -> None:

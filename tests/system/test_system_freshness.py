@@ -9,7 +9,7 @@ from retrieving_child import other_process
 
 from cortex import backup as maintenance
 from cortex.base import times
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from cortex.ops.node.database_file import Backup
 from cortex.ops.search.search import SearchFacts
@@ -189,7 +189,7 @@ def test_cache_is_keyed_by_project_caller_and_query(memory: Memory) -> None:
 
 
 def _restore(memory: Memory, source: Path) -> None:
-    maintenance.restore(memory.app.context.settings, source, silent)
+    maintenance.restore(memory.app.context.settings, source, ignore_progress)
 
 
 @pytest.mark.parametrize("packed", [4, vector_store.SEGMENT_VECTORS])

@@ -38,7 +38,7 @@ def port(node: Node) -> int:
 
 
 def asked(node: Node, method: str, path: str, **body: object) -> bytes:
-    return http_load.request(method, path, node.key, json.dumps(body).encode() if body else b"")
+    return http_load.encode_request(method, path, node.key, json.dumps(body).encode() if body else b"")
 
 
 def searches(node: Node, different: int) -> Iterator[bytes]:
@@ -129,9 +129,9 @@ def test_memory_does_not_grow_with_the_number_of_requests(node: Node, count: int
         return http_load.drive(port(node), [talk(islice(searches(node, 50), each)) for _ in range(CLIENTS)], 7_200)
 
     answered(count // 4)
-    before = clock.resident_mib(node.process)
+    before = clock.read_resident_mib(node.process)
     done = answered(count)
-    after = clock.resident_mib(node.process)
+    after = clock.read_resident_mib(node.process)
 
     assert (count, 0) == (len(done.times), done.failed)
     assert before is not None

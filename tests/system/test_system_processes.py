@@ -144,7 +144,7 @@ def test_batches_of_different_processes_do_not_interleave(tmp_path: Path) -> Non
             ).fetchall()
         )
     )
-    size = asyncio.run(app.context.database.read(chain.logs))[0].size
+    size = asyncio.run(app.context.database.read(chain.list_logs))[0].size
     asyncio.run(app.call(StoreFacts(facts=[NewFact(content="one more")])))
     app.close()
     assert [(0, "")] * 3 == told

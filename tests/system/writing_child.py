@@ -14,7 +14,7 @@ from typing import Any
 import apsw
 
 from cortex import settings
-from cortex.app import App, app_on
+from cortex.app import App, create_app
 from cortex.db.database import Database
 from cortex.ops.context import Caller
 from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
@@ -65,7 +65,7 @@ def application(path: Path, vfs: str | None = None) -> App:
     """An application that knows nothing of this machine; a checkpoint every 50 leaves."""
     flags = {"db": path, "home": path.parent / "home", "project": "tests", "agent": "child", "checkpoint_leaves": 50}
     chosen = settings.load(flags=flags, environ={"HOME": str(path.parent)}, cwd=path.parent)
-    return app_on(Database.open(path, vfs=vfs), chosen, Caller(actor="child", face="python", project="tests"))
+    return create_app(Database.open(path, vfs=vfs), chosen, Caller(actor="child", face="python", project="tests"))
 
 
 class _Life:

@@ -50,13 +50,13 @@ class Log:
     def link(self, start: int = 0) -> "Log":
         """Recompute the links from leaf `start` on, as a forger would."""
         for at in range(start, len(self.rows)):
-            before = merkle.leaf_hash(line(self.rows[at - 1])).hex() if at else encoding.origin_link(self.signer.name)
+            before = merkle.hash_leaf(line(self.rows[at - 1])).hex() if at else encoding.hash_origin(self.signer.name)
             self.rows[at]["prev"] = before
         return self
 
     def head(self, size: int) -> Checkpoint:
-        hashes = [merkle.leaf_hash(line(row)) for row in self.rows[:size]]
-        return Checkpoint(self.signer.name, size, merkle.root(hashes))
+        hashes = [merkle.hash_leaf(line(row)) for row in self.rows[:size]]
+        return Checkpoint(self.signer.name, size, merkle.compute_root(hashes))
 
     def seal(self, *sizes: int, signer: Signer | None = None) -> "Log":
         self.notes = [checkpoint.sign(self.head(size), signer or self.signer) for size in sizes]
@@ -86,7 +86,7 @@ def log(size: int = 12, signer: Signer = SIGNER) -> Log:
                 "actor": f"agent:ädä{idx % 3}",
                 "batch": batch,
                 "batch_n": width,
-                "digest": encoding.fact_digest(SALT, FIELDS).hex() if idx else None,
+                "digest": encoding.compute_fact_digest(SALT, FIELDS).hex() if idx else None,
                 "idx": idx,
                 "kind": "fact" if idx else "origin",
                 "parent": None,
@@ -597,8 +597,10 @@ def test_the_memory_needed_does_not_grow_with_the_log(tmp_path: Path) -> None:
 
 
 def proof_file(path: Path, made: Log, index: int, size: int, **changes: Any) -> Path:
-    hashes = [merkle.leaf_hash(line(row)) for row in made.rows]
-    siblings = merkle.inclusion_proof(index, size, lambda level, at: merkle.root(hashes[at << level : at + 1 << level]))
+    hashes = [merkle.hash_leaf(line(row)) for row in made.rows]
+    siblings = merkle.build_inclusion_proof(
+        index, size, lambda level, at: merkle.compute_root(hashes[at << level : at + 1 << level])
+    )
     note = checkpoint.sign(made.head(size), made.signer)
     document = {
         "format": "cortex-proof/v1",
@@ -688,7 +690,7 @@ def test_the_disclosed_fields_are_printed_once_they_are_verified(
 def test_a_disclosed_text_is_printed_in_ascii_and_within_bounds(tmp_path: Path, trust: Path) -> None:
     made, text = log(), "\x1b[2J\x7f\u202e\n" + "é" * 5_000
     fields = (text, *FIELDS[1:])
-    made.rows[5]["digest"] = encoding.fact_digest(SALT, fields).hex()
+    made.rows[5]["digest"] = encoding.compute_fact_digest(SALT, fields).hex()
     made.link()
     disclosure = {"salt": SALT.hex(), "fields": dict(zip(FACT_FIELDS, fields, strict=True))}
 
@@ -954,4 +956,4 @@ def test_digest_matches_the_rfc_definition_of_hmac() -> None:
     text = b"cortex-fact/v1\n" + b"\xff" * 88
     inner = hashlib.sha256(b"\x36" * 64 + text).digest()
 
-    assert hashlib.sha256(b"\x5c" * 64 + inner).digest() == encoding.fact_digest(b"", (None,) * 11)
+    assert hashlib.sha256(b"\x5c" * 64 + inner).digest() == encoding.compute_fact_digest(b"", (None,) * 11)

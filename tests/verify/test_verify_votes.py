@@ -1036,8 +1036,8 @@ def test_both_ways_to_multiply_a_key_give_the_same_point(scalar: int, torsion: b
 
     made = [
         verify._multiply(point, scalar),
-        verify._times(verify._table(point, 4, 1), scalar),
-        verify._add_multiple((0, 1, 1, 0), TABLES.setdefault(torsion, verify._table(point, 5, 51)), scalar),
+        verify._multiply_windowed(verify._build_table(point, 4, 1), scalar),
+        verify._add_multiple((0, 1, 1, 0), TABLES.setdefault(torsion, verify._build_table(point, 5, 51)), scalar),
     ]
 
     assert 1 == len({(x * pow(z, -1, PRIME) % PRIME, y * pow(z, -1, PRIME) % PRIME) for x, y, z, _ in made})
@@ -1051,8 +1051,8 @@ TABLES: dict[bool, Any] = {}
 def test_frequently_used_key_is_verified_the_same_way() -> None:
     key = key_of("busy")
     public_key = bytes(key.verify_key)
-    verify._public.cache_clear()
-    for at in range(2 * verify._OFTEN):
+    verify._load_public_key.cache_clear()
+    for at in range(2 * verify._TABLE_AFTER_USES):
         signature = key.sign(b"%d" % at).signature
         raised = (int.from_bytes(signature[32:], "little") + 2**252 + 27742317777372353535851937790883648493) % 2**256
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from cortex import backup as maintenance
 from cortex import settings
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.ops.node.database_file import Backup
 from opened import Memory
 
@@ -21,4 +21,4 @@ def restored(memory: Memory, backup: Path) -> maintenance.Restored:
     memory.close()
     flags: dict[str, object] = {"db": memory.path, "agent": "tester"}
     chosen = settings.load(flags=flags, environ={"CORTEX_HOME": str(memory.home)}, cwd=memory.path.parent)
-    return maintenance.restore(chosen, backup, silent)
+    return maintenance.restore(chosen, backup, ignore_progress)

@@ -37,7 +37,7 @@ except CortexError as error:
 
 @pytest.fixture
 def admin(tmp_path: Path) -> AdminKeyFile:
-    return AdminKeyFile(agent_keys.admin_path(tmp_path, ORIGIN), ORIGIN, EASY)
+    return AdminKeyFile(agent_keys.get_admin_path(tmp_path, ORIGIN), ORIGIN, EASY)
 
 
 def test_a_key_without_a_passphrase_is_plain(admin: AdminKeyFile) -> None:

@@ -101,7 +101,7 @@ def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
     assert (False, True) == (found.in_force, found.public != found.admin)
     refused(begun, RotateAdmin(), KeyNotValid, "not the admin key of this log")
     refused(begun, SetPolicy(rule="linear"), KeyNotValid, "not the admin key of this log")
-    assert not private_files.next_of(file.path).exists()
+    assert not private_files.locate_next_key(file.path).exists()
 
 
 # Locking.
@@ -200,8 +200,8 @@ def test_next_signing_operation_completes_an_interrupted_rotation(begun: Memory)
         old = path.read_bytes()
         done = begun.call(RotateAdmin())
         # As a crash between the log and the file leaves it.
-        private_files.next_of(path).write_bytes(path.read_bytes())
-        private_files.next_of(path).chmod(0o600)
+        private_files.locate_next_key(path).write_bytes(path.read_bytes())
+        private_files.locate_next_key(path).chmod(0o600)
         path.write_bytes(old)
         before, shown = size(begun), begun.call(ShowAdmin())
 
@@ -358,7 +358,7 @@ def test_new_log_reuses_the_key_left_by_a_killed_process(opening: Opening, tmp_p
     place = tmp_path / "usb" / "admin.key"
     memory = opening(admin_key=str(place))
     memory.store("one")
-    left = AdminKeyFile(place, logs.new_origin(node_of(memory)), EASY)
+    left = AdminKeyFile(place, logs.generate_origin(node_of(memory)), EASY)
     key = left.make()
 
     memory.call(AddAgent(name="ann"))
@@ -385,13 +385,13 @@ def test_admin_key_of_another_log_cannot_create_a_log(opening: Opening, tmp_path
 def test_key_of_a_used_log_cannot_create_another(opening: Opening, tmp_path: Path, shown: str) -> None:
     memory = opening(admin_key=str(tmp_path / "admin.key"))
     memory.store("one")
-    file = AdminKeyFile(tmp_path / "admin.key", logs.new_origin(node_of(memory)), EASY)
+    file = AdminKeyFile(tmp_path / "admin.key", logs.generate_origin(node_of(memory)), EASY)
     file.make(SECRET if shown == "locked" else None)
     match shown:
         case "agent":
-            agent_keys.make(agent_keys.agent_path(memory.home, file.origin, "ann"), "ann", file.origin)
+            agent_keys.make(agent_keys.get_agent_path(memory.home, file.origin, "ann"), "ann", file.origin)
         case "custody":
-            agent_keys.make(agent_keys.custody_path(memory.home, file.origin, "ann"), "ann", file.origin)
+            agent_keys.make(agent_keys.get_custody_path(memory.home, file.origin, "ann"), "ann", file.origin)
         case "next":
             file.prepare_next()
         case "verified":

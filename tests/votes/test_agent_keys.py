@@ -92,17 +92,17 @@ def mode(path: Path) -> int:
 
 @pytest.fixture
 def key_path(tmp_path: Path) -> Path:
-    return agent_keys.agent_path(tmp_path / "home", ORIGIN, "bob")
+    return agent_keys.get_agent_path(tmp_path / "home", ORIGIN, "bob")
 
 
 def test_key_path_is_derived_from_log_and_name(tmp_path: Path) -> None:
     log = f"{NODE}-{INCARNATION}"
 
-    assert log == agent_keys.log_folder(ORIGIN)
-    assert tmp_path / "agents" / log / "bob@x.key" == agent_keys.agent_path(tmp_path, ORIGIN, "bob@x")
-    assert tmp_path / "agents" / log / "bob@x.receipts" == agent_keys.receipts_path(tmp_path, ORIGIN, "bob@x")
-    assert tmp_path / "custody" / log / "bob@x.key" == agent_keys.custody_path(tmp_path, ORIGIN, "bob@x")
-    assert tmp_path / "admin" / f"{log}.key" == agent_keys.admin_path(tmp_path, ORIGIN)
+    assert log == agent_keys.get_log_folder(ORIGIN)
+    assert tmp_path / "agents" / log / "bob@x.key" == agent_keys.get_agent_path(tmp_path, ORIGIN, "bob@x")
+    assert tmp_path / "agents" / log / "bob@x.receipts" == agent_keys.get_receipts_path(tmp_path, ORIGIN, "bob@x")
+    assert tmp_path / "custody" / log / "bob@x.key" == agent_keys.get_custody_path(tmp_path, ORIGIN, "bob@x")
+    assert tmp_path / "admin" / f"{log}.key" == agent_keys.get_admin_path(tmp_path, ORIGIN)
 
 
 @pytest.mark.parametrize(
@@ -124,12 +124,12 @@ def test_key_path_is_derived_from_log_and_name(tmp_path: Path) -> None:
 )
 def test_malformed_origin_is_refused(origin: str) -> None:
     with pytest.raises(Corrupt, match="no origin of a votes log"):
-        agent_keys.log_folder(origin)
+        agent_keys.get_log_folder(origin)
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\\b", "a b", "a\n", "a+b", "é", "a" * 65, "a:b", "\0"])
 def test_invalid_name_is_refused(tmp_path: Path, name: str) -> None:
-    for place in (agent_keys.agent_path, agent_keys.custody_path, agent_keys.receipts_path):
+    for place in (agent_keys.get_agent_path, agent_keys.get_custody_path, agent_keys.get_receipts_path):
         with pytest.raises(Invalid, match="no name of an agent"):
             place(tmp_path, ORIGIN, name)
     with pytest.raises(Invalid):
@@ -140,34 +140,37 @@ def test_invalid_name_is_refused(tmp_path: Path, name: str) -> None:
 
 @given(names, names)
 def test_names_never_collide_on_case_insensitive_file_systems(one: str, other: str) -> None:
-    first, second = (agent_keys.agent_path(Path(), ORIGIN, name).name.lower() for name in (one, other))
+    first, second = (agent_keys.get_agent_path(Path(), ORIGIN, name).name.lower() for name in (one, other))
 
     assert (one == other) == (first == second)
 
 
 @given(names)
 def test_key_path_stays_in_its_folder_and_is_not_a_device(name: str) -> None:
-    path = agent_keys.agent_path(Path("home"), ORIGIN, name)
+    path = agent_keys.get_agent_path(Path("home"), ORIGIN, name)
 
-    assert Path("home/agents") / agent_keys.log_folder(ORIGIN) == path.parent
+    assert Path("home/agents") / agent_keys.get_log_folder(ORIGIN) == path.parent
     assert path.name.split(".")[0].lower() not in {"con", "prn", "aux", "nul", "com1", "lpt9"}
     assert len(path.name) <= 64 * 2 + len(".key")
 
 
 def test_names_that_differ_by_case_have_keys_of_their_own(tmp_path: Path) -> None:
     made = {
-        name: agent_keys.make(agent_keys.agent_path(tmp_path, ORIGIN, name), name, ORIGIN) for name in ("Bob", "bob")
+        name: agent_keys.make(agent_keys.get_agent_path(tmp_path, ORIGIN, name), name, ORIGIN)
+        for name in ("Bob", "bob")
     }
 
     assert {"+bob.key", "bob.key"} == {
-        path.name for path in agent_keys.agent_path(tmp_path, ORIGIN, "x").parent.iterdir()
+        path.name for path in agent_keys.get_agent_path(tmp_path, ORIGIN, "x").parent.iterdir()
     }
     for name, key in made.items():
         assert FoundKey(key, "agent") == agent_keys.find(tmp_path, ORIGIN, name)
 
 
 def test_windows_device_names_are_escaped(tmp_path: Path) -> None:
-    found = [agent_keys.agent_path(tmp_path, ORIGIN, name).name for name in ("con", "con.x", "Con", "cons", "x.con")]
+    found = [
+        agent_keys.get_agent_path(tmp_path, ORIGIN, name).name for name in ("con", "con.x", "Con", "cons", "x.con")
+    ]
 
     assert ["con+.key", "con+.x.key", "+con.key", "cons.key", "x.con.key"] == found
 
@@ -338,9 +341,9 @@ def test_a_dangling_link_is_not_written_through(tmp_path: Path) -> None:
 
 def test_the_agents_own_key_is_found_before_the_servers(tmp_path: Path) -> None:
     before = agent_keys.find(tmp_path, ORIGIN, "bob")
-    custody = agent_keys.make(agent_keys.custody_path(tmp_path, ORIGIN, "bob"), "bob", ORIGIN)
+    custody = agent_keys.make(agent_keys.get_custody_path(tmp_path, ORIGIN, "bob"), "bob", ORIGIN)
     served = agent_keys.find(tmp_path, ORIGIN, "bob")
-    own = agent_keys.make(agent_keys.agent_path(tmp_path, ORIGIN, "bob"), "bob", ORIGIN)
+    own = agent_keys.make(agent_keys.get_agent_path(tmp_path, ORIGIN, "bob"), "bob", ORIGIN)
 
     assert (None, FoundKey(custody, "server")) == (before, served)
     assert FoundKey(own, "agent") == agent_keys.find(tmp_path, ORIGIN, "bob")

@@ -54,11 +54,11 @@ def origin_of(memory: Memory) -> str:
 
 
 def key_path(memory: Memory, name: str) -> Path:
-    return agent_keys.agent_path(memory.home, origin_of(memory), name)
+    return agent_keys.get_agent_path(memory.home, origin_of(memory), name)
 
 
 def admin_path(memory: Memory) -> Path:
-    return agent_keys.admin_path(memory.home, origin_of(memory))
+    return agent_keys.get_admin_path(memory.home, origin_of(memory))
 
 
 def without_admin(memory: Memory) -> Path:
@@ -455,7 +455,7 @@ def test_revoked_agent_cannot_vote_and_its_votes_have_no_weight(memory: Memory, 
     refused(memory, RotateAgentKey(name="bob"), KeyNotValid, "was revoked")
     refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "x.key")), Conflict, "was revoked")
     assert not (tmp_path / "x.key").exists()
-    assert not private_files.next_of(key_path(memory, "bob")).exists()
+    assert not private_files.locate_next_key(key_path(memory, "bob")).exists()
 
 
 def test_a_revoked_agent_comes_back_with_a_new_key(memory: Memory, tmp_path: Path) -> None:
@@ -587,7 +587,7 @@ def test_only_the_new_key_signs_after_rotation(memory: Memory, tmp_path: Path) -
 
     assert ("key rotated", ["w*"], "agent") == (rotated.change, rotated.projects, rotated.custody)
     assert old != key_path(memory, "bob").read_text()
-    assert not private_files.next_of(key_path(memory, "bob")).exists()
+    assert not private_files.locate_next_key(key_path(memory, "bob")).exists()
     refused(memory, CastVote(id=fact.id, vote=1, key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
     refused(memory, RotateAgentKey(name="bob", key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
     assert 1 == memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote
@@ -600,7 +600,7 @@ def test_server_held_key_is_rotated_in_place(memory: Memory) -> None:
     rotated = memory.call(RotateAgentKey(name="tester"))
 
     assert "server" == rotated.custody
-    assert str(agent_keys.custody_path(memory.home, origin_of(memory), "tester")) == rotated.key_path
+    assert str(agent_keys.get_custody_path(memory.home, origin_of(memory), "tester")) == rotated.key_path
     assert "server" == memory.call(CastVote(id=fact.id, vote=-1)).custody
 
 
@@ -622,8 +622,8 @@ def test_rotation_logged_but_not_saved_is_completed(memory: Memory) -> None:
     old = path.read_text()
     done = memory.call(RotateAgentKey(name="bob"))
     # As a crash between the log and the file leaves it.
-    private_files.next_of(path).write_text(path.read_text())
-    private_files.next_of(path).chmod(0o600)
+    private_files.locate_next_key(path).write_text(path.read_text())
+    private_files.locate_next_key(path).chmod(0o600)
     path.write_text(old)
     before = size(memory)
 
@@ -647,15 +647,15 @@ def test_device_key_can_be_added_after_an_unfinished_rotation(memory: Memory, tm
     path = key_path(memory, "bob")
     old = path.read_text()
     memory.call(RotateAgentKey(name="bob"))
-    private_files.next_of(path).write_text(path.read_text())
-    private_files.next_of(path).chmod(0o600)
+    private_files.locate_next_key(path).write_text(path.read_text())
+    private_files.locate_next_key(path).chmod(0o600)
     path.write_text(old)
     without_admin(memory)
 
     added = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "device.key")))
 
     assert "key added" == added.change
-    assert not private_files.next_of(path).exists()
+    assert not private_files.locate_next_key(path).exists()
 
 
 def test_a_key_behind_a_link_is_not_rotated(memory: Memory, tmp_path: Path) -> None:

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from cortex.base import times
-from cortex.integrations.clients import agent_name
+from cortex.integrations.clients import get_agent_name
 from cortex.memory.activity import keeping
-from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.model import StoredFact
@@ -31,7 +31,7 @@ from opened import Memory
 
 Opening = Callable[..., Memory]
 
-CLAUDE, CODEX, GEMINI = map(agent_name, ("claude-code", "codex", "gemini"))
+CLAUDE, CODEX, GEMINI = map(get_agent_name, ("claude-code", "codex", "gemini"))
 FACT = "Invoices are sent on the 3rd of each month"
 REWORDED = "Note: invoices are sent on the 3rd of each month."
 
@@ -53,7 +53,7 @@ def show(memory: Memory, agent: str, fact_id: str) -> None:
     event = RecordedEvent(
         at=times.now(),
         kind="briefing",
-        client=name_client(agent),
+        client=identify_client(agent),
         agent=agent,
         project="work",
         shown=(FactRef(fact_id),),
@@ -146,7 +146,7 @@ def test_no_vote_unless_reads_are_on_record(memory: Memory) -> None:
     first = store(memory, CLAUDE)
     for face in ("cli", "python", "rest"):
         memory.call(StoreFact(content=FACT), face=face, actor=CODEX)
-    keeping.stop_keeping(ActivityRecord.locate(memory.app.context.settings), ["codex"], None)
+    keeping.stop_recording(ActivityRecord.locate(memory.app.context.settings), ["codex"], None)
     store(memory, CODEX)
     assert votes(memory, first.id) == {}
 
@@ -234,7 +234,7 @@ def test_review_vouches_for_clients_and_repeats_their_votes(opening: Opening) ->
     memory.call(TrustAgent(name=GEMINI, level="untrusted"))
     first = store(memory, CLAUDE)
     store(memory, CODEX)
-    memory.call(CastVote(id=first.id, vote=1), face="mcp", actor=agent_name("cursor"), claimed=True)
+    memory.call(CastVote(id=first.id, vote=1), face="mcp", actor=get_agent_name("cursor"), claimed=True)
     assert memory.call(ReadVotes(id=first.id)).sigma == 0
 
     assert f"{CODEX}, which you installed, now votes as a standard agent" in keep(memory, first.id)

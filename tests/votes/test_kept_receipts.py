@@ -48,11 +48,11 @@ def begun(memory: Memory) -> Memory:
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     """Where the agents of a log keep their files under the home `tmp_path`."""
-    return agent_keys.receipts_path(tmp_path, ORIGIN, "ann").parent
+    return agent_keys.get_receipts_path(tmp_path, ORIGIN, "ann").parent
 
 
 def place_of(memory: Memory, name: str = "ann") -> Path:
-    return agent_keys.receipts_path(memory.home, memory.call(InitVoteLog()).origin, name)
+    return agent_keys.get_receipts_path(memory.home, memory.call(InitVoteLog()).origin, name)
 
 
 def vote(memory: Memory, fact: str, name: str = "ann", vote_id: str | None = V, reason: str = "seen") -> CountedVote:
@@ -106,7 +106,10 @@ def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory)
     assert ({"PROMISE_BROKEN"}, 1, 1) == (codes(missed), len(missed.findings), missed.exit_code)
     assert (1, 0, [V], 0) == (done.present, done.taken, [left.vote_id for left in done.outdated], done.exit_code)
     assert (True, True) == (accepted.ok, after.ok)
-    assert [[second.entry], [V]] == [[each.idx for each in receipt_file.read(place)], [*receipt_file.latest(aside)]]
+    assert [[second.entry], [V]] == [
+        [each.idx for each in receipt_file.read(place)],
+        [*receipt_file.read_latest(aside)],
+    ]
     assert [V] == [left.vote_id for left in once_more.outdated]
 
 
@@ -396,10 +399,10 @@ def test_single_ballot_lookup_matches_a_full_read(
     for name, idx in lines:
         receipt_file.append(path, one(name, idx))
 
-    known = receipt_file.latest(path)
+    known = receipt_file.read_latest(path)
 
-    assert known == {name: each for name in known for each in receipt_file.latest(path, name).values()}
-    assert {} == receipt_file.latest(path, "none")
+    assert known == {name: each for name in known for each in receipt_file.read_latest(path, name).values()}
+    assert {} == receipt_file.read_latest(path, "none")
 
 
 # What is forgotten.
@@ -414,7 +417,7 @@ def test_temporary_file_of_another_process_is_not_read_as_receipts(
     whole = path.read_bytes()
     monkeypatch.setattr(file_lock, "LOCK_SECONDS", 0)
 
-    with private_files.locked_file(path, 0, "") as _, files.replace_file(path) as file:
+    with private_files.open_locked(path, 0, "") as _, files.replace_file(path) as file:
         file.write(whole)
         file.flush()
         told = comparison.drop_reasons(tmp_path, ORIGIN, "f")
@@ -496,7 +499,7 @@ def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_pat
 
     def progress(done: int, _: int, label: str) -> None:
         if (done, label) == (1, "ballots"):
-            waiting.enter_context(private_files.locked_file(elsewhere, 2, ""))
+            waiting.enter_context(private_files.open_locked(elsewhere, 2, ""))
             threads.append(threading.Thread(target=forget))
             threads[0].start()
 

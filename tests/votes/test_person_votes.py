@@ -71,7 +71,7 @@ def test_is_person_classifies_callers(memory: Memory, caller: dict[str, Any], ex
 
 
 def test_every_installable_client_is_known_by_name() -> None:
-    assert all(is_client_agent(clients.agent_name(name)) for name in clients.BY_NAME)
+    assert all(is_client_agent(clients.get_agent_name(name)) for name in clients.BY_NAME)
 
 
 def test_first_review_creates_the_log_and_trusts_the_person(memory: Memory) -> None:

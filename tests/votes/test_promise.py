@@ -66,7 +66,7 @@ def test_a_changed_promise_does_not_verify(place: int, letter: str, insert: bool
         TEXT.replace(ORIGIN, "x" * 257),
         f"{TEXT}more\n",
         f"\n{TEXT}",
-        checkpoint.body(Checkpoint(ORIGIN, 7, HASH)),
+        checkpoint.format_body(Checkpoint(ORIGIN, 7, HASH)),
     ],
 )
 def test_signed_text_in_another_format_is_refused(text: str) -> None:

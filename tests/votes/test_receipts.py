@@ -97,7 +97,7 @@ def path(tmp_path: Path) -> Path:
 
 
 def test_missing_file_has_no_receipts(path: Path) -> None:
-    assert ([], {}) == (list(receipt_file.read(path)), receipt_file.latest(path))
+    assert ([], {}) == (list(receipt_file.read(path)), receipt_file.read_latest(path))
     assert not path.parent.exists()
 
 
@@ -203,7 +203,7 @@ def test_damage_in_the_middle_is_named_by_its_line(path: Path, line: bytes) -> N
     with pytest.raises(Corrupt, match="line 2"):
         next(found)
     with pytest.raises(Corrupt, match="line 2"):
-        receipt_file.latest(path)
+        receipt_file.read_latest(path)
 
 
 @pytest.mark.parametrize(
@@ -228,7 +228,7 @@ def test_later_line_extends_a_ballots_receipt(path: Path) -> None:
     for one in (receipt("a", promise="word"), receipt("b"), receipt("a", proof="proof"), receipt("a", proof="newer")):
         receipt_file.append(path, one)
 
-    known = receipt_file.latest(path)
+    known = receipt_file.read_latest(path)
 
     assert {"a": receipt("a", promise="word", proof="newer"), "b": receipt("b")} == known
     assert ["b", "a"] == list(known)
@@ -238,7 +238,7 @@ def test_ballot_at_another_index_does_not_inherit_the_proof(path: Path) -> None:
     receipt_file.append(path, receipt("a", idx=7, promise="word", proof="proof"))
     receipt_file.append(path, receipt("a", idx=5))
 
-    assert {"a": receipt("a", idx=5)} == receipt_file.latest(path)
+    assert {"a": receipt("a", idx=5)} == receipt_file.read_latest(path)
     assert [7, 5] == [found.idx for found in receipt_file.read(path)]
 
 
@@ -247,21 +247,21 @@ def test_two_ballots_with_one_id_are_distinguished(path: Path) -> None:
     for one in (first, second, receipt("a", proof="q")):
         receipt_file.append(path, one)
 
-    known = receipt_file.ballots(path)
+    known = receipt_file.read_ballots(path)
 
     assert {second.key: second, first.key: receipt("a", promise="p", proof="q")} == known
-    assert {"a": receipt("a", promise="p", proof="q")} == receipt_file.latest(path)
+    assert {"a": receipt("a", promise="p", proof="q")} == receipt_file.read_latest(path)
 
 
 def test_exceeding_the_receipt_limit_is_reported(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "RECEIPTS_MAX", 2)
     for name in ("a", "b", "b"):
         receipt_file.append(path, receipt(name))
-    full = len(receipt_file.latest(path))
+    full = len(receipt_file.read_latest(path))
     receipt_file.append(path, receipt("c"))
 
     with pytest.raises(TooLarge, match="RECEIPTS_MAX"):
-        receipt_file.latest(path)
+        receipt_file.read_latest(path)
 
     assert 2 == full
 
@@ -478,7 +478,7 @@ def test_concurrent_threads_and_processes_lose_no_appends(path: Path) -> None:
         go(process)
     for thread in threads:
         thread.start()
-    seen = [len(receipt_file.latest(path)) for _ in range(50)]
+    seen = [len(receipt_file.read_latest(path)) for _ in range(50)]
     for thread in threads:
         thread.join()
     for process in processes:
@@ -504,7 +504,7 @@ def test_set_aside_receipts_move_and_the_rest_stay(path: Path) -> None:
     count = receipt_file.put_aside(path, aside, {one.key: one for one in (receipt("b"), receipt("x"))})
 
     assert (1, ["a", "c"]) == (count, ids(path))
-    assert {"b": receipt("b", promise="p", proof="q")} == receipt_file.latest(aside)
+    assert {"b": receipt("b", promise="p", proof="q")} == receipt_file.read_latest(aside)
     assert os.name == "nt" or {0o600} == {stat.S_IMODE(file.stat().st_mode) for file in (path, aside)}
 
 
@@ -523,7 +523,7 @@ def test_ballots_reason_is_taken_from_any_of_its_lines(path: Path) -> None:
     for one in (told, receipt("a", proof="q"), receipt("a", idx=9)):
         receipt_file.append(path, one)
 
-    known = receipt_file.latest(path)["a"]
+    known = receipt_file.read_latest(path)["a"]
 
     assert ("because", "73" * 16, 9) == (known.reason, known.salt, known.idx)
     assert receipt("a") == receipt("a").explained(None, b"")

@@ -10,7 +10,7 @@ from restoring import backed_up, restored
 from cortex import backup as maintenance
 from cortex import settings
 from cortex.base import limits, times
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.errors import KeyNotValid
 from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin
 from cortex.ops.agents.agents import AddAgent, ShowAgent
@@ -54,7 +54,7 @@ def replaced(memory: Memory, backup: Path) -> None:
 
 
 def place_of(memory: Memory, name: str = "ann") -> Path:
-    return agent_keys.receipts_path(memory.home, memory.call(InitVoteLog()).origin, name)
+    return agent_keys.get_receipts_path(memory.home, memory.call(InitVoteLog()).origin, name)
 
 
 def codes(report: VotesReport) -> set[str]:
@@ -201,7 +201,7 @@ def test_agent_without_its_old_key_gets_a_hint(begun: Memory) -> None:
 def test_key_ended_in_the_log_is_not_reused_as_an_old_key(begun: Memory) -> None:
     fact = begun.store("one")
     begun.call(RotateAgentKey(name="ann"))
-    place = agent_keys.agent_path(begun.home, begun.call(InitVoteLog()).origin, "ann")
+    place = agent_keys.get_agent_path(begun.home, begun.call(InitVoteLog()).origin, "ann")
     newer = place.read_bytes()
     place.write_bytes(place.with_name("ann.key.1").read_bytes())
 
@@ -336,11 +336,11 @@ def test_forgetting_removes_reasons_from_all_receipts(begun: Memory) -> None:
     place = place_of(begun)
     aside = place.with_name(f"{place.name}.before-1")
     aside.write_bytes(place.read_bytes())
-    held = receipt_file.latest(place)
+    held = receipt_file.read_latest(place)
 
     begun.call(ForgetFact(id=one.id))
 
-    assert list(held) == list(receipt_file.latest(place))
+    assert list(held) == list(receipt_file.read_latest(place))
     for path in (place, aside):
         assert (False, True) == tuple(text in path.read_text() for text in ("I was there", "I heard it"))
     assert begun.call(VerifyVotes()).ok
@@ -366,7 +366,7 @@ def test_accept_sets_aside_only_mismatched_receipts_and_suggests_resubmit(begun:
 
     with begun.reopen() as again:
         place = place_of(again)
-        first, second = receipt_file.latest(place)
+        first, second = receipt_file.read_latest(place)
         accepted = again.call(AcceptVotes())
         after = again.call(VerifyVotes())
         aside = next(place.parent.glob("*.before-*"))
@@ -374,8 +374,8 @@ def test_accept_sets_aside_only_mismatched_receipts_and_suggests_resubmit(begun:
 
         assert (True, True) == (accepted.ok, after.ok)
         assert any(f"`cortex vote-ledger resubmit --receipts {aside}`" in told for told in accepted.outside)
-        assert ([first], 1) == (list(receipt_file.latest(place)), done.taken)
-        assert second in receipt_file.latest(aside)
+        assert ([first], 1) == (list(receipt_file.read_latest(place)), done.taken)
+        assert second in receipt_file.read_latest(aside)
         assert ["I was there"] == [vote.reason for vote in again.call(ReadVotes(id=fact)).votes]
 
 
@@ -420,7 +420,7 @@ def undone(memory: Memory, backup: Path) -> maintenance.Restored:
     flags: dict[str, object] = {"db": memory.path, "agent": "tester"}
     chosen = settings.load(flags=flags, environ={"CORTEX_HOME": str(memory.home)}, cwd=memory.path.parent)
     away = (memory.home / "admin").rename(memory.home / "away")
-    report = maintenance.restore(chosen, backup, silent, restore_forgotten=True)
+    report = maintenance.restore(chosen, backup, ignore_progress, restore_forgotten=True)
     away.rename(memory.home / "admin")
     with memory.reopen() as again:
         again.call(InitVoteLog())
@@ -634,7 +634,7 @@ def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest
     backup = backed_up(begun)
     for name in names:
         begun.call(RevokeAgent(name=name))
-    monkeypatch.setattr(restore_diff, "RESTORE_TOLD_MAX", 2)
+    monkeypatch.setattr(restore_diff, "RESTORE_REPORTED_MAX", 2)
     monkeypatch.setattr(limits, "RESTORE_EVENTS_MAX", 3)
 
     told = undone(begun, backup)

@@ -40,7 +40,7 @@ from cortex.ops.votes.policies import SetPolicy
 from cortex.ops.votes.resolve import ResolveFact
 from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
 from cortex.votes import policy
-from cortex.votes.events import KINDS, Signed, decode, encode, message, reason_digest, verify
+from cortex.votes.events import KINDS, Signed, build_message, compute_reason_digest, decode, encode, verify
 from cortex.votes.keys import agent_keys
 from opened import Memory
 
@@ -59,7 +59,7 @@ class Remote:
         memory.call(AddAgent(name="bob"))
         self.memory = memory
         self.log = str(memory.call(ListAgents()).origin)
-        path = agent_keys.admin_path(memory.home, self.log)
+        path = agent_keys.get_admin_path(memory.home, self.log)
         text = path.read_text().split()[3]
         self.admin = SigningKey(agent_keys.decode_seed(text) or b"")
         path.unlink()
@@ -71,7 +71,7 @@ class Remote:
         shared = {"at": self.memory.clock.at, "log": self.log, "v": 1}
         shared["id"] = uuid7(0, self._number.to_bytes(10, "big"))
         event = KINDS[kind](**(shared | members))
-        told = message(event)
+        told = build_message(event)
         return SubmitEvent(
             kind=kind, event=msgspec.json.decode(encode(event)), sigs=[key.sign(told).signature.hex() for key in keys]
         )
@@ -200,7 +200,7 @@ def test_remote_policy_and_admin_key_changes_take_effect(remote: Remote) -> None
 
 def test_remote_resolution_applies_and_stores_its_reason(remote: Remote) -> None:
     fact, salt = remote.memory.store("Invoices leave on the 3rd"), b"s" * 16
-    signed = remote.resolve(fact.id, reason_digest=reason_digest(salt, "I looked").hex())
+    signed = remote.resolve(fact.id, reason_digest=compute_reason_digest(salt, "I looked").hex())
     request = SubmitEvent(kind="resolve", event=signed.event, sigs=signed.sigs, reason="I looked", salt=salt.hex())
 
     remote.submit(request)
@@ -212,7 +212,7 @@ def test_remote_resolution_applies_and_stores_its_reason(remote: Remote) -> None
 
 def test_repeated_resolution_does_not_revive_a_forgotten_reason(remote: Remote) -> None:
     fact, salt = remote.memory.store("Invoices leave on the 3rd"), b"s" * 16
-    signed = remote.resolve(fact.id, reason_digest=reason_digest(salt, "I looked").hex())
+    signed = remote.resolve(fact.id, reason_digest=compute_reason_digest(salt, "I looked").hex())
     request = SubmitEvent(kind="resolve", event=signed.event, sigs=signed.sigs, reason="I looked", salt=salt.hex())
     remote.submit(request)
     remote.memory.call(ForgetFact(id=fact.id))

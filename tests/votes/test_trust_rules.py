@@ -41,24 +41,25 @@ def settle(log: VoteLog, **later: float) -> None:
 
 def test_initial_weight_of_each_level() -> None:
     weights = [
-        vote_weights.weight_e6(WEIGHTED, level, 0, 0) for level in ("untrusted", "standard", "trusted", "revoked")
+        vote_weights.compute_weight_e6(WEIGHTED, level, 0, 0)
+        for level in ("untrusted", "standard", "trusted", "revoked")
     ]
 
     assert [0, STANDARD, TRUSTED, 0] == weights
 
 
 def test_reputation_stays_between_floor_and_ceiling() -> None:
-    best, worst = (vote_weights.weight_e6(WEIGHTED, "standard", *told) for told in ((10**12, 0), (0, 10**12)))
+    best, worst = (vote_weights.compute_weight_e6(WEIGHTED, "standard", *told) for told in ((10**12, 0), (0, 10**12)))
 
     assert [MOST, 0] == [best, worst]
     assert [950_000, 50_000] == [
-        vote_weights.reputation_e6(WEIGHTED, "trusted", *told) for told in ((10**12, 0), (0, 10**12))
+        vote_weights.compute_reputation_e6(WEIGHTED, "trusted", *told) for told in ((10**12, 0), (0, 10**12))
     ]
 
 
 def test_an_untrusted_agent_is_one_deviation_below_its_mean() -> None:
     # Beta(1 + 9, 1): mean 10/11, deviation sqrt(10 / (121 * 12)) = .0829883; r = .8261026; odds 4.750517; ln = 1.558253
-    assert 1_558_253 == vote_weights.weight_e6(WEIGHTED, "untrusted", 9_000_000, 0)
+    assert 1_558_253 == vote_weights.compute_weight_e6(WEIGHTED, "untrusted", 9_000_000, 0)
 
 
 def test_evidence_fades_by_half_in_a_hundred_and_eighty_days() -> None:
@@ -181,8 +182,8 @@ def test_reversed_settlement_revokes_remaining_evidence(log: VoteLog) -> None:
 def test_untrusted_agents_together_weigh_a_quarter_of_the_vouched(log: VoteLog) -> None:
     sums = Sums(vouched_sum=4_000_000, vouched_abs=4_000_000, others_sum=-3_000_000, others_abs=3_000_000)
 
-    assert 3_000_000 == tally.sigma_e6(sums, WEIGHTED)
-    assert [-333_333, 333_333] == [tally.capped(part, sums, WEIGHTED) for part in (-1_000_001, 1_000_001)]
+    assert 3_000_000 == tally.compute_sigma_e6(sums, WEIGHTED)
+    assert [-333_333, 333_333] == [tally.apply_cap(part, sums, WEIGHTED) for part in (-1_000_001, 1_000_001)]
 
 
 def test_manual_resolution_is_immediate_and_counts_triple(log: VoteLog) -> None:
@@ -266,7 +267,7 @@ def test_the_linear_rule_counts_tenths_and_settles_nothing(log: VoteLog) -> None
     settle(log)
 
     assert (16, "verified", None) == row(log, "tenths, verdict, due")
-    assert 1.6 == tally.consensus_score(row(log, "sigma_e6"), row(log, "tenths"))
+    assert 1.6 == tally.compute_consensus_score(row(log, "sigma_e6"), row(log, "tenths"))
 
 
 def test_policy_change_recomputes_every_verdict(log: VoteLog) -> None:

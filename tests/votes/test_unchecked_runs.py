@@ -41,7 +41,7 @@ def last(memory: Memory, log: str = "votes") -> LastRun:
 
 def shown(memory: Memory) -> list[str]:
     found: Status = memory.call(ReadStatus())
-    lines = reports.status(found, Screen(width=None, color=False, now=parse(START)))
+    lines = reports.render_status(found, Screen(width=None, color=False, now=parse(START)))
     return [line for line in lines if "verified" in line or "runs" in line]
 
 

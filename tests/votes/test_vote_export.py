@@ -27,7 +27,7 @@ def voted(memory: Memory) -> Memory:
     """Three votes by two agents, one of which keeps receipts."""
     fact = memory.store("one")
     origin = memory.call(InitVoteLog()).origin
-    agent_keys.make(agent_keys.agent_path(memory.home, origin, "ann"), "ann", origin)
+    agent_keys.make(agent_keys.get_agent_path(memory.home, origin, "ann"), "ann", origin)
     memory.call(CastVote(id=fact.id, vote=1, agent="ann", reason="a reason that stays here"))
     memory.call(CastVote(id=fact.id, vote=-1, agent="bob"))
     memory.call(CastVote(id=fact.id, vote=0, agent="ann"))
@@ -43,7 +43,7 @@ def test_an_export_is_found_valid_by_the_offline_verifier(voted: Memory, tmp_pat
     made = exported(voted, tmp_path / name)
     (tmp_path / "trust").write_text("\n".join(made.trust) + "\n")
     origin = made.origin
-    kept = agent_keys.receipts_path(voted.home, origin, "ann")
+    kept = agent_keys.get_receipts_path(voted.home, origin, "ann")
 
     report = voted.call(VerifyExternal(path=str(tmp_path / name), trust=str(tmp_path / "trust"), receipts=[str(kept)]))
 

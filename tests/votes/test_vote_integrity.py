@@ -180,7 +180,7 @@ def test_vote_moved_from_columns_to_json_is_found_despite_its_hash(log: VoteLog)
 
     log.edit(
         f"UPDATE vote_ledger SET event = ?, {nothing} = NULL WHERE id = 40",
-        (logs.event_bytes(row, log.origin).decode(),),
+        (logs.encode_row_event(row, log.origin).decode(),),
     )
 
     assert "LEAF_FORM" in plainly(log)
@@ -320,7 +320,7 @@ def test_saved_state_is_per_log_and_loads_without_votes(log: VoteLog) -> None:
 
     assert kept is not None
     assert kept == verified_state.load(log.home, log.path).votes
-    file = verified_state.state_path(log.home, log.path)
+    file = verified_state.get_state_path(log.home, log.path)
     file.write_text('{"path": "x", "logs": []}')
     assert None is verified_state.load(log.home, log.path).votes
 
@@ -341,9 +341,9 @@ def test_verification_encodes_rows_as_their_leaves(
         b"p" * 32, b"h" * 32, weight / 1e6,
     )  # fmt: skip
 
-    hashes = entries._hashed([row], "origin\n")
+    hashes = entries._hash_rows([row], "origin\n")
 
-    assert [merkle.leaf_hash(logs.encode_row(row, "origin\n"))] == hashes
+    assert [merkle.hash_leaf(logs.encode_row(row, "origin\n"))] == hashes
 
 
 def test_verification_streams_and_reports_progress(log: VoteLog) -> None:

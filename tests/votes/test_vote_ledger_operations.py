@@ -14,7 +14,7 @@ from tests.ledger.test_timestamp import made_authority
 from cortex import backup as maintenance
 from cortex.base import limits, times
 from cortex.base.ids import uuid7
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.errors import Corrupt, Forbidden, Invalid, NotFound, Unavailable
 from cortex.ledger import checkpoint
 from cortex.ledger import verified_state as remembered
@@ -43,12 +43,12 @@ Opening = Callable[..., Memory]
 def agent(memory: Memory, name: str = "ann") -> None:
     """An agent whose key lies on this machine, so that it keeps receipts."""
     origin = memory.call(InitVoteLog()).origin
-    agent_keys.make(agent_keys.agent_path(memory.home, origin, name), name, origin)
+    agent_keys.make(agent_keys.get_agent_path(memory.home, origin, name), name, origin)
 
 
 def held(memory: Memory, name: str = "ann") -> dict[str, receipt_file.AgentReceipt]:
     origin = memory.call(InitVoteLog()).origin
-    return receipt_file.latest(agent_keys.receipts_path(memory.home, origin, name))
+    return receipt_file.read_latest(agent_keys.get_receipts_path(memory.home, origin, name))
 
 
 # Beginning and signing.
@@ -58,7 +58,7 @@ def test_init_creates_the_admin_key_and_a_checkpoint(memory: Memory) -> None:
     head = memory.call(InitVoteLog())
 
     assert (1, False) == (head.size, head.restored)
-    assert agent_keys.admin_path(memory.home, head.origin).exists()
+    assert agent_keys.get_admin_path(memory.home, head.origin).exists()
     assert head.size == checkpoint.verify(head.note, [head.vkey], origin=head.origin).size
 
 
@@ -68,7 +68,7 @@ def test_init_is_idempotent(memory: Memory) -> None:
     again = memory.call(InitVoteLog())
 
     assert structs.replace(first, notes=[]) == again
-    assert str(agent_keys.admin_path(memory.home, first.origin)) in first.notes[0]
+    assert str(agent_keys.get_admin_path(memory.home, first.origin)) in first.notes[0]
 
 
 def test_a_checkpoint_needs_a_log(memory: Memory) -> None:
@@ -143,7 +143,7 @@ def test_running_process_recreates_the_log_after_restoring_an_older_backup(memor
     fact = memory.store("one")
     memory.call(Backup(target=str(tmp_path / "early.bak")))
     first = memory.call(CastVote(id=fact.id, vote=1))
-    maintenance.restore(memory.app.context.settings, tmp_path / "early.bak", silent)
+    maintenance.restore(memory.app.context.settings, tmp_path / "early.bak", ignore_progress)
 
     again = memory.call(CastVote(id=fact.id, vote=1))
 
@@ -173,7 +173,7 @@ def test_new_node_key_is_refused_without_the_admin_key(memory: Memory, tmp_path:
     head = memory.call(InitVoteLog())
     memory.close()
     (tmp_path / "memory.db.key").unlink()
-    agent_keys.admin_path(memory.home, head.origin).unlink()
+    agent_keys.get_admin_path(memory.home, head.origin).unlink()
 
     with memory.reopen() as other, pytest.raises(Forbidden, match="admin key of this log is not on this machine"):
         other.call(InitVoteLog())
@@ -339,7 +339,7 @@ def test_foreign_receipts_beyond_the_log_are_not_a_finding(memory: Memory, tmp_p
     origin = memory.call(InitVoteLog()).origin
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
     elsewhere = tmp_path / "receipts"
-    agent_keys.receipts_path(memory.home, origin, "ann").rename(elsewhere)
+    agent_keys.get_receipts_path(memory.home, origin, "ann").rename(elsewhere)
     older(memory, tmp_path / "backup.db")
 
     with memory.reopen() as again:
@@ -411,7 +411,7 @@ def test_damaged_receipts_are_reported_and_refused_if_explicitly_passed(memory: 
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
-    place = agent_keys.receipts_path(memory.home, origin, "ann")
+    place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     place.write_text("junk\n" + place.read_text())
 
     report = memory.call(VerifyVotes())
@@ -446,7 +446,7 @@ def test_unreadable_receipts_folder_leaves_the_log_unchecked(memory: Memory) -> 
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
-    folder = agent_keys.receipts_path(memory.home, origin, "ann").parent
+    folder = agent_keys.get_receipts_path(memory.home, origin, "ann").parent
     folder.chmod(0o300)
 
     report = memory.call(VerifyVotes())
@@ -503,7 +503,7 @@ def test_receipt_file_changed_before_the_mark_is_reread(memory: Memory) -> None:
     for vote in (1, -1, 0):
         memory.call(CastVote(id=fact.id, vote=vote, agent="ann"))
     memory.call(VerifyVotes())
-    place = agent_keys.receipts_path(memory.home, origin, "ann")
+    place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     lines = place.read_bytes().splitlines(keepends=True)
 
     place.write_bytes(b"".join(lines[1:]))
@@ -524,7 +524,7 @@ def test_unmatched_receipts_are_reported_by_every_later_run(memory: Memory) -> N
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
     memory.call(VerifyVotes())
     ((vote_id, kept),) = held(memory).items()
-    place = agent_keys.receipts_path(memory.home, origin, "ann")
+    place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     receipt_file.append(place, structs.replace(kept, idx=0, promise=None))
 
     found = [memory.call(VerifyVotes(incremental=True)) for _ in range(2)]
@@ -539,7 +539,7 @@ def test_receipts_of_future_entries_are_rechecked_by_every_run(memory: Memory) -
     origin = memory.call(InitVoteLog()).origin
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
     ((_, kept),) = held(memory).items()
-    place = agent_keys.receipts_path(memory.home, origin, "ann")
+    place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     receipt_file.append(place, structs.replace(kept, ballot={**kept.ballot, "id": "later"}, idx=3, promise=None))
 
     before = [memory.call(VerifyVotes(incremental=True)) for _ in range(2)]
@@ -560,7 +560,7 @@ def test_resubmitted_ballot_is_not_a_finding_in_incremental_runs(
     origin = memory.call(InitVoteLog()).origin
     for vote in (1, -1, 0):
         memory.call(CastVote(id=fact.id, vote=vote, agent="ann"))
-    place = agent_keys.receipts_path(memory.home, origin, "ann")
+    place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     lines = place.read_bytes().splitlines(keepends=True)
     first = next(iter(held(memory).values()))
     place.unlink()
@@ -623,7 +623,7 @@ def test_proving_recreates_an_unsaved_receipt_if_the_agent_key_is_local(memory: 
     origin = memory.call(InitVoteLog()).origin
     counted = memory.call(CastVote(id=fact.id, vote=1, agent="ann", reason="seen it"))
     other = memory.call(CastVote(id=fact.id, vote=1, agent="bob"))
-    place = agent_keys.receipts_path(memory.home, origin, "ann")
+    place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     place.unlink()
 
     proved = [memory.call(ProveVote(vote=vote.vote_id)) for vote in (counted, other)]
@@ -641,7 +641,7 @@ def test_repeating_a_vote_recreates_an_unsaved_receipt(memory: Memory) -> None:
     vote = CastVote(id=fact.id, vote=1, agent="ann", reason="seen it", vote_id=uuid7(7_000_000))
     first = memory.call(vote)
     before = held(memory)
-    place = agent_keys.receipts_path(memory.home, origin, "ann")
+    place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     place.unlink()
 
     again = [memory.call(vote) for _ in range(2)]
@@ -705,7 +705,7 @@ def test_restored_log_refuses_votes_until_the_admin_key_is_available(memory: Mem
     fact = memory.store("one")
     origin = memory.call(InitVoteLog()).origin
     memory.call(Backup(target=str(tmp_path / "backup.db")))
-    admin = agent_keys.admin_path(memory.home, origin)
+    admin = agent_keys.get_admin_path(memory.home, origin)
     admin.rename(tmp_path / "admin")
 
     told = restored(memory, tmp_path / "backup.db")
@@ -748,7 +748,7 @@ def test_interrupted_resubmit_is_finished_by_the_next(memory: Memory, tmp_path: 
     memory.call(Backup(target=str(tmp_path / "backup.db")))
     counted = memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
     restored(memory, tmp_path / "backup.db")
-    place = agent_keys.receipts_path(memory.home, origin, "ann")
+    place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     before = place.read_bytes()
 
     with memory.reopen() as again:

@@ -32,7 +32,7 @@ from cortex.ops.votes.vote_checker import NewVote
 from cortex.votes import events, policy
 from cortex.votes import log as logs
 from cortex.votes.events import AgentRegistered, Ballot, KeyChanged, PolicySet, TrustSet
-from cortex.votes.keys.agent_keys import receipts_path
+from cortex.votes.keys.agent_keys import get_receipts_path
 from cortex.votes.keys.keyring import EventSigner, sign
 from cortex.votes.receipts import receipt_file
 
@@ -89,7 +89,7 @@ class Remote:
 
 
 def state(memory: Memory) -> logs.Log:
-    found = memory._runner.run(memory.app.context.database.read(logs.state))
+    found = memory._runner.run(memory.app.context.database.read(logs.read_state))
     if found is None:
         first = memory.store("the first of all")
         memory.call(CastVote(id=first.id, vote=0, agent="opener"))
@@ -476,7 +476,7 @@ def test_an_agents_own_key_leaves_it_a_receipt(memory: Memory, tmp_path: Path) -
     file.chmod(0o600)
 
     answer = memory.call(CastVote(id=fact.id, vote=1, agent="ann", key=str(file)))
-    kept = list(receipt_file.read(receipts_path(memory.home, log.origin, "ann")))
+    kept = list(receipt_file.read(get_receipts_path(memory.home, log.origin, "ann")))
 
     assert [(answer.vote_id, answer.entry, answer.promise)] == [(one.id, one.idx, one.promise) for one in kept]
     event = events.decode("vote", json.dumps(kept[0].ballot, separators=(",", ":"), sort_keys=True).encode())

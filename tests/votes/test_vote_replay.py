@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from vote_kit import VoteLog, busy, codes, digest_of, fact_id, forge, public, relink
 
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.errors import CortexError
 from cortex.ledger import verified_state
 from cortex.ledger.findings import Findings
@@ -238,7 +238,7 @@ def test_invalid_time_is_found_and_replay_continues(log: VoteLog) -> None:
 
 
 def copy_of(log: VoteLog) -> Path:
-    return replay_copy.copy_path(log.home, log.path)
+    return replay_copy.get_copy_path(log.home, log.path)
 
 
 def test_incremental_run_resumes_the_copy_and_compares_touched_rows(log: VoteLog) -> None:
@@ -330,7 +330,7 @@ def test_unsavable_copy_leaves_no_files_and_verification_completes(log: VoteLog)
 
     assert [] == report.findings
     assert "begin anew" in (report.not_remembered or "")
-    assert [verified_state.state_path(log.home, log.path), copy_of(log)] == sorted(copy_of(log).parent.iterdir())
+    assert [verified_state.get_state_path(log.home, log.path), copy_of(log)] == sorted(copy_of(log).parent.iterdir())
 
 
 def test_run_with_findings_saves_neither_state_nor_copy(log: VoteLog) -> None:
@@ -354,7 +354,7 @@ def test_leftovers_of_killed_runs_are_removed_but_live_files_are_not(log: VoteLo
 
     assert log.verified().ok
 
-    assert sorted([live, verified_state.state_path(log.home, log.path), copy_of(log)]) == sorted(folder.iterdir())
+    assert sorted([live, verified_state.get_state_path(log.home, log.path), copy_of(log)]) == sorted(folder.iterdir())
     other.close()
 
 
@@ -364,7 +364,7 @@ def test_full_disk_does_not_block_replay(log: VoteLog) -> None:
         copy.tx.execute("PRAGMA max_page_count = 60")
         findings = Findings()
 
-        replay.check(tx, log.origin, findings, copy, size=size, void=set(), progress=silent)
+        replay.check(tx, log.origin, findings, copy, size=size, void=set(), progress=ignore_progress)
 
         assert [] == findings.list
         assert None is copy.keep()

@@ -7,7 +7,7 @@ import pytest
 from nacl.signing import SigningKey
 from vote_kit import VoteLog, busy, codes, digest_of, forge, public, relink, seed_of
 
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.ledger.findings import Findings
 from cortex.votes import events
 from cortex.votes.events import Signed
@@ -56,11 +56,11 @@ def test_an_edited_signature_is_found_at_its_vote_and_at_its_event(log: VoteLog)
 def test_vote_forged_with_an_unregistered_key_is_found(log: VoteLog) -> None:
     ballot = log.ballot("t0", 1).event
     own = seed_of("mallory")
-    told = events.message(ballot)
+    told = events.build_message(ballot)
 
     one = forge(log, Signed(ballot, (own.sign(told).signature,)))
     other = events.Ballot(**{**_members(ballot), "id": _members(log.ballot("t0", 1).event)["id"], "key": public(own)})
-    two = forge(log, Signed(other, (own.sign(events.message(other)).signature,)))
+    two = forge(log, Signed(other, (own.sign(events.build_message(other)).signature,)))
 
     assert [("AGENT_SIG", one), ("KEY_NOT_VALID", two)] == signed_by(log)
 
@@ -167,9 +167,9 @@ def test_keys_from_the_copy_match_the_leaves_at_every_size(log: VoteLog) -> None
     size = log.value("SELECT size FROM vote_log")
 
     with replay_copy.open_copy(None, tx, origin, size, b"", resume=False) as copy:
-        replay.check(tx, origin, Findings(), copy, size=size, void=set(), progress=silent)
+        replay.check(tx, origin, Findings(), copy, size=size, void=set(), progress=ignore_progress)
         for at in range(1, size + 1):
-            assert key_validity.keys_at(tx, None, origin, at) == key_validity.keys_at(tx, copy.tx, origin, at)
+            assert key_validity.load_keys_at(tx, None, origin, at) == key_validity.load_keys_at(tx, copy.tx, origin, at)
 
 
 def test_keys_from_an_older_copy_are_updated_from_the_leaves(built: VoteLog, tmp_path: Path) -> None:
@@ -195,7 +195,12 @@ def test_row_without_a_valid_event_is_skipped(log: VoteLog) -> None:
     findings = Findings()
 
     done = signatures.check(
-        log.tx, origin, findings, start=0, keys=key_validity.keys_at(log.tx, None, origin, 0), progress=silent
+        log.tx,
+        origin,
+        findings,
+        start=0,
+        keys=key_validity.load_keys_at(log.tx, None, origin, 0),
+        progress=ignore_progress,
     )
 
     assert {1, 2, 19} <= done.void

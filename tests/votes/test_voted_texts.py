@@ -249,7 +249,7 @@ def test_worker_process_gives_the_same_report(memory: Memory) -> None:
     seen: list[tuple[int, int, str]] = []
 
     there = memory._runner.run(
-        runner.in_worker(
+        runner.run_in_worker(
             "cortex.ops.verification.votes_log", task, votes_log.VotesExamined, lambda *at: seen.append(at)
         )
     ).report
@@ -296,4 +296,4 @@ def test_run_with_the_maximum_id_does_not_stay_the_newest(tmp_path: Path) -> Non
     record_run(tx, run)
 
     assert [(1,), (2,)] == tx.execute("SELECT id FROM vote_integrity_checks ORDER BY id").fetchall()
-    assert ["b"] == [last.at for last in run_history.last_runs(tx)]
+    assert ["b"] == [last.at for last in run_history.list_last_runs(tx)]

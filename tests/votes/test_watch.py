@@ -285,7 +285,7 @@ def test_witness_receives_each_checkpoint_of_both_logs_once(memory: Memory, open
     fact = memory.store("one")
     vkeys = [memory.call(InitVoteLog()).vkey]
     with memory.sql() as connection:
-        vkeys += [state.vkey for state in chain.logs(connection)]
+        vkeys += [state.vkey for state in chain.list_logs(connection)]
     memory.call(CastVote(id=fact.id, vote=1))
     memory.call(MakeVoteCheckpoint())
 

@@ -123,7 +123,7 @@ def test_unreadable_saved_state_is_recorded_and_reported_once_per_pause(
 ) -> None:
     voted.call(VerifyLedger())
     voted.call(VerifyVotes())
-    damage(outside.state_path(voted.home, voted.path))
+    damage(outside.get_state_path(voted.home, voted.path))
     watch = VerificationScheduler(voted.app.context)
 
     looks(voted, watch, 3)
@@ -137,7 +137,7 @@ def test_unreadable_saved_state_is_recorded_and_reported_once_per_pause(
 def test_retry_delay_of_a_worker_is_propagated(voted: Memory) -> None:
     passing = Unavailable("locked", "try again", 1_000)
 
-    again = runner.error_of(runner.error_line(passing))
+    again = runner.decode_error(runner.encode_error(passing))
 
     assert isinstance(again, Unavailable)
     assert 1_000 == again.retry_after_ms
@@ -150,7 +150,7 @@ def test_witnesses_are_contacted_even_if_verification_fails(
     memory.call(InitVoteLog())
     memory.call(MakeVoteCheckpoint(witness=False))
     memory.home.joinpath("verified").mkdir(exist_ok=True)
-    outside.state_path(memory.home, memory.path).write_text("{")
+    outside.get_state_path(memory.home, memory.path).write_text("{")
 
     look(memory)
 
@@ -219,7 +219,7 @@ def test_trigger_that_deletes_runs_does_not_cause_repeated_alerts(
 def test_old_alert_does_not_validate_a_forged_run(voted: Memory) -> None:
     edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
     look(voted)
-    place = outside.state_path(voted.home, voted.path)
+    place = outside.get_state_path(voted.home, voted.path)
     (mark,) = [found for found in place.parent.iterdir() if found.name.endswith(".alarm-votes")]
     now = times.now()[:4]
     mark.write_text(mark.read_text().replace(f'"{now}', '"2020'))

@@ -7,7 +7,7 @@ import pytest
 from watching import look, runs
 
 from cortex.base import metrics, times
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.errors import Internal
 from cortex.ledger import verified_state as outside
 from cortex.ops.node.database_file import ReadStatus
@@ -49,7 +49,7 @@ def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
     look(voted)
     forge(voted, 0)
     home, database = voted.home, voted.path
-    longer_ago = times.canonical("2020-01-01T00:00:00Z")
+    longer_ago = times.to_stored("2020-01-01T00:00:00Z")
 
     def change(kept: outside.VerifiedState) -> outside.VerifiedState:
         logs = [outside.structs.replace(log, whole_at=longer_ago) for log in kept.logs]
@@ -85,4 +85,4 @@ def test_worker_without_a_result_raises_a_cortex_error(voted: Memory, tmp_path: 
     task = run.build_task(voted.app.context, VoteTask, incremental=False)
 
     with pytest.raises(Internal, match="without a result"):
-        asyncio.run(runner.in_worker("cortex.base.plurals", task, LastRun, silent))
+        asyncio.run(runner.run_in_worker("cortex.base.plurals", task, LastRun, ignore_progress))

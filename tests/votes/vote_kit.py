@@ -14,11 +14,11 @@ from nacl.signing import SigningKey
 
 from cortex.base import limits, times
 from cortex.base.ids import uuid7
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.db import migrate
 from cortex.ledger import encoding, merkle
 from cortex.ledger.node_key import NodeKey
-from cortex.ops.verification.votes_log import VoteTask, VoteVerification, remember, verify
+from cortex.ops.verification.votes_log import VoteTask, VoteVerification, save_verified, verify
 from cortex.votes import apply, checkpoint_signing, events
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
@@ -73,18 +73,18 @@ class VoteLog:
     # Time.
 
     def wait(self, **units: float) -> None:
-        self.at = times.canonical(times.parse(self.at) + timedelta(**units))
+        self.at = times.to_stored(times.parse(self.at) + timedelta(**units))
 
     # Events.
 
     def event(self, struct: type[Any], **members: Any) -> Any:
         """An event with the members that all kinds have."""
         self._number += 1
-        name = uuid7(times.micros(self.at), self._number.to_bytes(10, "big"))
+        name = uuid7(times.to_micros(self.at), self._number.to_bytes(10, "big"))
         return struct(**({"at": self.at, "id": name, "log": self.origin, "v": 1} | members))
 
     def signed(self, event: Event, *keys: SigningKey) -> Signed:
-        told = events.message(event)
+        told = events.build_message(event)
         return Signed(event, tuple(key.sign(told).signature for key in keys))
 
     def put(self, signed: Signed, at: str | None = None) -> Applied:
@@ -198,10 +198,10 @@ class VoteLog:
             text=text, **({"incremental": False, "accept": False} | options),
         )  # fmt: skip
         with self.tx:
-            examined = verify(self.tx, task, silent)
+            examined = verify(self.tx, task, ignore_progress)
         if examined.remember is None:
             return examined.report
-        unsaved = remember(task, examined.remember)
+        unsaved = save_verified(task, examined.remember)
         told = "; ".join(told for told in (examined.report.not_remembered, unsaved) if told) or None
         return structs.replace(examined.report, not_remembered=told)
 
@@ -287,16 +287,16 @@ def relink(log: VoteLog, since: int) -> None:
     """Make every hash, link, node and state row anew from leaf `since` on, and seal that."""
     rows: list[Any] = log.tx.execute("SELECT id FROM vote_ledger WHERE id > ? ORDER BY id", (since,)).fetchall()
     stored = log.value("SELECT hash FROM vote_ledger WHERE id = ?", (since,))
-    before = stored or bytes.fromhex(encoding.origin_link(log.origin))
+    before = stored or bytes.fromhex(encoding.hash_origin(log.origin))
     with log.unlocked():
         for (number,) in rows:
             log.tx.execute("UPDATE vote_ledger SET prev_hash = ? WHERE id = ?", (before, number))
-            before = merkle.leaf_hash(logs.leaf_at(log.tx, log.origin, number - 1))
+            before = merkle.hash_leaf(logs.read_leaf_bytes(log.tx, log.origin, number - 1))
             log.tx.execute("UPDATE vote_ledger SET hash = ? WHERE id = ?", (before, number))
         range_: list[bytes] = []
         log.tx.execute("DELETE FROM vote_tree")
         for at, (leaf,) in enumerate(log.tx.execute("SELECT hash FROM vote_ledger ORDER BY id").fetchall()):
-            for node in merkle.range_append(range_, at, leaf)[limits.NODE_LEVEL_MIN :]:
+            for node in merkle.append_to_range(range_, at, leaf)[limits.NODE_LEVEL_MIN :]:
                 log.tx.execute("INSERT INTO vote_tree VALUES (?, ?, ?)", node)
         log.tx.execute("UPDATE vote_log SET range = ?, head = ?", (b"".join(range_), before))
         log.tx.execute("DELETE FROM vote_checkpoints")

@@ -39,7 +39,7 @@ def looks(memory: Memory, watch: VerificationScheduler, times: int, *, workers: 
     """
     with asyncio.Runner() as loop, pytest.MonkeyPatch.context() as changed:
         if not workers:
-            changed.setattr(runner, "in_worker", _in_thread)
+            changed.setattr(runner, "run_in_worker", _in_thread)
         for _ in range(times):
             watch.run_due(loop)
 

@@ -13,10 +13,10 @@ from typing import Annotated, Any
 import apsw
 from msgspec import Meta, Struct, structs
 
-from cortex.app import actor_of
+from cortex.app import get_default_actor
 from cortex.base import ids, times
 from cortex.base.system import random_bytes
-from cortex.db.connect import Tx, connect, integer, value
+from cortex.db.connect import Tx, connect, query_integer, query_value
 from cortex.errors import CortexError
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
@@ -75,7 +75,7 @@ class CarryOver:
     def apply(self, tx: Tx, replaced: Path) -> None:
         """Apply the changes to the backup's copy `tx`. The database `replaced` is only read."""
         self.changes, self.warnings, self.problems, self.dropped = [], [], [], None
-        self.votes_origin = log.origin if (log := logs.state(tx)) else None
+        self.votes_origin = log.origin if (log := logs.read_state(tx)) else None
         steps: dict[str, Callable[[Tx], Iterator[CarriedChange]]] = {"revoked API keys": _revoke_api_keys}
         steps["revoked agents"] = self._revoke_agents
         steps["the hub"] = self._unset_hub
@@ -122,8 +122,8 @@ class CarryOver:
             return {}
         newer = tx.execute("SELECT id FROM replaced.fact EXCEPT SELECT id FROM main.fact").fetchall()
         with closing(connect(self._shared, busy_timeout_ms=self._settings.busy_timeout_ms)) as shared:
-            histories = {str(one): history for (one,) in newer if (history := lookup.history(shared, str(one)))}
-        if steps := moving.list_steps(histories, actor_of(self._settings), random_bytes.random_block):
+            histories = {str(one): history for (one,) in newer if (history := lookup.read_history(shared, str(one)))}
+        if steps := moving.list_steps(histories, get_default_actor(self._settings), random_bytes.take_random_block):
             self._record_change(tx, moving.FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps).apply)
         return histories
 
@@ -131,7 +131,7 @@ class CarryOver:
         # Imported here because only a restore over an existing database needs it.
         from cortex.ledger.exchange.heads import parse_size
 
-        info: Any = value(tx, "SELECT value ->> '$.have' FROM replaced.hub_state WHERE name = 'info'")
+        info: Any = query_value(tx, "SELECT value ->> '$.have' FROM replaced.hub_state WHERE name = 'info'")
         heads: Any = tx.execute("SELECT key, value FROM json_each(?)", (info or "{}",)).fetchall()
         sent = {origin: parse_size(head) for origin, head in heads}
         is_device = info is not None or self._settings.hub_file.exists()
@@ -153,7 +153,7 @@ class CarryOver:
             facts=len({fact for fact, _, _, known in rows if not known}),
             revisions=sum(known for *_, known in rows),
             unsynced_facts=len(unsynced) if is_device else 0,
-            api_keys=integer(tx, keys),
+            api_keys=query_integer(tx, keys),
         )
 
     def _revoke_agents(self, tx: Tx) -> Iterator[CarriedChange]:
@@ -161,15 +161,15 @@ class CarryOver:
 
         A cluster member skips this step, because it receives these events from the other members.
         """
-        log = logs.state(tx)
-        if log is None or journal.read_ordering(tx) != "local" or votes_signing.checkpoint_state(tx).restored:
+        log = logs.read_state(tx)
+        if log is None or journal.read_ordering(tx) != "local" or votes_signing.read_checkpoint_state(tx).restored:
             return
-        admin = signing.admin_at_hand(self._settings, log)
+        admin = signing.find_usable_admin_key(self._settings, log)
         if admin is None:
             return
         for public, old in restore_diff.list_revocations(tx):
             at = times.now()
-            common: dict[str, Any] = {"at": at, "id": ids.uuid7(times.micros(at)), "log": log.origin}
+            common: dict[str, Any] = {"at": at, "id": ids.uuid7(times.to_micros(at)), "log": log.origin}
             event: Event
             if public is not None:
                 event = KeyChanged(
@@ -221,15 +221,19 @@ class CarryOver:
                 self._record_change(tx, partial(facts.retract, fact_id=fact_id, if_revision=None))
                 yield CarriedChange("retract", fact_id, f"fact {fact_id} stays retracted")
                 continue
-            fact = structs.replace(lookup.current(tx, fact_id), valid_until=valid_until)
+            fact = structs.replace(lookup.get_current(tx, fact_id), valid_until=valid_until)
             new = RevisionContent(
-                id=fact_id, project=fact.project, **fields.as_stored(fact), salt=random_bytes.random_block(), dated=True
+                id=fact_id,
+                project=fact.project,
+                **fields.as_stored(fact),
+                salt=random_bytes.take_random_block(),
+                dated=True,
             )
             self._record_change(tx, partial(facts.revise, new=new, if_revision=None))
             yield CarriedChange("end", fact_id, f"fact {fact_id} stays ended")
 
     def _record_change(self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object]) -> None:
-        at, actor = times.now(), actor_of(self._settings)
+        at, actor = times.now(), get_default_actor(self._settings)
         key = NodeKey(self._settings.node_key_path)
         log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
         log.begin(at, actor)
@@ -272,7 +276,7 @@ def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
         f"INSERT OR IGNORE INTO main.api_key ({columns})"
         f" SELECT {columns} FROM replaced.api_key WHERE revoked_at NOT NULL"
     )
-    if value(tx, "SELECT 1 FROM pragma_table_info('api_key', 'replaced') WHERE name = 'expires_at'"):
+    if query_value(tx, "SELECT 1 FROM pragma_table_info('api_key', 'replaced') WHERE name = 'expires_at'"):
         tx.execute(
             "UPDATE main.api_key AS n SET expires_at = o.expires_at FROM replaced.api_key AS o"
             " WHERE o.hash = n.hash AND o.expires_at < coalesce(n.expires_at, '~')"

@@ -61,7 +61,7 @@ class BackupContent:
         yield from receipts
         with _copy_database(settings, self._add_side_files) as copy:
             yield DATABASE, copy
-        named = {name: path for name in CARRIED_SETTINGS if (path := setting_path(settings, name)) is not None}
+        named = {name: path for name in CARRIED_SETTINGS if (path := get_setting_path(settings, name)) is not None}
         others = [entry for entry in _list_files(settings) if not entry[0].endswith(RECEIPTS)]
         others += [(f"setting/{name}", path) for name, path in named.items() if path.is_file()]
         self.files = len(receipts) + len(others)
@@ -74,7 +74,7 @@ def open_database(settings: Settings) -> Iterator[Tx]:
     """Open the database without migrating it. Fail if the file is missing or belongs to another program."""
     try:
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as source:
-            migrate.pending_migrations(source, str(settings.db), migrate.load_migrations())
+            migrate.list_pending_migrations(source, str(settings.db), migrate.load_migrations())
             yield source
     except apsw.Error as error:
         raise translate(error, str(settings.db)) from error
@@ -89,7 +89,7 @@ def _copy_database(settings: Settings, extend: Callable[[Tx], None]) -> Iterator
             yield copy
 
 
-def setting_path(settings: Settings, name: str) -> Path | None:
+def get_setting_path(settings: Settings, name: str) -> Path | None:
     if name in MEMBER_KEYS:
         return Path(f"{settings.node_key_path}{Path(name).suffix}")
     return settings.node_key_path if name == "node_key" else getattr(settings, name)
@@ -99,7 +99,7 @@ def _list_files(settings: Settings) -> Iterator[tuple[str, Path]]:
     for name in IN_HOME:
         yield from _walk_files(f"home/{name}", settings.home / name)
     for name in MEMBER_KEYS:
-        yield from _walk_files(f"setting/{name}", Path(str(setting_path(settings, name))))
+        yield from _walk_files(f"setting/{name}", Path(str(get_setting_path(settings, name))))
     for name in BESIDE_DATABASE:
         yield from _walk_files(f"beside/{name}", Path(f"{settings.db}.{name}"))
 

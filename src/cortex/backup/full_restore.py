@@ -53,7 +53,7 @@ def restore_all(
             keeps_unset = _was_hub_unset(settings, staged)
             staged = {name: path for name, path in staged.items() if not (keeps_unset and name.startswith(_HUB))}
             carried = [name for name in full_backup.CARRIED_SETTINGS if f"setting/{name}" in staged]
-            unset = [name for name in carried if full_backup.setting_path(settings, name) is None]
+            unset = [name for name in carried if full_backup.get_setting_path(settings, name) is None]
             settings = structs.replace(settings, **{name: settings.home / "keys" / name for name in unset})
             count, changes = len(staged), _adapt_config(settings, staged, unset, folder)
             saved_copies = [_install(path, _find_target_path(settings, name), undo) for name, path in staged.items()]
@@ -91,7 +91,7 @@ def _refuse_foreign_file(settings: Settings) -> None:
             suppress(Corrupt, apsw.Error),
             closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx,
         ):
-            migrate.pending_migrations(tx, str(settings.db), migrate.load_migrations())
+            migrate.list_pending_migrations(tx, str(settings.db), migrate.load_migrations())
 
 
 def unpack_archive(storage: Storage, name: str, passphrase: str, folder: Path, progress: Progress) -> dict[str, Path]:
@@ -126,7 +126,7 @@ def _is_known_entry(name: str) -> bool:
 def _find_target_path(settings: Settings, name: str) -> Path:
     kind, _, rest = name.partition("/")
     if kind == "setting":
-        return Path(str(full_backup.setting_path(settings, rest)))
+        return Path(str(full_backup.get_setting_path(settings, rest)))
     return settings.home / rest if kind == "home" else Path(f"{settings.db}.{rest}")
 
 
@@ -151,7 +151,7 @@ def _adapt_config(settings: Settings, staged: dict[str, Path], unset: list[str],
 
 def _read_config(path: Path) -> dict[str, object]:
     tables = {setting.key.partition(".")[0] for setting in SETTINGS if "." in setting.key}
-    return dict(toml_file.flat(toml_file.parsed(toml_file.read(path, SETTINGS_FILE_BYTES_MAX), path), tables))
+    return dict(toml_file.flatten(toml_file.parse(toml_file.read(path, SETTINGS_FILE_BYTES_MAX), path), tables))
 
 
 def _install(staged: Path, target: Path, undo: ExitStack) -> Path | None:

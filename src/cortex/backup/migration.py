@@ -12,16 +12,16 @@ import apsw
 from msgspec import Struct, structs
 
 from cortex.app import open_app
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import sync_folder
 from cortex.db import backup, migrate
-from cortex.db.connect import Tx, connect, value, writable
+from cortex.db.connect import Tx, connect, is_writable, query_value
 from cortex.db.cortex4_file import is_cortex4
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Unavailable
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.ops.transfer.import_request import ImportFiles, ImportReport
-from cortex.settings import Settings, default_project
+from cortex.settings import Settings, get_default_project
 
 # Name prefixes of the tables that are imported or that only index the facts.
 _COVERED_TABLES = ("facts", "fact_embeddings", "agents", "consensus_votes", "sqlite_", "schema_version", "cortex_meta")
@@ -46,7 +46,7 @@ class Migrated(Struct, frozen=True, kw_only=True):
         return 0 if self.imported is None else self.imported.exit_code
 
 
-def migrate_file(settings: Settings, progress: Progress = silent) -> Migrated:
+def migrate_file(settings: Settings, progress: Progress = ignore_progress) -> Migrated:
     """Upgrade the database to the current schema. An older database is first backed up to the same folder."""
     result = Migrated(path=str(settings.db), schema_before=0, schema=len(migrate.load_migrations()), backup=None)
     try:
@@ -56,7 +56,7 @@ def migrate_file(settings: Settings, progress: Progress = silent) -> Migrated:
             if is_cortex4(connection):  # Check again: another process may have migrated it first.
                 result = _convert_cortex4(connection, settings, result, progress)
             else:
-                result = structs.replace(result, schema_before=migrate.version(connection))
+                result = structs.replace(result, schema_before=migrate.read_version(connection))
     except apsw.Error as error:
         raise translate(error, str(settings.db)) from error
     except OSError as error:
@@ -69,7 +69,7 @@ def migrate_file(settings: Settings, progress: Progress = silent) -> Migrated:
 
 def _lock_file(connection: Tx, path: Path) -> None:
     """Lock out other processes until the connection closes, so that none of their writes is lost."""
-    if not writable(path):
+    if not is_writable(path):
         raise Unavailable(
             f"cannot migrate {path}: it is read-only",
             "make it and its folder writable, or read it with `cortex import`",
@@ -110,7 +110,9 @@ def _convert_cortex4(connection: Tx, settings: Settings, result: Migrated, progr
 
 
 def _import_copy(settings: Settings, old: Path, new: Path, progress: Progress) -> ImportReport:
-    staged = structs.replace(settings, db=new, node_key=settings.node_key_path, project=default_project(settings, None))
+    staged = structs.replace(
+        settings, db=new, node_key=settings.node_key_path, project=get_default_project(settings, None)
+    )
     # This is the user's own data, so facts that look like secrets are imported too. `cortex audit` lists them.
     request = ImportFiles(paths=[str(old)], format="cortex4", allow_secret=True, all_projects=True)
     with closing(open_app(staged, face="cli", progress=progress)) as app:
@@ -122,5 +124,5 @@ def _import_copy(settings: Settings, old: Path, new: Path, progress: Progress) -
 
 
 def _list_uncovered_tables(tx: Tx) -> list[str]:
-    names = [name for name in cortex4_facts.tables(tx) if not name.startswith(_COVERED_TABLES)]
-    return [name for name in names if not name.isidentifier() or value(tx, f'SELECT 1 FROM "{name}" LIMIT 1')]
+    names = [name for name in cortex4_facts.list_tables(tx) if not name.startswith(_COVERED_TABLES)]
+    return [name for name in names if not name.isidentifier() or query_value(tx, f'SELECT 1 FROM "{name}" LIMIT 1')]

@@ -11,15 +11,15 @@ from typing import Annotated
 import apsw
 from msgspec import Meta, Struct, structs
 
-from cortex.app import actor_of, open_app
+from cortex.app import get_default_actor, open_app
 from cortex.backup.carry_over import CarriedChange, CarryOver, Dropped
 from cortex.backup.work_folder import make_work_folder
 from cortex.base import times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system.files import stat_or_none
 from cortex.db import backup, migrate, schema_check
-from cortex.db.connect import Tx, connect, create_file, enable_wal, value
+from cortex.db.connect import Tx, connect, create_file, enable_wal, query_value
 from cortex.db.replace import replace
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, Unavailable
@@ -125,7 +125,7 @@ def _restore(settings: Settings, source: Path, progress: Progress, carry: CarryO
         raise translate(error, str(settings.db)) from error
     _refuse_tampered(report, settings.db)
     # The owner chose this rollback, so reset the saved verification state to the restored database.
-    save_error = verified_state.update(settings.home, settings.db, lambda _: new_state, mend=True)
+    save_error = verified_state.update(settings.home, settings.db, lambda _: new_state, replace_damaged=True)
     diff = _compare_with_replaced(settings, saved_copy, was_intact=was_intact)
     if is_member:  # The cluster still has all changes to agents, keys and rules, so none of them is undone.
         diff = RestoreDiff(forgotten=diff.forgotten, forgotten_ids=diff.forgotten_ids, untold=diff.untold)
@@ -176,11 +176,11 @@ def _report_carried(
         warnings += drop_reasons(settings.home, carry.votes_origin, *erased)
     if diff.revived:
         warnings.append(
-            f"{counted(diff.revived, 'revocation or rotation', 'revocations or rotations')} must be repeated"
+            f"{format_count(diff.revived, 'revocation or rotation', 'revocations or rotations')} must be repeated"
         )
     if diff.forgotten and not restore_forgotten:
         warnings.append("the restore brought back forgotten facts")
-    shown = carry.changes[: restore_diff.RESTORE_TOLD_MAX]
+    shown = carry.changes[: restore_diff.RESTORE_REPORTED_MAX]
     return structs.replace(
         restored,
         carried_over=shown,
@@ -242,8 +242,8 @@ def _prepare_copy(stack: ExitStack, settings: Settings, source: Path, progress: 
     """
     path = stack.enter_context(make_work_folder(settings.db)) / "restored.db"
     with closing(connect(source, busy_timeout_ms=settings.busy_timeout_ms)) as origin:
-        migrations = migrate.pending_migrations(origin, str(source), migrate.load_migrations())
-        if migrations and not migrate.version(origin):
+        migrations = migrate.list_pending_migrations(origin, str(source), migrate.load_migrations())
+        if migrations and not migrate.read_version(origin):
             raise Invalid(f"{source} is empty", "pass the path of a file created by `cortex backup`")
         backup.check_integrity(origin, str(source))
         backup.copy_to(origin, path)
@@ -253,7 +253,9 @@ def _prepare_copy(stack: ExitStack, settings: Settings, source: Path, progress: 
         report, _ = _verify_logs(copy, settings, progress)
         _refuse_tampered(report, source)
         key = NodeKey(settings.node_key_path)
-        checkpoint_signing.begin_origin(copy, chain.active_log(copy), key, at=times.now(), actor=actor_of(settings))
+        checkpoint_signing.begin_origin(
+            copy, chain.find_active_log(copy), key, at=times.now(), actor=get_default_actor(settings)
+        )
         votes_note = _prepare_member(stack, settings, copy) or log.mark_restored(copy, settings, key)
         copy.execute("COMMIT")
     return path, votes_note
@@ -277,7 +279,7 @@ def _prepare_member(stack: ExitStack, settings: Settings, copy: Tx) -> str | Non
 def _describe_member(tx: Tx) -> str | None:
     if journal.read_ordering(tx) == "local":
         return None
-    return str(value(tx, "SELECT 'member ' || node || ' of cluster ' || cluster FROM member"))
+    return str(query_value(tx, "SELECT 'member ' || node || ' of cluster ' || cluster FROM member"))
 
 
 def _verify_logs(tx: Tx, settings: Settings, progress: Progress) -> tuple[Verification, verified_state.VerifiedState]:
@@ -372,7 +374,7 @@ def _replace_content(settings: Settings, copy: Path, saved_copy: Path, carry: Ca
         closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as target,
         closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as reader,
     ):
-        if changed := schema_check.differences(target, migrate.load_migrations()):
+        if changed := schema_check.find_differences(target, migrate.load_migrations()):
             raise Corrupt(
                 f"{settings.db} has a modified schema: {'; '.join(changed[:3])}", "the file will be moved aside"
             )

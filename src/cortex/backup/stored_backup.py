@@ -14,7 +14,7 @@ from cortex.backup.storage import series
 from cortex.backup.storage.folder import FolderStorage
 from cortex.backup.storage.locations import Storage, open_location, write_verified
 from cortex.base.progress import Progress
-from cortex.base.system.files import is_url, names_folder, stat_or_none
+from cortex.base.system.files import is_folder_path, is_url, stat_or_none
 from cortex.db.backup import read_memory_id
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger.node_key import NodeKey
@@ -71,7 +71,7 @@ def back_up_all(settings: Settings, target: Path | str, passphrase: str, progres
     if stat_or_none(settings.db) is None:
         raise Unavailable(f"database not found: {settings.db}", "check --db, or run `cortex init` to create one")
     target = str(target)
-    if not is_url(target) and not names_folder(target):
+    if not is_url(target) and not is_folder_path(target):
         return _write_backup(settings, *open_location(settings, target), passphrase, progress)
     with backup_status.record_attempt(settings) as record:
         storage, name = open_location(settings, target)

@@ -24,7 +24,7 @@ def make_work_folder(database: Path) -> Iterator[Path]:
                     shutil.rmtree(other, ignore_errors=True)
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=prefix, dir=place)))
             lock = stack.enter_context((folder / _LOCK).open("wb"))
-            stack.enter_context(file_lock.locked(lock.fileno(), folder))
+            stack.enter_context(file_lock.hold_lock(lock.fileno(), folder))
             lock.truncate(1)  # An empty lock file means that its owner has not locked it yet.
         except OSError as error:
             raise Unavailable(f"cannot write to {place}: {error.strerror}", "pass another --db") from None

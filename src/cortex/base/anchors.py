@@ -4,7 +4,7 @@ from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
-from cortex.base.quoting import label
+from cortex.base.quoting import format_label
 
 ANCHORS_MAX = 20
 _ADDRESS_CHARS_MAX = 200
@@ -61,9 +61,9 @@ class Anchor(Struct, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         """Return one line, such as `stale at billing.py:charge, was cart.py:pay`."""
-        origin = f", was {label(self.moved_from, _ADDRESS_CHARS_MAX)}" if self.moved_from else ""
+        origin = f", was {format_label(self.moved_from, _ADDRESS_CHARS_MAX)}" if self.moved_from else ""
         preposition = {"moved": "to", "gone": "from"}.get(self.state, "at")
-        return f"{self.state} {preposition} {label(self.address, _ADDRESS_CHARS_MAX)}{origin}"
+        return f"{self.state} {preposition} {format_label(self.address, _ADDRESS_CHARS_MAX)}{origin}"
 
 
 class CodeFact(Struct, frozen=True, kw_only=True):
@@ -84,11 +84,11 @@ def format_address(path: str, name: str) -> str:
     return f"{path}:{name}" if name else path
 
 
-def leave_unchecked(record: AnchorRecord, reason: str) -> Anchor:
+def make_unchecked_anchor(record: AnchorRecord, reason: str) -> Anchor:
     return Anchor(path=record.path, name=record.name, state="unchecked", reason=reason)
 
 
-def lies_within(address: str, place: str) -> bool:
+def is_within(address: str, place: str) -> bool:
     """Check whether an address is `place` or is inside it. `place` is a folder, file, address or symbol name.
 
     The leading folders and classes of `place` may be omitted, unless it begins with a slash.

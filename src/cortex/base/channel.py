@@ -69,7 +69,7 @@ class SocketChannel:
         return end
 
 
-def abbreviate(path: str) -> str:
+def hash_path(path: str) -> str:
     return f"{zlib.crc32(os.fsencode(path)):08x}"
 
 
@@ -80,12 +80,12 @@ def locate_resident(home: str) -> tuple[str, str, str]:
     return os.path.join(home, ".resident"), home, PACKAGE + os.path.realpath(sys.prefix)
 
 
-def name_files(folder: str, place: str, installation: str) -> str:
+def build_path_stem(folder: str, place: str, installation: str) -> str:
     """Return the path of a background process's files, without a suffix.
 
     The name includes a hash of `place`, so a copy of the folder does not connect to the original's process.
     """
-    return os.path.join(folder, f"{abbreviate(place)}-{abbreviate(installation)}")
+    return os.path.join(folder, f"{hash_path(place)}-{hash_path(installation)}")
 
 
 def read_address(address_file: "str | os.PathLike[str]") -> str | None:

@@ -11,7 +11,7 @@ _VARIANT = dict(zip("0123456789abcdef", "89ab" * 4, strict=True))
 
 def uuid7(at_us: int, random: bytes | None = None) -> str:
     """Return a 36-character UUIDv7 for the time `at_us`, in microseconds since the Unix epoch."""
-    noise = (random if random is not None else random_bytes.random_block()).hex().zfill(20)
+    noise = (random if random is not None else random_bytes.take_random_block()).hex().zfill(20)
     ms = (at_us // 1000 & (1 << 48) - 1).to_bytes(6).hex()
     return f"{ms[:8]}-{ms[8:]}-7{noise[-20:-17]}-{_VARIANT[noise[-16]]}{noise[-15:-12]}-{noise[-12:]}"
 
@@ -20,10 +20,10 @@ def uuid8(name: str) -> str:
     """Return a UUIDv8 derived from the SHA-256 of `name`, so a name has the same id on every machine."""
     value = int.from_bytes(hashlib.sha256(name.encode()).digest()[:16], "big")
     value = value & ~(0xF << 76) & ~(0b11 << 62) | 8 << 76 | 0b10 << 62
-    return dashed(f"{value:032x}")
+    return add_dashes(f"{value:032x}")
 
 
-def dashed(digits: str) -> str:
+def add_dashes(digits: str) -> str:
     """Insert a UUID's dashes into 32 hex digits or a prefix of them."""
     if len(digits) == 32:
         return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
@@ -31,10 +31,10 @@ def dashed(digits: str) -> str:
     return "-".join(part for part in (digits[a:b] for a, b in itertools.pairwise(cuts)) if part)
 
 
-def plain(identifier: str) -> str:
+def to_hex(identifier: str) -> str:
     return identifier.replace("-", "").lower()
 
 
-def short(identifier: str) -> str:
+def shorten_id(identifier: str) -> str:
     """Return the last eight hex digits, for display. A UUIDv7 begins with the time, so prefixes barely differ."""
-    return plain(identifier)[-8:]
+    return to_hex(identifier)[-8:]

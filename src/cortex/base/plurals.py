@@ -1,6 +1,6 @@
 """Counts with their noun: `1 finding`, `1,204 findings`."""
 
 
-def counted(count: int, singular: str, plural: str | None = None) -> str:
+def format_count(count: int, singular: str, plural: str | None = None) -> str:
     """Return a number with its noun. Pass `plural` if adding an s is not enough."""
     return f"{count:,} {singular}" if count == 1 else f"{count:,} {plural or f'{singular}s'}"

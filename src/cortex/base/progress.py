@@ -6,5 +6,5 @@ from collections.abc import Callable
 Progress = Callable[[int, int, str], None]
 
 
-def silent(_done: int, _total: int, _label: str) -> None:
+def ignore_progress(_done: int, _total: int, _label: str) -> None:
     """Do nothing. This is the default progress callback."""

@@ -29,7 +29,7 @@ def quote(text: str, chars: int | None = None) -> str:
     return f'"{escaped}"'
 
 
-def label(name: str, chars: int | None = None) -> str:
+def format_label(name: str, chars: int | None = None) -> str:
     """Format a user-chosen name, such as a fact type: unchanged if it is one plain word, otherwise quoted."""
     fits = chars is None or len(name) <= chars
     return name if fits and _PLAIN.fullmatch(name) and not _HIDDEN.search(name) else quote(name, chars)

@@ -53,7 +53,7 @@ class LastInstant(Instant):
     @staticmethod
     def resolve(text: str, now: str) -> str:
         start, end = times.read_span(text, now)
-        return start if start == end else times.later(end, seconds=-1e-6)
+        return start if start == end else times.add_seconds(end, seconds=-1e-6)
 
 
 class Deadline(Instant):

@@ -33,7 +33,7 @@ _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 7 * 86_400, "mo"
 _NAMED_DAYS = {"yesterday": -1, "today": 0, "tomorrow": 1}
 
 
-def canonical(value: str | datetime) -> str:
+def to_stored(value: str | datetime) -> str:
     """Return the 27-character stored form of a time, such as `2026-03-01T09:00:00.000000Z`.
 
     Fractions of a microsecond are dropped. Raises Invalid for a time without an offset, a leap second, or invalid text.
@@ -103,7 +103,7 @@ def _read_moments(typed: str, now: datetime, *, ahead: bool) -> tuple[datetime, 
     return moment, moment
 
 
-def next_midnight(stored: str) -> str:
+def find_next_midnight(stored: str) -> str:
     return read_span("today", stored)[1]
 
 
@@ -129,7 +129,7 @@ def _render(moment: datetime) -> str:
         raise Invalid(f"{moment.isoformat()} is outside the years 1 to 9999", f"use {type_hint}") from None
 
 
-def later(stored: str, *, seconds: float) -> str:
+def add_seconds(stored: str, *, seconds: float) -> str:
     """Return the time `seconds` after a stored time, or LAST if that is out of range."""
     try:
         return _render(parse(stored) + timedelta(seconds=seconds))
@@ -137,7 +137,7 @@ def later(stored: str, *, seconds: float) -> str:
         return LAST
 
 
-def micros(stored: str) -> int:
+def to_micros(stored: str) -> int:
     """Convert a stored time to microseconds since the Unix epoch."""
     return _to_seconds(stored[:19]) * 1_000_000 + int(stored[20:26])
 

@@ -30,11 +30,11 @@ def set_tracer(spans: Spans | None) -> None:
     _spans = spans
 
 
-def span(name: str, **attributes: Any) -> AbstractContextManager[Any]:
+def start_span(name: str, **attributes: Any) -> AbstractContextManager[Any]:
     return _NOTHING if _spans is None else _spans.begin(name, attributes)
 
 
-def current_span() -> Any:
+def get_current_span() -> Any:
     return None if _spans is None else _spans.current()
 
 

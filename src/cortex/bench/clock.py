@@ -24,12 +24,12 @@ class Lap:
         self.wall_ms = (time.perf_counter() - self._wall) * 1e3
 
 
-def resident_mib(pid: int | None = None) -> float | None:
+def read_resident_mib(pid: int | None = None) -> float | None:
     """Return the resident memory of a process (by default this one), or None if the system does not report it."""
     return _read_status_mib(pid, "VmRSS:")
 
 
-def cpu_ms(pid: int) -> float | None:
+def read_cpu_ms(pid: int) -> float | None:
     """Return a process's CPU time so far across all threads, or None if the system does not report it."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
@@ -51,7 +51,7 @@ def read_children_cpu_ms() -> float | None:
     return (usage.ru_utime + usage.ru_stime) * 1e3
 
 
-def peak_mib() -> float | None:
+def read_peak_mib() -> float | None:
     """Return this process's peak resident memory. `getrusage` is not used because it inherits the parent's peak."""
     return _read_status_mib(None, "VmHWM:")
 

@@ -7,7 +7,7 @@ import click
 import msgspec
 
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.progress import show_progress
 
 
@@ -69,7 +69,7 @@ def benchmark(ctx: click.Context, /, **flags: Any) -> int:
     options = bench.Options(against=names, **flags)
     with show_progress() as progress:
         result = bench.run(options, progress)
-    if globals_of(ctx).json:
+    if read_globals(ctx).json:
         terminal.say_json(msgspec.json.encode(result).decode())
     else:
         terminal.say(table.lines(result))

@@ -123,8 +123,8 @@ def _fill_memory(user: _User, size: int) -> str | None:
     """
     user.run([*CORTEX, "init"])
     status = user.read_json("status")
-    path, projects = Path(status["path"]), {corpus.project(0): status["project"]}
-    texts = [replace(text, project=projects.get(text.project, text.project)) for text in corpus.facts(size)]
+    path, projects = Path(status["path"]), {corpus.make_project_name(0): status["project"]}
+    texts = [replace(text, project=projects.get(text.project, text.project)) for text in corpus.generate_facts(size)]
 
     async def store(app: App) -> None:
         await fixture.store(app, texts)
@@ -132,11 +132,11 @@ def _fill_memory(user: _User, size: int) -> str | None:
             pass
 
     fixture.run(path, store, home=user.home)
-    settings = fixture.chosen(path, {})
-    no_model = choose.why_unavailable(settings) if settings.embedder_kind == "local" else "it needs the local model"
+    settings = fixture.load_settings(path, {})
+    no_model = choose.explain_unavailable(settings) if settings.embedder_kind == "local" else "it needs the local model"
     if no_model is None:
-        with fixture.meant(path) as app:
-            fixture.go(app, lambda app: app.call(EmbedFacts()))
+        with fixture.open_with_embedder(path) as app:
+            fixture.run_in_loop(app, lambda app: app.call(EmbedFacts()))
     return no_model
 
 
@@ -155,10 +155,12 @@ def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunctio
     """Return the commands to measure, each with `count` different arguments."""
     script = shutil.which("cortex", path=sysconfig.get_path("scripts"))
     cortex = [script] if script else CORTEX
-    known = [text.content for text in corpus.facts(size) if text.project == corpus.project(0)] or ["deploy"]
-    new = [text.content for text in corpus.facts(count, label="stored by a command")]
+    known = [text.content for text in corpus.generate_facts(size) if text.project == corpus.make_project_name(0)] or [
+        "deploy"
+    ]
+    new = [text.content for text in corpus.generate_facts(count, label="stored by a command")]
     text, recall, hybrid, prompts = (
-        corpus.queries(count, known, label=label) for label in ("text", "recall", "hybrid", "prompts")
+        corpus.generate_queries(count, known, label=label) for label in ("text", "recall", "hybrid", "prompts")
     )
     prompts[0] = known[0]  # The hook shows only close matches.
 
@@ -202,7 +204,7 @@ def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_mod
     try:
         resident = _start_resident(user) if user.has_resident else None
     except Unavailable as error:
-        return [figures.not_measured(label, "", error.message)]
+        return [figures.skip_figure(label, "", error.message)]
     results = []
     for row in rows:
         name = f"{row.name}, {label}"
@@ -211,17 +213,17 @@ def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_mod
                 _require_hybrid_search(user, no_model)
             results += _measure_row(user, row, name, rounds, resident)
         except Unavailable as error:
-            results.append(figures.not_measured(f"{name}: CPU", "times", error.message))
+            results.append(figures.skip_figure(f"{name}: CPU", "times", error.message))
     name = f"MCP server, {label}: memory"
     try:
         _require_hybrid_search(user, no_model)
         target = figures.at_most(_MCP_MB_MAX) if resident else None
-        results.append(figures.measured(name, "MB", [asyncio.run(_measure_mcp_server_mb(user))], target))
+        results.append(figures.make_figure(name, "MB", [asyncio.run(_measure_mcp_server_mb(user))], target))
         if resident:
             name, target = f"resident process, {label}: memory", figures.at_most(_RESIDENT_MB_MAX)
-            results.append(figures.measured(name, "MB", [_read_memory_mb(resident)], target))
+            results.append(figures.make_figure(name, "MB", [_read_memory_mb(resident)], target))
     except Unavailable as error:
-        results.append(figures.not_measured(name, "MB", error.message))
+        results.append(figures.skip_figure(name, "MB", error.message))
     return results
 
 
@@ -267,8 +269,8 @@ def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int |
     multiples = [(client + background_ms) / bare for client, bare in zip(client_ms, bare_ms, strict=True)]
     target = None if row.targets is None else figures.at_most(row.targets[0 if resident else 1])
     return [
-        figures.measured(f"{name}: CPU", "times", multiples, target),
-        figures.measured(f"{name}: wall", "ms", walls_ms),
+        figures.make_figure(f"{name}: CPU", "times", multiples, target),
+        figures.make_figure(f"{name}: wall", "ms", walls_ms),
     ]
 
 
@@ -276,7 +278,7 @@ def _run_checked(user: _User, row: _Row, number: int, resident: int | None) -> b
     """Run the command and return its output. Raises Unavailable if the wrong process handled it."""
     done = user.run(row.build_words(number), row.build_input(number), PYTHONPROFILEIMPORTTIME="1")
     if errors := error_log.read_lines(user.home):  # hooks fail silently
-        error_log.log_path(user.home).unlink()
+        error_log.locate_log(user.home).unlink()
         raise Unavailable(f"the hook failed: {errors[-1]}")
     if row.is_forwarded and bool(_LOCAL_IMPORT.search(done.stderr)) == user.has_resident:
         raise Unavailable(
@@ -313,6 +315,6 @@ def _has_loaded_model(pid: int) -> bool:
 
 
 def _read_memory_mb(pid: int) -> float:
-    if (mib := clock.resident_mib(pid)) is None:
+    if (mib := clock.read_resident_mib(pid)) is None:
         raise Unavailable("the process has exited")
     return mib * _MB_PER_MIB

@@ -68,27 +68,27 @@ class Text:
     content: str
 
 
-def project(number: int) -> str:
+def make_project_name(number: int) -> str:
     return f"project-{number}"
 
 
-def facts(count: int, *, label: str = "facts") -> Iterator[Text]:
+def generate_facts(count: int, *, label: str = "facts") -> Iterator[Text]:
     """Yield `count` facts spread over all projects. The same label gives the same facts."""
     source = _make_rng(label)
     words, weights = _build_vocabulary()
     for _ in range(count):
         chosen = source.choices(words, cum_weights=weights, k=source.randint(*_FACT_WORDS))
-        yield Text(project(source.randrange(PROJECTS)), " ".join(chosen).capitalize() + ".")
+        yield Text(make_project_name(source.randrange(PROJECTS)), " ".join(chosen).capitalize() + ".")
 
 
-def queries(count: int, known: list[str], *, label: str = "queries") -> list[str]:
+def generate_queries(count: int, known: list[str], *, label: str = "queries") -> list[str]:
     """Return queries of 3 to 8 words. Each has shuffled words from one of the `known` facts, and sometimes noise."""
     source = _make_rng(label)
     words, weights = _build_vocabulary()
     return [_generate_query(source, source.choice(known), words, weights) for _ in range(count)]
 
 
-def frequent_queries(count: int) -> list[str]:
+def generate_frequent_queries(count: int) -> list[str]:
     """Return queries of 3 to 5 frequent words. These cost the most, because each word appears in many facts."""
     source = _make_rng("frequent queries")
     words, _ = _build_vocabulary()

@@ -15,7 +15,7 @@ class Target(Struct, frozen=True, kw_only=True):
     bound: Literal["at most", "below", "at least"]
     value: float
 
-    def holds(self, value: float) -> bool:
+    def is_met_by(self, value: float) -> bool:
         match self.bound:
             case "at most":
                 return value <= self.value
@@ -111,12 +111,14 @@ def at_least(value: float) -> Target:
     return Target(bound="at least", value=value)
 
 
-def measured(name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = "") -> Figure:
+def make_figure(name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = "") -> Figure:
     """Return a figure whose value is the median of the samples."""
     return _build_figure(name, unit, statistics.median(samples), samples, target, note)
 
 
-def averaged(name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = "") -> Figure:
+def make_mean_figure(
+    name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = ""
+) -> Figure:
     return _build_figure(name, unit, statistics.fmean(samples), samples, target, note)
 
 
@@ -124,8 +126,8 @@ def build_memory_figure(name: str, samples_mib: Sequence[float | None], target: 
     """Return the median memory use. A sample is None if the system does not report memory."""
     reported = [sample for sample in samples_mib if sample is not None]
     if not reported:
-        return not_measured(name, "MiB", "this system does not report it", target)
-    return measured(name, "MiB", reported, target)
+        return skip_figure(name, "MiB", "this system does not report it", target)
+    return make_figure(name, "MiB", reported, target)
 
 
 def _build_figure(
@@ -139,12 +141,12 @@ def _build_figure(
         high=_round_value(max(samples)),
         samples=len(samples),
         target=target,
-        verdict="" if target is None else "met" if target.holds(value) else "missed",
+        verdict="" if target is None else "met" if target.is_met_by(value) else "missed",
         note=note,
     )
 
 
-def not_measured(name: str, unit: str, why: str, target: Target | None = None) -> Figure:
+def skip_figure(name: str, unit: str, why: str, target: Target | None = None) -> Figure:
     """Return a placeholder for a figure that was not measured, with the reason."""
     return Figure(
         name=name,

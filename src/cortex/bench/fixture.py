@@ -18,43 +18,43 @@ from cortex.settings import Settings
 T = TypeVar("T")
 
 
-def facts_file(folder: Path, count: int) -> Path:
+def locate_facts_db(folder: Path, count: int) -> Path:
     """Return the path of the database with `count` facts, which the probes of a run share."""
     return folder / f"facts-{count}.db"
 
 
 def open_throwaway(path: Path, **flags: object) -> closing[App]:
     """Open Cortex on `path` without an embedder, ignoring user, repository and environment settings."""
-    return closing(open_app(chosen(path, {"embedder_kind": "none", **flags}), face="cli", cwd=path.parent))
+    return closing(open_app(load_settings(path, {"embedder_kind": "none", **flags}), face="cli", cwd=path.parent))
 
 
-def meant(path: Path, embedder: Any = None) -> closing[App]:
+def open_with_embedder(path: Path, embedder: Any = None) -> closing[App]:
     """Open Cortex on `path` with `embedder`, or by default the embedder that the environment selects."""
-    return closing(open_app(chosen(path, {}), face="cli", cwd=path.parent, embedder=embedder))
+    return closing(open_app(load_settings(path, {}), face="cli", cwd=path.parent, embedder=embedder))
 
 
-def chosen(path: Path, flags: dict[str, object]) -> Settings:
+def load_settings(path: Path, flags: dict[str, object]) -> Settings:
     """Load the settings for a temporary database. Only the embedder settings come from the environment."""
     own: dict[str, object] = {"db": path, "project": "project-0", "agent": "benchmark", "home": path.parent / "home"}
     outside = {"HOME": str(path.parent), "USERPROFILE": str(path.parent), **probe_process.NO_RESIDENT}
-    return settings.load(flags=own | flags, environ=outside | probe_process.embedder(), cwd=path.parent)
+    return settings.load(flags=own | flags, environ=outside | probe_process.read_embedder_variables(), cwd=path.parent)
 
 
 def run(path: Path, work: Callable[[App], Coroutine[Any, Any, T]], **flags: object) -> T:
     """Open the database at `path`, run `work` in an event loop, and close the database."""
     with open_throwaway(path, **flags) as app:
-        return go(app, work)
+        return run_in_loop(app, work)
 
 
-def go(app: App, work: Callable[[App], Coroutine[Any, Any, T]]) -> T:
+def run_in_loop(app: App, work: Callable[[App], Coroutine[Any, Any, T]]) -> T:
     return asyncio.run(work(app))
 
 
 async def store(app: App, texts: Iterable[Text]) -> None:
     source = iter(texts)
     while batch := list(islice(source, limits.BATCH_FACTS_MAX)):
-        await app.call(StoreFacts(facts=new_facts(batch)))
+        await app.call(StoreFacts(facts=to_new_facts(batch)))
 
 
-def new_facts(texts: Iterable[Text]) -> list[NewFact]:
+def to_new_facts(texts: Iterable[Text]) -> list[NewFact]:
     return [NewFact(content=text.content, project=text.project) for text in texts]

@@ -24,7 +24,7 @@ def describe(folder: Path, *, quick: bool) -> Machine:
         python=platform.python_version(),
         sqlite=apsw.sqlite_lib_version(),
         system=f"{platform.system()} {platform.machine()}",
-        cpus=machine.cores(),
+        cpus=machine.count_cores(),
         sync=_time_disk_sync(folder / "sync", 10 if quick else 200),
         loop=_time_python_loop(2 if quick else 10),
     )
@@ -36,7 +36,7 @@ def _time_python_loop(count: int) -> Figure:
         started = time.perf_counter()
         sum(number * number for number in range(_TURNS))
         walls.append((time.perf_counter() - started) * 1e3)
-    return figures.measured("a million turns of a Python loop", "ms", walls)
+    return figures.make_figure("a million turns of a Python loop", "ms", walls)
 
 
 def _time_disk_sync(path: Path, count: int) -> Figure:
@@ -54,4 +54,4 @@ def _time_disk_sync(path: Path, count: int) -> Figure:
             sync(file.fileno())
             walls.append((time.perf_counter() - started) * 1e3)
     path.unlink()
-    return figures.measured(f"one {sync.__name__} of 4 KiB", "ms", walls)
+    return figures.make_figure(f"one {sync.__name__} of 4 KiB", "ms", walls)

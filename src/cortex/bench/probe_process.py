@@ -37,7 +37,7 @@ def measure(task: Task) -> Answer:
                 stdin=reading,
                 stdout=subprocess.PIPE,
                 stderr=errors,
-                env=environment(task.path),
+                env=build_environment(task.path),
                 cwd=task.path,
                 # Ctrl-C reaches only this process, which then kills the worker and its children.
                 start_new_session=True,
@@ -54,7 +54,7 @@ def measure(task: Task) -> Answer:
     return _parse_answer(output, stderr_path)
 
 
-def environment(folder: Path) -> dict[str, str]:
+def build_environment(folder: Path) -> dict[str, str]:
     """Return a probe's environment: a home in the temporary folder, no telemetry and no downloads.
 
     Only the user's settings for the etcd path, the embedder and the model folder are passed on.
@@ -65,7 +65,7 @@ def environment(folder: Path) -> dict[str, str]:
         inherited["PYTHONPYCACHEPREFIX"] = str(folder / "bytecode")
     return (
         inherited
-        | embedder()
+        | read_embedder_variables()
         | {
             **NO_RESIDENT,
             "HOME": str(folder),
@@ -80,7 +80,7 @@ def environment(folder: Path) -> dict[str, str]:
     )
 
 
-def embedder() -> dict[str, str]:
+def read_embedder_variables() -> dict[str, str]:
     """Return the embedder's environment variables, always including the model folder."""
     variables = {name: value for name, value in os.environ.items() if name.startswith(_EMBEDDER_PREFIX)}
     homes = {name: os.environ[name] for name in _HOMES if name in os.environ}

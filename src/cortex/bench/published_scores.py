@@ -21,7 +21,7 @@ def read() -> Published:
     return msgspec.json.decode(data, type=Published)
 
 
-def mean_scores(measured: Measured) -> dict[str, dict[str, float]]:
+def extract_means(measured: Measured) -> dict[str, dict[str, float]]:
     """Return a dataset's mean scores by mode and measure, omitting modes that were not measured."""
     scores = {mode: getattr(measured, mode) for mode in MODES}
     return {
@@ -31,9 +31,9 @@ def mean_scores(measured: Measured) -> dict[str, dict[str, float]]:
     }
 
 
-def fallen(published: Published, measured: Measured) -> Iterator[str]:
+def find_regressions(published: Published, measured: Measured) -> Iterator[str]:
     """Yield a message for each score that has dropped below its published value."""
-    now = mean_scores(measured)
+    now = extract_means(measured)
     for mode, scores in published.get(measured.data, {}).items():
         for name, value in scores.items():
             current = now.get(mode, {}).get(name, 0.0)

@@ -51,7 +51,7 @@ class Step(Struct, frozen=True, kw_only=True):
     seconds: int = limits.BENCH_PROBE_SECONDS
 
 
-class Counted:
+class StepCounter:
     """A progress reporter that counts steps."""
 
     def __init__(self, progress: Progress, total: int) -> None:
@@ -65,7 +65,7 @@ class Counted:
 
 
 @contextmanager
-def throwaway(needed: int) -> Iterator[Path]:
+def make_temporary_folder(needed: int) -> Iterator[Path]:
     """Yield a folder that is deleted afterwards, even on Ctrl-C. Raises Unavailable without `needed` free bytes."""
     needed += BENCH_SPARE_BYTES
     place = tempfile.gettempdir()
@@ -87,7 +87,7 @@ def throwaway(needed: int) -> Iterator[Path]:
             shutil.rmtree(folder, ignore_errors=True)
 
 
-def measured(steps: list[Step], folder: Path, counter: Counted, *, quick: bool) -> list[Figure]:
+def run_steps(steps: list[Step], folder: Path, counter: StepCounter, *, quick: bool) -> list[Figure]:
     """Run the steps and return their figures. A failed step yields a placeholder with the reason."""
     results: list[Figure] = []
     for step in steps:
@@ -102,21 +102,21 @@ def measured(steps: list[Step], folder: Path, counter: Counted, *, quick: bool) 
                 seconds=step.seconds,
             )
         )
-        results += [figures.not_measured(step.name, "", answer.failed)] if answer.failed else answer.figures
+        results += [figures.skip_figure(step.name, "", answer.failed)] if answer.failed else answer.figures
         counter.step()
     return results
 
 
-def run_in_own_folder(steps: list[Step], folder: Path, counter: Counted, *, quick: bool) -> list[Figure]:
+def run_in_own_folder(steps: list[Step], folder: Path, counter: StepCounter, *, quick: bool) -> list[Figure]:
     """Run the steps in a folder that is then deleted, to free the space for the next peer."""
     folder.mkdir()
     try:
-        return measured(steps, folder, counter, quick=quick)
+        return run_steps(steps, folder, counter, quick=quick)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def peer(name: str, version: str | None, found: list[Figure], own: list[Figure]) -> PeerProduct:
+def compare_peer(name: str, version: str | None, found: list[Figure], own: list[Figure]) -> PeerProduct:
     """Return a peer's results, with ratios to Cortex's figures of the same names."""
     if version is None:
         return PeerProduct(name=name, version=None, figures=[], ratios=[], note="not installed")
@@ -143,5 +143,5 @@ def _compute_ratio(name: str, theirs: Figure, ours: Figure) -> Figure | None:
         high=spread[1],
         samples=min(theirs.samples, ours.samples),
         target=target,
-        verdict="" if target is None else "met" if target.holds(value) else "missed",
+        verdict="" if target is None else "met" if target.is_met_by(value) else "missed",
     )

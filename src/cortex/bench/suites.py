@@ -10,7 +10,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.base import limits, times
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import files
 from cortex.bench import figures, machine, steps
 from cortex.bench.attacks import matrix
@@ -20,7 +20,7 @@ from cortex.bench.month import suite as month
 from cortex.bench.month.suite import MonthResult
 from cortex.bench.retrieval import suite
 from cortex.bench.retrieval.suite import Retrieval, RetrievalSets
-from cortex.bench.steps import Counted, Options, Step
+from cortex.bench.steps import Options, Step, StepCounter
 from cortex.bench.votes import plots, scenarios
 from cortex.errors import CortexError, Invalid
 
@@ -67,7 +67,7 @@ _SUITE_OPTIONS = MappingProxyType(
 SUITES = tuple(_SUITE_OPTIONS)
 
 
-def run(options: Options, progress: Progress = silent) -> Benchmark | Retrieval | RetrievalSets | MonthResult:
+def run(options: Options, progress: Progress = ignore_progress) -> Benchmark | Retrieval | RetrievalSets | MonthResult:
     """Run a suite in a temporary folder. This blocks for minutes unless `quick` is set.
 
     Raises Invalid for unknown values or options that the suite does not accept, Unavailable if disk space or matplotlib
@@ -87,15 +87,15 @@ def run(options: Options, progress: Progress = silent) -> Benchmark | Retrieval 
 
 def _run_suite(options: Options, progress: Progress) -> Benchmark:
     started_at, started = times.now(), time.monotonic()
-    versions = {name: peers.version(name) for name in options.against}
+    versions = {name: peers.find_version(name) for name in options.against}
     cortex_steps = _STEP_LISTERS[options.suite](options)
     peer_steps = {
         name: _PEER_STEP_LISTERS[options.suite](options, name) for name, installed in versions.items() if installed
     }
-    counter = Counted(progress, len(cortex_steps) + sum(map(len, peer_steps.values())))
-    with steps.throwaway(_estimate_disk_bytes(options)) as folder:
+    counter = StepCounter(progress, len(cortex_steps) + sum(map(len, peer_steps.values())))
+    with steps.make_temporary_folder(_estimate_disk_bytes(options)) as folder:
         described = machine.describe(folder, quick=options.quick)
-        results = steps.measured(cortex_steps, folder, counter, quick=options.quick)
+        results = steps.run_steps(cortex_steps, folder, counter, quick=options.quick)
         peer_results = {
             name: steps.run_in_own_folder(each, folder / name, counter, quick=options.quick)
             for name, each in peer_steps.items()
@@ -109,7 +109,8 @@ def _run_suite(options: Options, progress: Progress) -> Benchmark:
         machine=described,
         figures=results,
         peers=[
-            steps.peer(name, installed, peer_results.get(name, []), results) for name, installed in versions.items()
+            steps.compare_peer(name, installed, peer_results.get(name, []), results)
+            for name, installed in versions.items()
         ],
         attacks=attack_rows,
     )
@@ -140,7 +141,7 @@ def _check_plot(options: Options) -> None:
     if not options.plot:
         return
     target = Path(options.plot)
-    plots.form(target)
+    plots.choose_format(target)
     files.refuse_existing(target)
     if not target.parent.is_dir():
         raise Invalid(f"the folder {target.parent} does not exist", "create it, or pass another --plot path")
@@ -253,10 +254,10 @@ def _list_trust_steps(options: Options) -> list[Step]:
     seconds = BENCH_SIMULATION_SECONDS
     plan = [
         Step(name=scenario.name, probe="trust", mode=key, seconds=seconds)
-        for key, scenario in scenarios.scenarios(quick=options.quick).items()
+        for key, scenario in scenarios.list_scenarios(quick=options.quick).items()
     ]
     if options.plot:
-        plan.append(Step(name="plot", probe="plot trust", mode=plots.form(Path(options.plot))))
+        plan.append(Step(name="plot", probe="plot trust", mode=plots.choose_format(Path(options.plot))))
     return plan
 
 
@@ -327,19 +328,19 @@ def _list_votes_log_sizes(options: Options) -> list[int]:
 
 def _save_plot(options: Options, folder: Path) -> list[Figure]:
     """Copy the plot, if any, to the requested path. Report a failure as a figure, so that results are not lost."""
-    drawn = plots.plot_file(folder)
+    drawn = plots.locate_plot_file(folder)
     if not options.plot or not drawn.exists():
         return []
     try:
-        files.write_whole(Path(options.plot), drawn.read_bytes())
+        files.write_atomically(Path(options.plot), drawn.read_bytes())
     except CortexError as error:
-        return [figures.not_measured("plot", "", error.message)]
+        return [figures.skip_figure("plot", "", error.message)]
     return []
 
 
 def _read_attack_rows(folder: Path) -> list[AttackRow]:
     """Return the table of attacks, or an empty list if none were run."""
-    path = matrix.table_file(folder)
+    path = matrix.locate_table_file(folder)
     return msgspec.json.decode(path.read_bytes(), type=list[AttackRow]) if path.exists() else []
 
 

@@ -5,7 +5,7 @@ from itertools import groupby
 
 from cortex.bench.figures import AttackRow, Benchmark, Figure, Machine, PeerProduct
 from cortex.bench.month.suite import MonthResult, MonthScore
-from cortex.bench.node.rates import OF_A_LOAD
+from cortex.bench.node.rates import LOAD_MEASURES
 from cortex.bench.retrieval.scores import MEASURES, NAMES, SESSION_NAMES, Measures, Scores, Spread
 from cortex.bench.retrieval.suite import MODES, Measured, Retrieval, RetrievalSets
 from cortex.bench.votes.simulation_suite import COLUMNS
@@ -66,7 +66,7 @@ def _format_figures(result: Benchmark) -> Iterator[str]:
         return
     rates, others = _group_load_figures(result.figures) if result.suite == "edge" else ([], result.figures)
     if rates:
-        yield from _format_table(rates, right=set(range(1, len(OF_A_LOAD) + 1)))
+        yield from _format_table(rates, right=set(range(1, len(LOAD_MEASURES) + 1)))
         yield ""
     yield from _format_table([_HEAD, *(_format_row(figure) for figure in others)])
     yield from _format_notes(result.figures)
@@ -103,19 +103,19 @@ def _group_load_figures(figures: Sequence[Figure]) -> tuple[list[tuple[str, ...]
     others = []
     for figure in figures:
         load, _, measure = figure.name.rpartition(": ")
-        if measure in OF_A_LOAD:
+        if measure in LOAD_MEASURES:
             loads.setdefault(load, {})[measure] = figure
         else:
             others.append(figure)
     rows = [
         (
             load,
-            *(_format_value(found.get(measure)) for measure in OF_A_LOAD),
+            *(_format_value(found.get(measure)) for measure in LOAD_MEASURES),
             "; ".join(_format_targets(found.values())),
         )
         for load, found in loads.items()
     ]
-    return [("", *OF_A_LOAD, "target"), *rows], others
+    return [("", *LOAD_MEASURES, "target"), *rows], others
 
 
 def _format_value(figure: Figure | None) -> str:

@@ -28,18 +28,18 @@ class Globals:
     flags: Mapping[str, str] = field(default_factory=dict)
 
 
-def globals_of(ctx: click.Context) -> Globals:
+def read_globals(ctx: click.Context) -> Globals:
     """Return the global options, wherever they appear on the command line."""
     values: dict[str, Any] = ctx.meta.get(_GLOBALS_META_KEY, {})
     flags: dict[str, str] = {name: values[name] for name in ("db", "url", "project") if name in values}
     return Globals(project=values.get("project"), json=bool(values.get("json")), flags=flags)
 
 
-def global_names() -> frozenset[str]:
+def list_global_options() -> frozenset[str]:
     return frozenset(option for option, _, _ in _GLOBAL_OPTIONS.values())
 
 
-def with_globals(command: click.Command) -> click.Command:
+def add_global_options(command: click.Command) -> click.Command:
     """Add the global options that the command does not define itself, and return the command."""
     taken = {name for parameter in command.params for name in parameter.opts}
     command.params += [
@@ -108,7 +108,7 @@ def _is_explicit(ctx: click.Context, name: str) -> bool:
     return ctx.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE
 
 
-def explicit_options(ctx: click.Context) -> dict[str, Any]:
+def read_explicit_options(ctx: click.Context) -> dict[str, Any]:
     """Return only the parameters that the user passed, because the operation supplies its own defaults."""
     return {name: value for name, value in ctx.params.items() if _is_explicit(ctx, name)}
 
@@ -119,7 +119,7 @@ class CommandLine(click.Command):
     def __init__(self, *args: Any, remote: bool = False, **kwargs: Any) -> None:
         kwargs.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})
         super().__init__(*args, **kwargs)
-        with_globals(self)
+        add_global_options(self)
         self._remote = remote
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -127,7 +127,7 @@ class CommandLine(click.Command):
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
-        if "url" in globals_of(ctx).flags and not self._remote:
+        if "url" in read_globals(ctx).flags and not self._remote:
             raise Invalid("this command does not support --url", "omit --url, or run the command on the server")
         return super().invoke(ctx)
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cortex.base.version import __version__
-from cortex.cli.click_classes import warn_of_repeated_options, with_globals
+from cortex.cli.click_classes import add_global_options, warn_of_repeated_options
 from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
 from cortex.cli.usage import parse_usage
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cortex.ops.operation import Cli, Operation
 
 # Command names from other tools, and the Cortex commands to suggest instead if the current group has them.
-MEANT = {
+SYNONYMS = {
     "add create insert new put remember save write": ("store", "add", "create"),
     "cat get read view": ("show",),
     "change correct edit supersede update": ("revise",),
@@ -41,7 +41,7 @@ class CommandSpec:
 
 
 @cache
-def lines() -> tuple[CommandSpec, ...]:
+def list_command_specs() -> tuple[CommandSpec, ...]:
     """Return every command, the hidden ones included, without importing any."""
     generated = [_make_operation_spec(tuple(words.split()), module) for words, module in OPERATION_COMMANDS.items()]
     specs = (*generated, *map(_make_extra_spec, EXTRAS))
@@ -49,16 +49,16 @@ def lines() -> tuple[CommandSpec, ...]:
     return specs
 
 
-def root() -> "Group":
+def build_root() -> "Group":
     """Build the top-level `cortex` command."""
-    group = Group("cortex", (), lines())
+    group = Group("cortex", (), list_command_specs())
     version = click.version_option(__version__, prog_name="cortex", message="%(prog)s %(version)s")
     return version(group)
 
 
 def find(words: Iterable[str]) -> tuple[click.Context, click.Command]:
     """Return the command that `words` name, with its context. Raise Invalid if there is no such command."""
-    command: click.Command = root()
+    command: click.Command = build_root()
     context = click.Context(command, info_name="cortex", **command.context_settings)
     for word in words:
         if not isinstance(command, Group):
@@ -73,7 +73,7 @@ class Group(click.Group):
 
     def __init__(self, name: str, prefix: tuple[str, ...], specs: tuple[CommandSpec, ...]) -> None:
         super().__init__(name, no_args_is_help=False, context_settings={"help_option_names": ["-h", "--help"]})
-        with_globals(self)
+        add_global_options(self)
         self._prefix = prefix
         self._specs = specs
 
@@ -93,7 +93,7 @@ class Group(click.Group):
             return None
         if matches[0].words == words:
             assert len(matches) == 1, f"{' '.join(words)!r} is both a command and a group"
-            return with_globals(matches[0].load())
+            return add_global_options(matches[0].load())
         return Group(cmd_name, words, matches)
 
     def find(self, ctx: click.Context, word: str) -> click.Command:
@@ -116,7 +116,7 @@ class Group(click.Group):
 
     def _find_synonyms(self, word: str) -> list[str]:
         available = {" ".join(line.words[len(self._prefix) :]) for line in self._specs}
-        synonyms = [command for words, commands in MEANT.items() if word in words.split() for command in commands]
+        synonyms = [command for words, commands in SYNONYMS.items() if word in words.split() for command in commands]
         return [command for command in synonyms if command in available]
 
     def resolve_command(

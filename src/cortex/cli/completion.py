@@ -18,10 +18,10 @@ def completion(shell: str) -> int:
     For bash, add `source <(cortex completion bash)` to ~/.bashrc. For zsh, add `source <(cortex completion zsh)` to
     ~/.zshrc. For fish, run `cortex completion fish > ~/.config/fish/completions/cortex.fish`.
     """
-    from cortex.cli.command_tree import root
+    from cortex.cli.command_tree import build_root
 
     completion_class = get_completion_class(shell)
     assert completion_class is not None, "click supports all three shells"
     # Call the base class, because the bash subclass would start bash only to check its version.
-    terminal.say([ShellComplete.source(completion_class(root(), {}, "cortex", VARIABLE))])
+    terminal.say([ShellComplete.source(completion_class(build_root(), {}, "cortex", VARIABLE))])
     return 0

@@ -43,11 +43,11 @@ class ErrorText:
     retry_after_ms: int | None = None
 
 
-def text_of_error(error: CortexError) -> ErrorText:
+def describe_error(error: CortexError) -> ErrorText:
     return ErrorText(error.kind, error.message, error.hint, by_kind(EXIT_CODES, type(error)), error.retry_after_ms)
 
 
-def text_of_usage(error: click.ClickException) -> ErrorText:
+def describe_usage_error(error: click.ClickException) -> ErrorText:
     """Describe an error from parsing the command line, and suggest a fix."""
     message = error.format_message().replace(MARK, "").strip().rstrip(".")
     context = error.ctx if isinstance(error, click.UsageError) else None
@@ -68,14 +68,14 @@ def text_of_usage(error: click.ClickException) -> ErrorText:
     return ErrorText("invalid", message[:1].lower() + message[1:], "; ".join(hints), USAGE)
 
 
-def text_of_fault(error: BaseException) -> ErrorText:
+def describe_internal_error(error: BaseException) -> ErrorText:
     message = f"{type(error).__name__}: {error}".strip(": ")
     return ErrorText(
         "internal", message, "please report this bug; set PYTHONDEVMODE=1 to see the traceback", UNAVAILABLE
     )
 
 
-def exit_code_of(result: object) -> int:
+def get_exit_code(result: object) -> int:
     """Return the result's `exit_code` if it has one, otherwise REFUSED if its `ok` or `valid` field is false."""
     code = getattr(result, "exit_code", None)
     if isinstance(code, int) and not isinstance(code, bool):

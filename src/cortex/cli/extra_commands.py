@@ -54,7 +54,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
 )
 
 
-def direct(argv: list[str]) -> tuple[ExtraCommand, list[str]] | None:
+def match_extra_command(argv: list[str]) -> tuple[ExtraCommand, list[str]] | None:
     """Return the extra command that `argv` starts with and the remaining arguments, without importing operations."""
     for extra in EXTRAS:
         words = extra.words.split()

@@ -4,7 +4,7 @@ import click
 
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, write_options
-from cortex.cli.command_tree import CommandSpec, find, lines
+from cortex.cli.command_tree import CommandSpec, find, list_command_specs
 from cortex.cli.help_texts import AREAS, EVERYDAY, FOOTER, GROUPS, HIDDEN, TAGLINE
 
 
@@ -26,7 +26,11 @@ def show(words: tuple[str, ...], *, show_all: bool) -> int:
 
 def list_visible_commands(prefix: tuple[str, ...]) -> list[CommandSpec]:
     """Return the commands that start with these words and are not hidden."""
-    return [spec for spec in lines() if spec.words[: len(prefix)] == prefix and " ".join(spec.words) not in HIDDEN]
+    return [
+        spec
+        for spec in list_command_specs()
+        if spec.words[: len(prefix)] == prefix and " ".join(spec.words) not in HIDDEN
+    ]
 
 
 def list_area_commands(area: str) -> list[CommandSpec]:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from msgspec import structs
 
-from cortex.app import actor_of
+from cortex.app import get_default_actor
 from cortex.db.connect import connect
 from cortex.integrations.hooks.recall_from_file import keeps_user
 from cortex.memory.background import backlog
@@ -29,7 +29,7 @@ def find_node_settings(settings: Settings) -> Settings | None:
     node = node_file.find_node(settings.db)
     if node is None or node.behaviour != node_file.digest_behaviour(settings):
         return None
-    return structs.replace(settings, url=node.url, key=Secret(node.secret), agent=actor_of(settings))
+    return structs.replace(settings, url=node.url, key=Secret(node.secret), agent=get_default_actor(settings))
 
 
 def add_member_secret(settings: Settings, request: Request[Any]) -> Settings:
@@ -45,7 +45,7 @@ def add_member_secret(settings: Settings, request: Request[Any]) -> Settings:
     return settings if node is None else structs.replace(settings, url=node.url, key=Secret(node.secret))
 
 
-def request_for_node(settings: Settings, request: Request[Any]) -> Request[Any] | None:
+def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Request[Any] | None:
     """Return the request to send to the local server, or None if it does not benefit from the server's model.
 
     Each forwarded request is safe to retry on the database if the server dies: no fact is stored twice.
@@ -81,4 +81,4 @@ def has_foreign_vectors(settings: Settings) -> bool:
     `embed` would replace such vectors, and an import must not trigger that.
     """
     with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-        return backlog.embedder_of_vectors(tx) not in (None, choose.embedder_name(settings))
+        return backlog.find_stored_embedder(tx) not in (None, choose.get_embedder_name(settings))

@@ -10,7 +10,7 @@ from click.shell_completion import shell_complete
 from cortex.base.system.invocation import get_stream
 from cortex.cli import exit_codes, terminal
 from cortex.cli.completion import VARIABLE
-from cortex.cli.extra_commands import direct
+from cortex.cli.extra_commands import match_extra_command
 from cortex.errors import CortexError
 
 
@@ -19,7 +19,7 @@ def main(argv: list[str]) -> int:
     try:
         return _run_and_report_errors(argv)
     except BrokenPipeError:
-        terminal.abandon()
+        terminal.discard_stdout()
         return exit_codes.BROKEN_PIPE
     except KeyboardInterrupt:
         return exit_codes.INTERRUPTED
@@ -29,31 +29,31 @@ def _run_and_report_errors(argv: list[str]) -> int:
     try:
         return _run(argv)
     except CortexError as error:
-        error_text = exit_codes.text_of_error(error)
+        error_text = exit_codes.describe_error(error)
     except click.ClickException as error:
-        error_text = exit_codes.text_of_usage(error)
+        error_text = exit_codes.describe_usage_error(error)
     except BrokenPipeError:
         raise
     except Exception as error:  # noqa: BLE001  # an internal error is reported in one line, without a traceback
         if sys.flags.dev_mode:
             traceback.print_exc()
-        error_text = exit_codes.text_of_fault(error)
+        error_text = exit_codes.describe_internal_error(error)
     code = _report_error(error_text, as_json=_wants_json(argv) and get_stream("stdout") is not None)
-    match = direct([word for word in argv if word != "--json"])
+    match = match_extra_command([word for word in argv if word != "--json"])
     return (match[0].error_code if match else None) or code
 
 
 def _run(argv: list[str]) -> int:
     # Extra commands skip importing the operations, because `mcp start` must respond within a fraction of a second.
-    match = None if VARIABLE in os.environ else direct(argv)
+    match = None if VARIABLE in os.environ else match_extra_command(argv)
     if match is not None:
         extra, rest = match
         return _invoke(extra.load(), f"cortex {extra.words}", rest)
-    from cortex.cli.command_tree import root
+    from cortex.cli.command_tree import build_root
 
     if instruction := os.environ.get(VARIABLE):
-        return shell_complete(root(), {}, "cortex", VARIABLE, instruction)
-    return _invoke(root(), "cortex", argv or ["--help"])
+        return shell_complete(build_root(), {}, "cortex", VARIABLE, instruction)
+    return _invoke(build_root(), "cortex", argv or ["--help"])
 
 
 def _invoke(command: click.Command, name: str, argv: list[str]) -> int:

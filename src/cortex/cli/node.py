@@ -16,7 +16,7 @@ from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 
 from cortex.app import App, open_app
 from cortex.base.system import machine
-from cortex.db.connect import value
+from cortex.db.connect import query_value
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
 from cortex.ops.node import api_keys, disk_reserve
@@ -55,7 +55,7 @@ def run(
     `ready` receives the URL once requests are accepted, and `note` receives messages for the user. With `mcp_alone`,
     serve only MCP, on the MCP port.
     """
-    tls.ssl_context(settings)  # report TLS errors before opening the port
+    tls.load_ssl_context(settings)  # report TLS errors before opening the port
     if http2 and settings.mcp_listen == "on" and not mcp_alone:
         raise Invalid(
             "HTTP/2 cannot be served with a second port for MCP",
@@ -90,7 +90,7 @@ async def _serve_database(
 ) -> socket.socket | None:
     """Serve the database. If it joins or leaves a cluster, return the socket on which to restart the server."""
     app = await asyncio.to_thread(open_app, settings, face="node")
-    url = server.url_of(listening, tls=settings.serve_tls_cert is not None)
+    url = server.get_socket_url(listening, tls=settings.serve_tls_cert is not None)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(asyncio.to_thread, app.close)
         await apply_hub_settings(app.context)
@@ -104,12 +104,12 @@ async def _serve_database(
         stack.enter_context(_schedule_backups(settings, mcp_alone=mcp_alone))
         authenticator, access = Authenticator(app), AccessLog()
         mcp = Mcp(app, authenticator)
-        with traces.tracing_middleware() as traced, ExitStack() as serving_stack:
+        with traces.enable_tracing() as traced, ExitStack() as serving_stack:
 
             def on_ready() -> None:
                 if settings.serve_tls_cert is None:
                     behaviour = "" if mcp_alone else node_file.digest_behaviour(settings)
-                    address = NodeAddress(node_file.local_url(url), authenticator.own_secret, behaviour)
+                    address = NodeAddress(node_file.to_local_url(url), authenticator.own_secret, behaviour)
                     serving_stack.enter_context(node_file.publish(settings.db, address))
                     if watch.left is not None and (record := node_file.find_port_record(address.url)):
                         serving_stack.enter_context(node_file.publish(record, address))
@@ -146,7 +146,7 @@ def _add_mcp_port(
         return build(), []
     listening = stack.enter_context(server.listen(settings.serve_host, settings.mcp_port))
     if settings.log_format == "text":
-        note(f"MCP is also at {server.url_of(listening, tls=settings.serve_tls_cert is not None)}/mcp")
+        note(f"MCP is also at {server.get_socket_url(listening, tls=settings.serve_tls_cert is not None)}/mcp")
     return PortRouter(listening.getsockname()[1], build(alone=True), build()), [listening]
 
 
@@ -171,13 +171,13 @@ async def _start_mirror(app: App, stack: AsyncExitStack) -> None:
     if context.settings.surreal_url:
         from cortex.backup.mirror.supervisor import supervise_follower  # a node without a mirror never imports it
 
-        await stack.enter_async_context(supervise_follower(context.settings, context.semantic_index.left_pending))
+        await stack.enter_async_context(supervise_follower(context.settings, context.semantic_index.on_pending_work))
 
 
 async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
     """Reserve disk space for revoking API keys, or explain how to create the first key."""
     settings = app.context.settings
-    if await app.context.database.read(api_keys.any_valid):
+    if await app.context.database.read(api_keys.has_valid_key):
         disk_reserve.fill_reserve(settings.db)
     elif settings.log_format == "text":  # a JSON log is read by programs, so it gets no advice
         note("No API key exists yet. To create one, run: cortex key create --name me --scopes admin")
@@ -185,7 +185,7 @@ async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
 
 async def _is_member(app: App) -> bool:
     """Check whether the database or the roster file names a cluster. If only one does, the member will not start."""
-    cluster = await app.context.database.read(lambda tx: value(tx, "SELECT cluster FROM member"))
+    cluster = await app.context.database.read(lambda tx: query_value(tx, "SELECT cluster FROM member"))
     return cluster is not None or app.context.settings.roster_path.exists()
 
 

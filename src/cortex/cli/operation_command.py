@@ -8,8 +8,8 @@ import click
 from click.shell_completion import CompletionItem
 
 from cortex.cli import values
-from cortex.cli.click_classes import CommandLine, Globals, explicit_options, global_names, globals_of
-from cortex.cli.usage import Positional, Usage, assign, mark_dash_values, parse_usage, unmark_dash_values
+from cortex.cli.click_classes import CommandLine, Globals, list_global_options, read_explicit_options, read_globals
+from cortex.cli.usage import Positional, Usage, assign_values, mark_dash_values, parse_usage, unmark_dash_values
 from cortex.errors import CortexError, Invalid
 from cortex.ops.operation import Cli, Operation
 
@@ -37,7 +37,7 @@ class OperationCommand(CommandLine):
     def __init__(self, operation: Operation, line: Cli) -> None:
         self.operation = operation
         self.line = line
-        self.fields = {field.name: field for field in values.fields_of(operation.request)}
+        self.fields = {field.name: field for field in values.list_fields(operation.request)}
         self.usage = _resolve_fields(parse_usage(line.usage), self.fields, line)
         super().__init__(
             name=self.usage.words[-1],
@@ -47,7 +47,7 @@ class OperationCommand(CommandLine):
             remote=True,
         )
 
-    def option_of(self, name: str) -> str:
+    def format_option(self, name: str) -> str:
         """Return the command-line option for a request field."""
         return "--" + self.line.rename.get(name, name).replace("_", "-")
 
@@ -71,7 +71,7 @@ class OperationCommand(CommandLine):
 
     def read(self, ctx: click.Context) -> dict[str, object]:
         """Parse the command line into the request's fields."""
-        options = explicit_options(ctx)
+        options = read_explicit_options(ctx)
         words = [unmark_dash_values(value) for value in options.pop(_VALUES, ())]
         encoding = self.line.stdin_encoding
         inputs = values.Inputs(as_base64=encoding is not None and options.get(encoding) != "base64")
@@ -82,15 +82,16 @@ class OperationCommand(CommandLine):
             raise
         if duplicate := next((name for name in options if name in data), None):
             raise Invalid(
-                f"{duplicate} was passed twice", f"pass it either as an argument or with {self.option_of(duplicate)}"
+                f"{duplicate} was passed twice",
+                f"pass it either as an argument or with {self.format_option(duplicate)}",
             )
         data |= {name: self._read_option(name, value, inputs) for name, value in options.items()}
         if inputs.taken and encoding:
             data[encoding] = "base64"
-        self._take_project(data, globals_of(ctx))
+        self._take_project(data, read_globals(ctx))
         for name, field in self.fields.items():
             if field.required and name not in data:
-                raise Invalid(f"{self.option_of(name)} is missing", f"see `{ctx.command_path} --help`")
+                raise Invalid(f"{self.format_option(name)} is missing", f"see `{ctx.command_path} --help`")
         return data
 
     def _run(self, **_options: object) -> int:
@@ -98,7 +99,7 @@ class OperationCommand(CommandLine):
 
         ctx = click.get_current_context()
         data = self.read(ctx)
-        options = globals_of(ctx)
+        options = read_globals(ctx)
         if "project" in self.fields:
             # The project is a request field here, and the operation validates it.
             flags = {name: value for name, value in options.flags.items() if name != "project"}
@@ -113,14 +114,16 @@ class OperationCommand(CommandLine):
             place.field: values.read(
                 self.fields[place.field], texts, inputs, stdin=place.field == self.line.stdin, label=place.shown
             )
-            for place, texts in assign(places, words).items()
+            for place, texts in assign_values(places, words).items()
         }
 
     def _read_option(self, name: str, value: object, inputs: values.Inputs) -> object:
         if isinstance(value, bool):
             return value
         texts = [str(part) for part in value] if isinstance(value, tuple) else [str(value)]
-        return values.read(self.fields[name], texts, inputs, stdin=name == self.line.stdin, label=self.option_of(name))
+        return values.read(
+            self.fields[name], texts, inputs, stdin=name == self.line.stdin, label=self.format_option(name)
+        )
 
     def _take_project(self, data: dict[str, object], options: Globals) -> None:
         if options.project is None or "project" not in self.fields:
@@ -141,8 +144,8 @@ class OperationCommand(CommandLine):
         for field in self.fields.values():
             if field.name in positional and field.name not in self.line.also:
                 continue
-            option = self.option_of(field.name)
-            assert option not in global_names(), f"{option} of {self.operation.name} is a global option"
+            option = self.format_option(field.name)
+            assert option not in list_global_options(), f"{option} of {self.operation.name} is a global option"
             shown = replace(field, required=False) if field.name in positional else field
             options.append(_make_flag(shown, option) if field.flag else _make_value_option(shown, option))
         return options
@@ -152,7 +155,7 @@ class OperationCommand(CommandLine):
         sources = ["`-` reads standard input."] if place.field == self.line.stdin else []
         if field.choices:
             sources.append(f"One of {', '.join(field.choices)}.")
-        if values.metavar(field).endswith("@FILE"):
+        if values.format_metavar(field).endswith("@FILE"):
             sources.append("`@FILE` reads a file.")
         return " ".join([field.about, *sources]).strip()
 
@@ -179,7 +182,7 @@ def _make_value_option(field: values.Field, option: str) -> click.Option:
     return click.Option(
         [option, field.name],
         type=CompletedArgument(field.choices),
-        metavar=values.metavar(field),
+        metavar=values.format_metavar(field),
         multiple=repeated,
         default=None,
         help=_describe_option(field, repeated=repeated),

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import invocation
 from cortex.cli import terminal
 
@@ -22,7 +22,7 @@ LOG_STEPS_WITHOUT_TOTAL = 5_000
 def show_progress(*, log: bool = False) -> Iterator[Progress]:
     """Yield a progress callback. Without a terminal it prints nothing, unless `log` is set."""
     if not terminal.is_terminal(invocation.get_stream("stderr")):
-        yield _ProgressLog().show if log else silent
+        yield _ProgressLog().show if log else ignore_progress
         return
     if (send := invocation.CURRENT.get().send_progress) is not None:
         yield send

@@ -10,14 +10,14 @@ import click
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.app import open_app, without_file
+from cortex.app import create_context_without_database, open_app
 from cortex.base import resident
-from cortex.base.system.invocation import current_folder, require_own_process
+from cortex.base.system.invocation import get_current_folder, require_own_process
 from cortex.cli import exit_codes, local_node, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.forwarding import admit_operation, await_interruptibly
 from cortex.cli.load_settings import load
-from cortex.cli.output.renderers import lines
+from cortex.cli.output.renderers import render_result
 from cortex.cli.progress import show_progress
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
 from cortex.memory.model import StoredFact
@@ -57,13 +57,13 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
     if named := getattr(request, "project", None):
         from cortex.settings import project_consent  # most commands name no project
 
-        project_consent.release_project(structs.replace(settings, project=named), current_folder())
+        project_consent.release_project(structs.replace(settings, project=named), get_current_folder())
     if _uses_current_project(operation, request):
         follow_project(settings)
     if operation.name in ("node.status", "activity.list"):
         require_memory(settings, options)
     result = _dispatch(settings, operation, request, stream)
-    code = print_result(result, as_json=options.json, beside=stream.used)
+    code = print_result(result, as_json=options.json, to_stderr=stream.used)
     if not options.json:
         terminal.note(
             [
@@ -91,7 +91,7 @@ def call_operation(settings: Settings, request: Request[R]) -> R:
 
 def follow_project(settings: Settings) -> str:
     """Return the working directory's project. If its name has changed, move its facts or say where they are."""
-    location = locate_project(settings, current_folder())
+    location = locate_project(settings, get_current_folder())
     if location.rename_to is not None:
         require_own_process()
         from cortex.ops.facts.projects import RenameProject  # a project is rarely renamed
@@ -103,8 +103,8 @@ def follow_project(settings: Settings) -> str:
             outcome = f"{location.name!r} was not renamed: {error.message}"
         note = f"this folder is now the project {location.rename_to!r}; {outcome}"
         terminal.note([terminal.one_line(note)])
-        location = locate_project(settings, current_folder())
-    elif location.elsewhere and settings.url and (entry := known_folders.record_folder(settings, current_folder())):
+        location = locate_project(settings, get_current_folder())
+    elif location.elsewhere and settings.url and (entry := known_folders.record_folder(settings, get_current_folder())):
         from cortex.ops.facts.projects import ListProjects
 
         in_use = {project.name for project in call_operation(settings, ListProjects()).projects if project.facts}
@@ -132,9 +132,9 @@ def _dispatch(settings: Settings, operation: Operation, request: Request[Any], s
     node = local_node.find_node_settings(settings)
     if node is not None and operation.name == "transfer.import" and settings.embedder_kind != "none":
         return _import_with_local_server(settings, operation, cast("ImportFiles", request), stream)
-    if node is None or (forwarded := local_node.request_for_node(settings, request)) is None:
+    if node is None or (forwarded := local_node.prepare_forwarded_request(settings, request)) is None:
         return _run_on_database(settings, operation, request, stream)
-    node = structs.replace(node, project=locate_project(settings, current_folder()).name)
+    node = structs.replace(node, project=locate_project(settings, get_current_folder()).name)
     try:
         return _run_on_server(node, operation, forwarded, stream, same_machine=True)
     except (Unavailable, Unauthenticated, TooLarge) as error:
@@ -169,7 +169,7 @@ def _note_searched_project(
     is_empty = list_field is not None and not getattr(result, list_field)
     if not is_empty or getattr(request, "all_projects", True):
         return []
-    project = getattr(request, "project", None) or locate_project(settings, current_folder()).name
+    project = getattr(request, "project", None) or locate_project(settings, get_current_folder()).name
     return [f"searched the project {terminal.one_line(project)}; pass --all-projects to search all of them"]
 
 
@@ -229,7 +229,7 @@ def _prompt_for_passphrase(context: Context, error: Locked) -> Context:
 def _open_context(use: FileUse, settings: Settings) -> Iterator[Context]:
     """Yield the operation's context, and close its resources afterwards."""
     if use in ("unused", "beside"):
-        context = without_file(settings)
+        context = create_context_without_database(settings)
         try:
             yield context
         finally:
@@ -244,24 +244,24 @@ def _open_context(use: FileUse, settings: Settings) -> Iterator[Context]:
         app.close()  # completes a write in progress, even after Ctrl-C
 
 
-def print_result(result: Struct, *, as_json: bool, beside: bool = False) -> int:
+def print_result(result: Struct, *, as_json: bool, to_stderr: bool = False) -> int:
     """Print a result and return its exit code. With `to_stderr`, leave standard output to streamed data."""
-    screen = terminal.screen()
+    screen = terminal.detect_screen()
     if (output := find_output(result)) is not None:
         terminal.note(map(terminal.printable, output.notes(result)))
     if as_json:
         text = _encode_json(output.json(result) if output else result, pretty=screen.width is not None)
-        if beside:
+        if to_stderr:
             terminal.note([text])
         else:
             terminal.say_json(text)
-    elif beside:
-        terminal.note(lines(result, replace(screen, width=None, color=False)))
+    elif to_stderr:
+        terminal.note(render_result(result, replace(screen, width=None, color=False)))
     elif output and output.raw and screen.width is None:
         terminal.emit(output.raw(result))
     else:
-        terminal.say(lines(result, screen))
-    return exit_codes.exit_code_of(result)
+        terminal.say(render_result(result, screen))
+    return exit_codes.get_exit_code(result)
 
 
 def _encode_json(result: object, *, pretty: bool) -> str:

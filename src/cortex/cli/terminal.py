@@ -36,7 +36,7 @@ class Screen:
         return "".join(f"{_BOLD}{text}{_PLAIN}" if bold and self.color else text for text, bold in fitting)
 
 
-def screen() -> Screen:
+def detect_screen() -> Screen:
     terminal = is_terminal(get_stream("stdout"))
     width = invocation.CURRENT.get().measure_width() if terminal else None
     return Screen(width=width, color=terminal and _supports_color(), now=times.parse(times.now()))
@@ -76,7 +76,7 @@ def one_line(text: str) -> str:
     return " ".join(printable(text).split())
 
 
-def block(text: str, prefix: str) -> list[str]:
+def format_block(text: str, prefix: str) -> list[str]:
     """Split text into printable lines, each with the prefix."""
     return [f"{prefix}{printable(line.expandtabs())}".rstrip() for line in text.replace("\r\n", "\n").split("\n")]
 
@@ -88,7 +88,7 @@ def _escape_character(character: str) -> str:
     return f"\\u{point:04x}" if point < 0x10000 else f"\\U{point:08x}"
 
 
-def cells(text: str) -> int:
+def count_cells(text: str) -> int:
     """Return the number of terminal columns that the text occupies."""
     return len(text) if text.isascii() else sum(map(_measure_character, text))
 
@@ -101,14 +101,14 @@ def _measure_character(character: str) -> int:
 
 def cut(spans: Spans, width: int) -> Spans:
     """Truncate the spans to `width` columns, ending with an ellipsis if text was removed."""
-    if sum(cells(text) for text, _ in spans) <= width:
+    if sum(count_cells(text) for text, _ in spans) <= width:
         return spans
     remaining = width - 1
     truncated: Spans = []
     for text, bold in spans:
         prefix = _take_prefix(text, remaining)
         truncated.append((prefix, bold))
-        remaining -= cells(prefix)
+        remaining -= count_cells(prefix)
         if len(prefix) < len(text):
             break
     return [*truncated, ("…", False)]
@@ -119,17 +119,17 @@ def wrap(text: str, width: int, indent: str = "") -> list[str]:
 
     Lines break at spaces. A word that is longer than a whole line is split.
     """
-    room = max(1, width - cells(indent))
+    room = max(1, width - count_cells(indent))
     lines, current, left = [], "", width
     for gap, word in re.findall(r"( *)([^ ]+)", text):
         rest = gap + word
-        if current and cells(rest) > left and (cells(word) <= room or left <= len(gap) + 1):
+        if current and count_cells(rest) > left and (count_cells(word) <= room or left <= len(gap) + 1):
             lines.append(current)
             current, left, rest = indent, room, word
-        while cells(rest) > left and len(taken := _take_prefix(rest, left) or rest[0]) < len(rest):
+        while count_cells(rest) > left and len(taken := _take_prefix(rest, left) or rest[0]) < len(rest):
             lines.append(current + taken)
             current, left, rest = indent, room, rest[len(taken) :]
-        current, left = current + rest, left - cells(rest)
+        current, left = current + rest, left - count_cells(rest)
     return [*lines, current]
 
 
@@ -184,7 +184,7 @@ def _write(stream: TextIO | None, content: str | bytes, name: str) -> None:
     except BrokenPipeError:
         raise
     except OSError as error:
-        abandon()
+        discard_stdout()
         if is_broken_pipe(error):
             raise BrokenPipeError from error
         raise explain_write_error(error, name) from None
@@ -199,7 +199,7 @@ def explain_write_error(error: OSError, name: str) -> Unavailable:
     return Unavailable(f"cannot write to {name}: {error.strerror}", "check the file or pipe that it is redirected to")
 
 
-def abandon() -> None:
+def discard_stdout() -> None:
     """Redirect standard output to the null device, so that the flush at exit cannot fail again."""
     if invocation.CURRENT.get().is_forwarded:
         return

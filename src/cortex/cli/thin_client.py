@@ -111,7 +111,7 @@ class _Exchange:
         """Return the final message, or None if no resident process is running."""
         if (home := _find_home(self._argv)) is None:
             return None
-        address_file = f"{channel.name_files(*channel.locate_resident(home))}.address"
+        address_file = f"{channel.build_path_stem(*channel.locate_resident(home))}.address"
         os.close(os.open(address_file, os.O_RDWR))  # fails in a sandbox that may not write to the home
         connection = self._connection = channel.connect(address_file)
         if connection is None:
@@ -257,7 +257,7 @@ def _report_write_error(error: OSError) -> int:
 
     if terminal.is_broken_pipe(error):
         return exit_codes.BROKEN_PIPE
-    text = exit_codes.text_of_error(terminal.explain_write_error(error, "standard output"))
+    text = exit_codes.describe_error(terminal.explain_write_error(error, "standard output"))
     exit_codes.print_error(text, as_json=False)
     return text.exit_code
 

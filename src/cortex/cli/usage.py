@@ -62,7 +62,7 @@ def parse_usage(usage: str) -> Usage:
     return Usage(tuple(words), tuple(positionals))
 
 
-def assign(positionals: Sequence[Positional], values: Sequence[str]) -> dict[Positional, list[str]]:
+def assign_values(positionals: Sequence[Positional], values: Sequence[str]) -> dict[Positional, list[str]]:
     """Assign values to positional arguments: required ones first, then optional ones from the left."""
     missing = [place for place in positionals if place.required][len(values) :]
     if missing:

@@ -94,7 +94,7 @@ class Inputs:
 
 
 @cache
-def fields_of(request: type[msgspec.Struct]) -> tuple[Field, ...]:
+def list_fields(request: type[msgspec.Struct]) -> tuple[Field, ...]:
     described = inspect.type_info(request)
     assert isinstance(described, inspect.StructType)
     return tuple(_make_field(info) for info in described.fields)
@@ -113,7 +113,7 @@ def read(request_field: Field, texts: list[str], inputs: Inputs, *, stdin: bool,
         raise Invalid(f"{label}: {error.message}", error.hint) from None
 
 
-def metavar(request_field: Field) -> str:
+def format_metavar(request_field: Field) -> str:
     if request_field.mapping:
         return "JSON|KEY=TEXT"
     if request_field.choices:

@@ -111,7 +111,7 @@ def _merge_sessions(local: list[AgentSession], on_node: list[AgentSession]) -> l
 
 
 def _find_session_of_call(call: ActivityEvent, candidates: dict[str, list[ActivityEvent]]) -> str | None:
-    earliest = times.later(call.at, seconds=-IDLE_SECONDS)
+    earliest = times.add_seconds(call.at, seconds=-IDLE_SECONDS)
     before = [(one.at, name) for name, events in candidates.items() for one in events if earliest <= one.at <= call.at]
     return max(before)[1] if before else None
 

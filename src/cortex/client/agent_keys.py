@@ -21,23 +21,25 @@ from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
 from cortex.votes import events
 from cortex.votes.events import AgentRegistered, KeyChanged
 from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 
 
 async def add(local_signer: LocalSigner, request: AddAgent) -> AgentChange:
     """Register an agent with a key on this machine. The server grants its trust, if the server has the admin key."""
     log_notes: list[str] = []
-    origin = await local_signer.origin()
+    origin = await local_signer.fetch_origin()
     if origin is None:
         head = await local_signer.call(InitVoteLog())
         origin, log_notes = head.origin, head.notes
     if request.key is not None:
         path = Path(request.key)
-        key = signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, origin), "agent", path)
+        key = make_signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, origin), "agent", path)
         result = await _register(local_signer, request, origin, key)
     else:
         key_path = (
-            Path(request.key_out) if request.key_out else agent_keys.agent_path(local_signer.home, origin, request.name)
+            Path(request.key_out)
+            if request.key_out
+            else agent_keys.get_agent_path(local_signer.home, origin, request.name)
         )
         async with _open_or_create_key(local_signer, key_path, request.name, origin) as key:
             result = await _register(local_signer, request, origin, key)
@@ -52,10 +54,10 @@ async def _register(local_signer: LocalSigner, request: AddAgent, origin: str, k
         agent=request.name,
         at=at,
         custody="agent",
-        id=ids.uuid7(times.micros(at)),
+        id=ids.uuid7(times.to_micros(at)),
         key=key.public,
         log=origin,
-        projects=trust_level.globs(request.projects, ALL),
+        projects=trust_level.normalize_globs(request.projects, ALL),
         trust="untrusted",
         v=events.VERSION,
     )
@@ -78,17 +80,19 @@ async def _grant_trust(local_signer: LocalSigner, request: AddAgent, result: Age
 
 async def add_key(local_signer: LocalSigner, request: AddAgentKey) -> AgentChange:
     agent: AgentView = await local_signer.call(ShowAgent(name=request.name))
-    key_path = Path(request.key) if request.key else agent_keys.agent_path(local_signer.home, agent.log, request.name)
+    key_path = (
+        Path(request.key) if request.key else agent_keys.get_agent_path(local_signer.home, agent.log, request.name)
+    )
     if await asyncio.to_thread(files.stat_or_none, key_path) is None:
         raise Forbidden(
             f"cannot add a key: agent {request.name} has no key on this machine, and the admin key works only on the "
             "server",
             "pass one of the agent's keys with --key, or run the command on the server",
         )
-    signing_key = signer(
+    signing_key = make_signer(
         await asyncio.to_thread(agent_keys.import_key, key_path, request.name, agent.log), "agent", key_path
     )
-    projects = trust_level.globs(request.projects, _get_key_projects(agent, signing_key))
+    projects = trust_level.normalize_globs(request.projects, _get_key_projects(agent, signing_key))
     async with _open_or_create_key(local_signer, Path(request.out), request.name, agent.log) as key:
         return await _submit_event(
             local_signer, _build_key_change(agent, "add", signing_key, key, projects), signing_key, key
@@ -98,15 +102,19 @@ async def add_key(local_signer: LocalSigner, request: AddAgentKey) -> AgentChang
 async def rotate(local_signer: LocalSigner, request: RotateAgentKey) -> AgentChange:
     """Replace a key on this machine with a new one. First finish any interrupted rotation."""
     agent: AgentView = await local_signer.call(ShowAgent(name=request.name))
-    key_path = Path(request.key) if request.key else agent_keys.agent_path(local_signer.home, agent.log, request.name)
+    key_path = (
+        Path(request.key) if request.key else agent_keys.get_agent_path(local_signer.home, agent.log, request.name)
+    )
     if await asyncio.to_thread(files.stat_or_none, key_path) is None:
         raise NotFound(f"agent {request.name} has no key on this machine", "pass its key file with --key FILE")
-    async with key_rotation.rotation_lock(key_path):
-        new = signer(await asyncio.to_thread(agent_keys.prepare_next, key_path), "agent", key_path)
+    async with key_rotation.lock_rotation(key_path):
+        new = make_signer(await asyncio.to_thread(agent_keys.prepare_next, key_path), "agent", key_path)
         if any(key.public == new.public for key in agent.keys):
             await asyncio.to_thread(key_rotation.activate_next_key, key_path)
-            new = signer(await asyncio.to_thread(agent_keys.prepare_next, key_path), "agent", key_path)
-        old = signer(await asyncio.to_thread(agent_keys.load, key_path, request.name, agent.log), "agent", key_path)
+            new = make_signer(await asyncio.to_thread(agent_keys.prepare_next, key_path), "agent", key_path)
+        old = make_signer(
+            await asyncio.to_thread(agent_keys.load, key_path, request.name, agent.log), "agent", key_path
+        )
         result = await _submit_event(
             local_signer, _build_key_change(agent, "rotate", old, new, _get_key_projects(agent, old)), old, new
         )
@@ -127,7 +135,7 @@ def _build_key_change(
         at=at,
         by=signing_key.public,
         custody="agent",
-        id=ids.uuid7(times.micros(at)),
+        id=ids.uuid7(times.to_micros(at)),
         key=key.public,
         log=agent.log,
         op=op,
@@ -159,7 +167,7 @@ async def _submit_event(
         hash=submitted.hash,
         at=submitted.at,
         origin=submitted.origin,
-        notes=trust_level.change_notes(change, event.agent, agent.level, valid=True),
+        notes=trust_level.build_change_notes(change, event.agent, agent.level, valid=True),
     )
 
 
@@ -168,11 +176,11 @@ async def _open_or_create_key(
     local_signer: LocalSigner, path: Path, name: str, origin: str
 ) -> AsyncIterator[EventSigner]:
     """Yield the key in `path`, creating it if needed. If the server rejects a new key, delete its file."""
-    folder = agent_keys.agent_path(local_signer.home, origin, name).parent
+    folder = agent_keys.get_agent_path(local_signer.home, origin, name).parent
     await asyncio.to_thread(private_files.make_folder, folder)
-    async with key_rotation.rotation_lock(folder / "new"):
+    async with key_rotation.lock_rotation(folder / "new"):
         existed = await asyncio.to_thread(files.stat_or_none, path) is not None
-        key = signer(await asyncio.to_thread(agent_keys.make, path, name, origin), "agent", path)
+        key = make_signer(await asyncio.to_thread(agent_keys.make, path, name, origin), "agent", path)
         try:
             yield key
         except Unavailable:

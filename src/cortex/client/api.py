@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from cortex import settings as settings_module
 from cortex.app import App, open_app
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.errors import Invalid
 from cortex.methods import Methods
 from cortex.ops.operation import Request
@@ -56,7 +56,7 @@ class Cortex(Methods):
         project: str | None = None,
         agent: str | None = None,
         key: str | None = None,
-        progress: Progress = silent,
+        progress: Progress = ignore_progress,
         embedder: "Embedder | None" = None,
         **options: Any,
     ) -> None:
@@ -185,7 +185,7 @@ def open(  # noqa: A001  # `cortex.open` is the intended name
     project: str | None = None,
     agent: str | None = None,
     key: str | None = None,
-    progress: Progress = silent,
+    progress: Progress = ignore_progress,
     embedder: "Embedder | None" = None,
     **options: Any,
 ) -> AbstractContextManager[SyncCortex]:

@@ -6,7 +6,7 @@ from pathlib import Path
 from cortex.errors import Unavailable
 
 
-def ssl_context(authority: Path | None) -> ssl.SSLContext:
+def load_ssl_context(authority: Path | None) -> ssl.SSLContext:
     """Return a context that trusts the certificates in the file `authority`, or the system's if it is None."""
     try:
         return ssl.create_default_context(cafile=authority)

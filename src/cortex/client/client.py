@@ -15,14 +15,14 @@ import httpx2
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.app import App, open_private_app, without_file
+from cortex.app import App, create_context_without_database, open_private_app
 from cortex.base import limits
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.http_client import open_client, read_body
-from cortex.base.system.http_post import is_here
+from cortex.base.system.http_post import is_loopback_url
 from cortex.base.version import __version__
 from cortex.client import agent_keys, headers, resubmit
-from cortex.client.certificates import ssl_context
+from cortex.client.certificates import load_ssl_context
 from cortex.client.files import Emit, RequestFiles, ResponseFiles
 from cortex.client.imports import import_into_node
 from cortex.errors import CortexError, Invalid, TooLarge, Unauthenticated, Unavailable
@@ -47,7 +47,7 @@ from cortex.ops.verification import offline_verifier
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.server.multipart import MultipartWriter
-from cortex.settings import Settings, default_project
+from cortex.settings import Settings, get_default_project
 
 # A request may take long, provided that the server keeps responding to health checks.
 CLIENT_CONNECT_SECONDS = 10
@@ -93,18 +93,18 @@ class Client:
         self._opening = asyncio.Lock()
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
-        self._project = default_project(settings, cwd)
-        is_local, secure = is_here(self._url), self._url.lower().startswith("https:")
+        self._project = get_default_project(settings, cwd)
+        is_local, secure = is_loopback_url(self._url), self._url.lower().startswith("https:")
         self.warning: str | None = None
         if settings.key is not None and not is_local and not secure:
             self.warning = (
                 f"the API key is sent to {self._host} unencrypted, so anyone on the network can read it; use https"
             )
         self._http = open_client(
-            ssl_context(settings.url_ca) if secure else None,
+            load_ssl_context(settings.url_ca) if secure else None,
             use_proxy=not is_local,
-            headers=headers.headers(settings, self._project, for_model=face == "mcp")
-            | (headers.folder_header(cwd) if same_machine else {}),
+            headers=headers.build_headers(settings, self._project, for_model=face == "mcp")
+            | (headers.build_folder_header(cwd) if same_machine else {}),
             timeout=httpx2.Timeout(CLIENT_WAIT_SECONDS, connect=CLIENT_CONNECT_SECONDS),
             limits=httpx2.Limits(max_connections=CLIENT_CONNECTIONS_MAX),
         )
@@ -126,7 +126,7 @@ class Client:
         self,
         request: Request[R],
         *,
-        progress: Progress = silent,
+        progress: Progress = ignore_progress,
         emit: Emit | None = None,
         private: Context | None = None,
     ) -> R:
@@ -142,7 +142,9 @@ class Client:
             )
         if request.opens(operation.file) == "unused":
             # An operation that needs no database runs locally.
-            return cast("R", await invoke(without_file(self._settings, self._cwd), operation, request))
+            return cast(
+                "R", await invoke(create_context_without_database(self._settings, self._cwd), operation, request)
+            )
         # Validate before sending, so that an invalid request is reported even if the server is down.
         checked = validate(operation, request)
         route = partial(self._route, progress=progress, emit=emit, private=private)
@@ -191,7 +193,7 @@ class Client:
         self,
         request: Request[R],
         *,
-        progress: Progress = silent,
+        progress: Progress = ignore_progress,
         emit: Emit | None = None,
         uploads: Sequence[SourceFile] = (),
     ) -> R:
@@ -242,9 +244,9 @@ class Client:
     def _make_response_error(self, operation: Operation, http_call: HttpCall, status: int, body: bytes) -> CortexError:
         if httpx2.codes.is_redirect(status):
             return Unavailable(f"{self._host} redirects to another address", "use the URL that it redirects to")
-        error = http.error_of(body, self._host)
+        error = http.decode_error(body, self._host)
         if isinstance(error, Unauthenticated) and self._settings.key is None:
-            return headers.missing_key_error(self._host)
+            return headers.make_missing_key_error(self._host)
         if error.message.startswith(f"there is no {http_call.method} /"):
             return Unavailable(
                 f"{self._host} does not support {operation.name}", "check the URL and the server's version of Cortex"
@@ -259,7 +261,7 @@ class Client:
         attempts = CLIENT_ATTEMPTS_MAX if headers or operation.effect == "read" else 1
         for attempt in range(1, attempts + 1):
             try:
-                return await self._exchange(http_call, headers)
+                return await self._send_once(http_call, headers)
             except httpx2.TimeoutException as error:
                 raise self._make_connection_error(error) from None
             except httpx2.HTTPError as error:
@@ -268,7 +270,7 @@ class Client:
             await asyncio.sleep(CLIENT_PAUSE_MS * attempt / 1_000)
         raise AssertionError("the last attempt returns or raises")
 
-    async def _exchange(self, http_call: HttpCall, headers: dict[str, str]) -> _StatusAndBody:
+    async def _send_once(self, http_call: HttpCall, headers: dict[str, str]) -> _StatusAndBody:
         address = self._url + http_call.path
         async with self._http.stream(
             http_call.method, address, headers=headers, **_build_request_options(http_call)
@@ -290,7 +292,7 @@ class Client:
             options, headers = _build_request_options(http_call), {"accept": received.accept}
             if sent.files:
                 multipart = MultipartWriter("form-data")
-                options = {"content": sent.body(multipart, progress)}
+                options = {"content": sent.stream_body(multipart, progress)}
                 headers["content-type"] = multipart.content_type
             try:
                 async with self._http.stream(
@@ -323,7 +325,7 @@ class Client:
 
 
 def _build_request_options(http_call: HttpCall) -> dict[str, Any]:
-    return {"params": http.query(http_call.fields)} if http_call.bodiless else {"json": http_call.fields}
+    return {"params": http.encode_query(http_call.fields)} if http_call.bodiless else {"json": http_call.fields}
 
 
 def _localize_verifier_path(response: Struct) -> Struct:

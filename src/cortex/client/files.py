@@ -14,7 +14,7 @@ import msgspec
 from cortex.base import limits
 from cortex.base.progress import Progress
 from cortex.base.system import files
-from cortex.base.system.invocation import current_folder
+from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Invalid, Unavailable
 from cortex.importers.sources.collect import SourceFile
 from cortex.ops import file_fields
@@ -41,17 +41,19 @@ class RequestFiles:
             (field, Path(path), "") for field in read for path in fields.get(field, [])
         ]
 
-    async def body(self, multipart: MultipartWriter, progress: Progress) -> AsyncIterator[bytes]:
+    async def stream_body(self, multipart: MultipartWriter, progress: Progress) -> AsyncIterator[bytes]:
         """Yield the request and its files. A missing file is sent without a file name, and with its name as content."""
-        naming = await asyncio.to_thread(document_naming.naming_context, current_folder(), self._project, shared=True)
-        yield multipart.head(REQUEST, kind="application/json") + msgspec.json.encode(self._fields)
+        naming = await asyncio.to_thread(
+            document_naming.build_naming_context, get_current_folder(), self._project, shared=True
+        )
+        yield multipart.build_part_header(REQUEST, kind="application/json") + msgspec.json.encode(self._fields)
         for field, path, upload_name in self.files:
             size = await asyncio.to_thread(_read_size, path)
-            name = upload_name or await asyncio.to_thread(document_naming.document_name, path, naming)
+            name = upload_name or await asyncio.to_thread(document_naming.name_document, path, naming)
             if size is None:
-                yield multipart.head(field, "") + name.encode(errors="replace")
+                yield multipart.build_part_header(field, "") + name.encode(errors="replace")
                 continue
-            yield multipart.head(field, name)
+            yield multipart.build_part_header(field, name)
             done = 0
             async for block in _read_blocks(path):
                 yield block
@@ -143,12 +145,12 @@ class ResponseFiles:
             )
         if within:
             self._member.close()  # a folder may have more files than a process can keep open
-            return self._member.enter_context(files.new_file(self._open_folder(field, target) / within))
-        return self._stack.enter_context(files.new_file(target))
+            return self._member.enter_context(files.create_file(self._open_folder(field, target) / within))
+        return self._stack.enter_context(files.create_file(target))
 
     def _open_folder(self, field: str, target: Path) -> Path:
         if field not in self._folders:
-            self._folders[field] = self._stack.enter_context(files.new_folder(target))
+            self._folders[field] = self._stack.enter_context(files.create_folder(target))
             self._stack.enter_context(self._member)
         return self._folders[field]
 

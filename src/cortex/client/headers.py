@@ -9,7 +9,7 @@ from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, PRO
 from cortex.settings import Settings, known_folders
 
 
-def headers(settings: Settings, project: str, *, for_model: bool = False) -> dict[str, str]:
+def build_headers(settings: Settings, project: str, *, for_model: bool = False) -> dict[str, str]:
     """Return headers with the client's version and project, plus its agent name and API key if they are set."""
     values = {"user-agent": f"cortex/{__version__}", PROJECT: quote(project, safe="")}
     if settings.agent is not None:
@@ -21,18 +21,18 @@ def headers(settings: Settings, project: str, *, for_model: bool = False) -> dic
     return values
 
 
-def folder_header(folder: Path | None) -> dict[str, str]:
+def build_folder_header(folder: Path | None) -> dict[str, str]:
     """Return the header with the client's working directory, for a server on the same database."""
     return {FOLDER: quote(bytes((folder or Path()).absolute()))}
 
 
-def former_projects_header(settings: Settings, folder: Path) -> dict[str, str]:
+def build_former_projects_header(settings: Settings, folder: Path) -> dict[str, str]:
     """Return the header with a folder's former project names, if any. A remote server cannot inspect the folder."""
     entry = known_folders.record_folder(settings, folder)
     return {FORMER_PROJECTS: ",".join(quote(name, safe="") for name in entry.former)} if entry and entry.former else {}
 
 
-def missing_key_error(node: str) -> Unauthenticated:
+def make_missing_key_error(node: str) -> Unauthenticated:
     return Unauthenticated(
         f"{node} needs an API key, and none is set",
         "set CORTEX_KEY (the setting `key`); to create a key, run `cortex key create --name NAME` on the server",

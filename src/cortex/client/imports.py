@@ -7,9 +7,9 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import files
-from cortex.base.system.invocation import current_folder
+from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Invalid
 from cortex.importers.sources.collect import SourceFile
 from cortex.ops.transfer import private_marks
@@ -27,7 +27,7 @@ Ask = Callable[..., Awaitable[Any]]
 async def import_into_node(ask: Ask, request: ImportFiles, project: str, progress: Progress) -> ImportReport:
     """Run an import with `ask`, which sends one request. `project` is the client's current project."""
     naming = await asyncio.to_thread(
-        document_naming.naming_context, current_folder(), request.project or project, shared=True
+        document_naming.build_naming_context, get_current_folder(), request.project or project, shared=True
     )
     node = _NodeTarget(ask, request, progress)
     report = await import_sources(request, node, naming, {})
@@ -49,7 +49,9 @@ class _NodeTarget:
                     "export and import one shared project at a time",
                 )
         reports: list[FileImported] = []
-        byte_progress, file_progress = (self._progress, silent) if len(sources) == 1 else (silent, self._progress)
+        byte_progress, file_progress = (
+            (self._progress, ignore_progress) if len(sources) == 1 else (ignore_progress, self._progress)
+        )
         for group in _group_sources(sources):
             file_progress(len(reports), len(sources), "files")
             paths = [source.shown for source in group]

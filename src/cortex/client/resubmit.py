@@ -10,7 +10,7 @@ from cortex.ops import fields
 from cortex.ops.client.vote_signing import LocalSigner
 from cortex.ops.votes.ballots import CastVote, CountedVote
 from cortex.ops.votes.history_and_proofs import ProofOfVote, ProveVote, ReadVoteHistory, VoteHistory
-from cortex.ops.votes.resubmit import ResubmitTally, Resubmitted, ResubmitVotes, ballots_in_order, reason_of
+from cortex.ops.votes.resubmit import ResubmitTally, Resubmitted, ResubmitVotes, extract_reason, list_ballots_in_order
 from cortex.votes.receipts import receipt_file
 from cortex.votes.receipts.comparison import HeldReceipt
 from cortex.votes.receipts.receipt import AgentReceipt
@@ -20,15 +20,15 @@ async def resubmit(local_signer: LocalSigner, request: ResubmitVotes) -> Resubmi
     """Submit the votes that the server's log lacks. Return None without receipts: the server then uses its own."""
     if not request.receipts:
         return None
-    paths = [fields.path_of(name) for name in request.receipts]
+    paths = [fields.parse_path(name) for name in request.receipts]
     tally, present = ResubmitTally(), 0
-    for stored in await asyncio.to_thread(ballots_in_order, paths):
+    for stored in await asyncio.to_thread(list_ballots_in_order, paths):
         proof = await _fetch_proof(local_signer, stored.receipt.id)
         if proof is not None and proof.leaf == stored.receipt.leaf:
             present += 1
         else:
             await _resubmit_ballot(local_signer, stored, tally)
-    return tally.report(paths, present)
+    return tally.build_report(paths, present)
 
 
 async def _fetch_proof(local_signer: LocalSigner, vote: str) -> ProofOfVote | None:
@@ -41,7 +41,7 @@ async def _fetch_proof(local_signer: LocalSigner, vote: str) -> ProofOfVote | No
 
 async def _resubmit_ballot(local_signer: LocalSigner, stored: HeldReceipt, tally: ResubmitTally) -> None:
     signed_ballot: Any = stored.receipt.ballot
-    reason, salt = reason_of(stored.receipt)
+    reason, salt = extract_reason(stored.receipt)
     try:
         ballot = CastVote(
             id=str(signed_ballot.get("fact")),
@@ -57,12 +57,12 @@ async def _resubmit_ballot(local_signer: LocalSigner, stored: HeldReceipt, tally
         raise  # the other ballots would fail too
     except CortexError as error:
         was_recast = isinstance(error, IdConflict) and await _was_recast(local_signer, stored.receipt)
-        tally.leave(stored.receipt, error, anew=was_recast)
+        tally.add_skipped(stored.receipt, error, replaced=was_recast)
         return
     tally.count(counted, without_reason=signed_ballot.get("reason_digest") is not None and reason is None)
     proof = await _fetch_proof(local_signer, counted.vote_id)
     if proof is not None:
-        receipt = AgentReceipt.of_leaf(proof.leaf.encode(), promise=counted.promise, proof=proof.proof)
+        receipt = AgentReceipt.from_leaf(proof.leaf.encode(), promise=counted.promise, proof=proof.proof)
         updated = structs.replace(receipt, reason=stored.receipt.reason, salt=stored.receipt.salt)
         await asyncio.to_thread(receipt_file.append, stored.path, updated)
 

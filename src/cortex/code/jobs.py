@@ -67,7 +67,7 @@ class JobCaller(Struct, frozen=True, kw_only=True):
         """Over the network, only a caller who could register any folder may read secrets files."""
         return self.folder is not None or self.may_register
 
-    def reaches(self, project: str) -> bool:
+    def can_access(self, project: str) -> bool:
         return self.projects is None or match_globs(map(to_glob, self.projects), project)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.file_lock import try_lock
 from cortex.base.system.files import stat_or_none
 from cortex.base.system.private_files import open_private
@@ -50,7 +50,7 @@ def unsynced_transaction(db: Tx) -> Iterator[Tx]:
 
 
 @contextmanager
-def hold_lock(path: Path, progress: Progress = silent, deadline: float | None = None) -> Iterator[None]:
+def hold_lock(path: Path, progress: Progress = ignore_progress, deadline: float | None = None) -> Iterator[None]:
     """Hold a lock file. The system releases it if the process is killed. Raises LockBusy past the deadline."""
     deadline = time.monotonic() + LOCK_SECONDS_MAX if deadline is None else deadline
     handle = open_private(path, os.O_RDWR | os.O_CREAT, "try again")

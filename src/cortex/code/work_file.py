@@ -12,7 +12,7 @@ from cortex.code.compression import compress, decompress
 from cortex.code.model import WorkspaceRecord
 from cortex.code.storage import BUSY_TIMEOUT_MS, transaction
 from cortex.code.trees.blobs import hash_blob
-from cortex.db.connect import Tx, connect, enable_wal, integer
+from cortex.db.connect import Tx, connect, enable_wal, query_integer
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Corrupt, Unavailable
 
@@ -60,8 +60,10 @@ def open_work_file(path: Path) -> Tx:
 
 
 def _list_pending(db: Tx) -> tuple[str, ...]:
-    version = integer(db, "PRAGMA user_version")
-    if integer(db, "PRAGMA application_id") != APPLICATION_ID and integer(db, "SELECT count(*) FROM sqlite_schema"):
+    version = query_integer(db, "PRAGMA user_version")
+    if query_integer(db, "PRAGMA application_id") != APPLICATION_ID and query_integer(
+        db, "SELECT count(*) FROM sqlite_schema"
+    ):
         raise Corrupt(f"{db.filename} is not a Cortex workspace database", _RESTORE_HINT)
     if version > len(load_migrations()):
         raise Unavailable(f"{db.filename} was written by a newer Cortex (schema {version})", "upgrade cortex-memory")
@@ -79,7 +81,7 @@ def read_record(db: Tx, workspace_id: str) -> WorkspaceRecord:
 def write_record(db: Tx, record: WorkspaceRecord) -> None:
     """Replace the workspace record, keeping the stored revision."""
     with transaction(db):
-        revision = integer(db, "SELECT coalesce(max(revision), 0) FROM workspace")
+        revision = query_integer(db, "SELECT coalesce(max(revision), 0) FROM workspace")
         db.execute("DELETE FROM workspace")
         db.execute(
             f"INSERT INTO workspace ({', '.join(_COLUMNS)}) VALUES ({', '.join(f':{name}' for name in _COLUMNS)})",

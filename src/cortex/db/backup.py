@@ -9,8 +9,8 @@ from typing import BinaryIO
 
 import apsw
 
-from cortex.base.system.files import new_file_at
-from cortex.db.connect import Tx, value
+from cortex.base.system.files import create_file_at
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt
 
 # With a rollback journal instead of a write-ahead log, the copy is a single file.
@@ -24,7 +24,7 @@ PACKED_PRIVATE_FILE = "CREATE TABLE packed_private_file (data BLOB NOT NULL) STR
 
 def read_memory_id(tx: Tx) -> str:
     """Return the random ID that a database shares only with its backups, or "" before schema 8."""
-    return str(value(tx, "SELECT hex(name) FROM answer_lock")) if tx.table_exists("main", "answer_lock") else ""
+    return str(query_value(tx, "SELECT hex(name) FROM answer_lock")) if tx.table_exists("main", "answer_lock") else ""
 
 
 def copy_to(tx: Tx, target: Path, extend: Callable[[Tx], None] | None = None) -> None:
@@ -33,7 +33,7 @@ def copy_to(tx: Tx, target: Path, extend: Callable[[Tx], None] | None = None) ->
     The copy is synced and checked before it gets its final name. `extend` may add data to it. Raises Conflict if
     `target` exists, Unavailable if it cannot be written, and Corrupt if the copy is damaged.
     """
-    with new_file_at(target) as temporary:
+    with create_file_at(target) as temporary:
         _copy(tx, temporary, extend)
 
 

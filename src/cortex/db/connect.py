@@ -64,7 +64,7 @@ def connect(
     if not _database_exists(path):
         raise Unavailable(f"database {path} does not exist", "create it with `cortex init`")
     # A read-only connection fails if the owner creates or removes the write-ahead log at that moment, so retry.
-    for _ in range(0 if writable(path) else _READ_ONLY_RETRIES):
+    for _ in range(0 if is_writable(path) else _READ_ONLY_RETRIES):
         try:
             return _connect_once(path, busy_timeout_ms, vfs, pages_kib)
         except Unavailable as error:
@@ -89,7 +89,7 @@ def _connect_once(path: Path, busy_timeout_ms: int, vfs: str | None, pages_kib: 
     return connection
 
 
-def writable(path: Path) -> bool:
+def is_writable(path: Path) -> bool:
     """Check write access to the database and to its folder, which holds the write-ahead log."""
     return os.access(path, os.W_OK) and os.access(path.parent, os.W_OK)
 
@@ -116,7 +116,7 @@ def _database_exists(path: Path) -> bool:
 def _open(path: Path, vfs: str | None) -> apsw.Connection:
     flags = apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_NOMUTEX
     size = STATEMENTS
-    if writable(path):
+    if is_writable(path):
         return apsw.Connection(str(path), flags=flags | apsw.SQLITE_OPEN_READWRITE, vfs=vfs, statementcachesize=size)
     if not os.access(path.parent, os.W_OK) and (idle := open_if_idle(path)) is not None:
         return idle
@@ -130,7 +130,7 @@ def enable_wal(connection: apsw.Connection, wait_ms: int) -> None:
     SQLite ignores the busy timeout here and fails at once if another process is also switching, so this retries.
     """
     deadline = time.monotonic() + wait_ms / 1000
-    while value(connection, "PRAGMA journal_mode") != "wal":
+    while query_value(connection, "PRAGMA journal_mode") != "wal":
         try:
             connection.execute("PRAGMA journal_mode = WAL").fetchall()
         except apsw.BusyError:
@@ -142,13 +142,13 @@ def enable_wal(connection: apsw.Connection, wait_ms: int) -> None:
 Bindings: TypeAlias = Sequence[Any] | Mapping[str, Any]
 
 
-def value(tx: Tx, sql: str, bindings: Bindings = ()) -> object:
+def query_value(tx: Tx, sql: str, bindings: Bindings = ()) -> object:
     """Return the first column of the first row, or None if there are no rows."""
     row = tx.execute(sql, bindings).fetchone()
     return None if row is None else row[0]
 
 
-def integer(tx: Tx, sql: str, bindings: Bindings = ()) -> int:
-    result = value(tx, sql, bindings)
+def query_integer(tx: Tx, sql: str, bindings: Bindings = ()) -> int:
+    result = query_value(tx, sql, bindings)
     assert isinstance(result, int), f"{sql} gave {result!r}"
     return result

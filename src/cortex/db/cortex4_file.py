@@ -2,17 +2,17 @@
 
 import shlex
 
-from cortex.db.connect import APPLICATION_ID, Tx, integer
+from cortex.db.connect import APPLICATION_ID, Tx, query_integer
 from cortex.errors import Invalid
 
 
 def is_cortex4(tx: Tx) -> bool:
     """Check whether the database has the `facts` table of CORTEX 4 and its successors."""
     columns = "SELECT count(*) FROM pragma_table_info('facts') WHERE name IN ('id', 'content', 'fact_type')"
-    return integer(tx, "PRAGMA application_id") != APPLICATION_ID and integer(tx, columns) == 3
+    return query_integer(tx, "PRAGMA application_id") != APPLICATION_ID and query_integer(tx, columns) == 3
 
 
-def migration_needed(path: str) -> Invalid:
+def make_migration_error(path: str) -> Invalid:
     """Build the error for a CORTEX 4 database. The message repeats the command because logs omit hints."""
     return Invalid(
         f"{path} is a CORTEX 4 database and needs `cortex migrate`",

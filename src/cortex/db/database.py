@@ -14,7 +14,7 @@ from cortex.base import limits, tracing
 from cortex.base.system.files import stat_or_none
 from cortex.db import migrate
 from cortex.db.backup import check_integrity, copy_to
-from cortex.db.connect import Tx, connect, create_file, enable_wal, integer, writable
+from cortex.db.connect import Tx, connect, create_file, enable_wal, is_writable, query_integer
 from cortex.db.idle_file import is_outdated
 from cortex.db.readers import Readers
 from cortex.db.sqlite_errors import translate
@@ -98,13 +98,13 @@ class Database:
         Consecutive writes with the same scope in one transaction share that context. It is entered before the first of
         them and exited after the last, before any other write runs.
         """
-        with tracing.span("database.write"):
+        with tracing.start_span("database.write"):
             result: T = await self._writer.submit(run, scope)
         return result
 
     async def read(self, run: Callable[[Tx], T]) -> T:
         """Run `run` on a snapshot that includes all earlier commits from every process."""
-        with tracing.span("database.read"):
+        with tracing.start_span("database.read"):
             reading = self._readers.submit(run)
             try:
                 result: T = await asyncio.wrap_future(reading.future)
@@ -203,7 +203,7 @@ class Database:
 
     @property
     def writable(self) -> bool:
-        return writable(self.path)
+        return is_writable(self.path)
 
     @contextmanager
     def _open_temporary_connection(self) -> Iterator[apsw.Connection]:
@@ -226,7 +226,7 @@ class Database:
 
 
 def _read_data_version(tx: Tx) -> int:
-    return integer(tx, "PRAGMA data_version")
+    return query_integer(tx, "PRAGMA data_version")
 
 
 def _prepare_schema(
@@ -243,7 +243,7 @@ def _prepare_schema(
     backup = None
     try:
         connection.execute("BEGIN")  # one snapshot, as another process may be creating the database
-        pending = migrate.pending_migrations(connection, str(path), known)
+        pending = migrate.list_pending_migrations(connection, str(path), known)
         connection.execute("COMMIT")
         if not pending and connection.readonly("main"):
             return None
@@ -252,9 +252,9 @@ def _prepare_schema(
             return None
         connection.execute("BEGIN IMMEDIATE")
         # Check again under the write lock, because another process may have migrated first.
-        pending = migrate.pending_migrations(connection, str(path), known)
-        if pending and migrate.version(connection):
-            backup = _back_up_before_migration(open_connection, path, migrate.version(connection))
+        pending = migrate.list_pending_migrations(connection, str(path), known)
+        if pending and migrate.read_version(connection):
+            backup = _back_up_before_migration(open_connection, path, migrate.read_version(connection))
         _migrate(connection, pending, backup)
         connection.execute("COMMIT")
     finally:

@@ -9,8 +9,8 @@ from pathlib import Path
 import apsw
 
 from cortex.base.times import now
-from cortex.db.connect import APPLICATION_ID, Tx, integer, value
-from cortex.db.cortex4_file import is_cortex4, migration_needed
+from cortex.db.connect import APPLICATION_ID, Tx, query_integer, query_value
+from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.errors import Corrupt, Invalid, Unavailable
 
 
@@ -38,22 +38,22 @@ def load_migrations() -> tuple[Migration, ...]:
     return migrations
 
 
-def pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]) -> tuple[Migration, ...]:
+def list_pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]) -> tuple[Migration, ...]:
     """Return the migrations that this database still needs.
 
     Raises Invalid for another program's database, Unavailable for a newer schema, and Corrupt if an applied migration
     differs from this version's.
     """
-    application = integer(tx, "PRAGMA application_id")
-    if application == 0 and integer(tx, "SELECT count(*) FROM sqlite_schema") == 0:
+    application = query_integer(tx, "PRAGMA application_id")
+    if application == 0 and query_integer(tx, "SELECT count(*) FROM sqlite_schema") == 0:
         return migrations
     if application != APPLICATION_ID:
         if is_cortex4(tx):
-            raise migration_needed(path)
+            raise make_migration_error(path)
         raise Invalid(f"{path} is another program's SQLite file", "pass the path of a Cortex database, or a new path")
-    if integer(tx, "PRAGMA user_version") > len(migrations):
+    if query_integer(tx, "PRAGMA user_version") > len(migrations):
         raise Unavailable(
-            f"{path} was written by a newer Cortex (schema {value(tx, 'PRAGMA user_version')}, this version supports "
+            f"{path} was written by a newer Cortex (schema {query_value(tx, 'PRAGMA user_version')}, this version supports "
             f"{len(migrations)})",
             "upgrade cortex-memory",
         )
@@ -94,6 +94,6 @@ def _serialize_schema(migrations: tuple[Migration, ...]) -> bytes:
         return connection.serialize("main")
 
 
-def version(tx: Tx) -> int:
+def read_version(tx: Tx) -> int:
     """Return the number of the last applied migration, or 0 for an empty database."""
-    return integer(tx, "PRAGMA user_version")
+    return query_integer(tx, "PRAGMA user_version")

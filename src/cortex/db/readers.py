@@ -11,7 +11,7 @@ from cortex.base import limits
 from cortex.base.system import machine
 from cortex.db.connect import Tx
 from cortex.db.idle_file import is_outdated
-from cortex.db.sqlite_errors import caller_error
+from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import Unavailable
 
 READ_TURN_SECONDS = 0.02
@@ -53,7 +53,7 @@ class Readers:
         self._local = threading.local()
         self._pool = ThreadPoolExecutor(count, thread_name_prefix="cortex-reader")
         # With more concurrent reads than cores, the threads only contend for the GIL on every row.
-        self._turns = threading.Semaphore(machine.cores())
+        self._turns = threading.Semaphore(machine.count_cores())
         self._slots = threading.BoundedSemaphore(limits.READ_QUEUE_MAX)
         self._open: list[apsw.Connection] = []
         self._lock = threading.Lock()
@@ -99,7 +99,7 @@ class Readers:
                 return
             result = self._run_throttled(reading, read)
         except Exception as error:  # noqa: BLE001  # noqa: BLE001 - every exception goes to the caller
-            failure = caller_error(error, self._path)
+            failure = to_caller_error(error, self._path)
         finally:
             self._slots.release()
         if failure is None:

@@ -8,7 +8,7 @@ after the old content was saved would be lost.
 from collections.abc import Callable
 from pathlib import Path
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 
 _TABLES = (
     "SELECT name FROM main.sqlite_schema WHERE type = 'table' AND name NOT LIKE '%!_fts%' ESCAPE '!'"
@@ -44,7 +44,7 @@ def _copy(tx: Tx) -> None:
     triggers = tx.execute(_TRIGGERS).fetchall()
     for name, _ in triggers:
         tx.execute(f"DROP TRIGGER main.{name}")
-    before = integer(tx, "SELECT change_seq FROM main.file_state")
+    before = query_integer(tx, "SELECT change_seq FROM main.file_state")
     for index in _INDEXES:
         tx.execute(f"INSERT INTO {index} ({index}) VALUES ('delete-all')")
     for (name,) in tx.execute(_TABLES).fetchall():

@@ -23,7 +23,7 @@ _OPTIONAL = {
 }
 
 
-def differences(tx: Tx, migrations: tuple[Migration, ...]) -> list[str]:
+def find_differences(tx: Tx, migrations: tuple[Migration, ...]) -> list[str]:
     expected = {(kind, name): rest for kind, name, *rest in _build_expected_schema(migrations)}
     rows = [row for row in tx.execute(_OBJECTS) if row not in _OPTIONAL]
     actual = {(kind, name): rest for kind, name, *rest in rows}

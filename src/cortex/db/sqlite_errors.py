@@ -5,7 +5,7 @@ import apsw
 from cortex.errors import Conflict, Corrupt, CortexError, Internal, Invalid, TooLarge, Unavailable
 
 
-def caller_error(error: Exception, path: str) -> Exception:
+def to_caller_error(error: Exception, path: str) -> Exception:
     """Convert an exception raised inside a transaction into the error that the caller should see."""
     if isinstance(error, apsw.Error):
         return translate(error, path)

@@ -23,8 +23,8 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 import apsw
 
 from cortex.base import limits, metrics, tracing
-from cortex.db.connect import Tx, value
-from cortex.db.sqlite_errors import caller_error
+from cortex.db.connect import Tx, query_value
+from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError, Unavailable
 
 # A transaction accepts queued writes for at most BATCH_WORK_MS. After a batch of several writes, the writer pauses for
@@ -107,7 +107,7 @@ class Writer:
                     "try again",
                     retry_after_ms=100,
                 )
-            self._queue.put(WriteJob(run, scope, loop, future, tracing.current_span()))
+            self._queue.put(WriteJob(run, scope, loop, future, tracing.get_current_span()))
         return future
 
     @property
@@ -174,7 +174,7 @@ class Writer:
         if self._connection is None:
             self._connection = self._open_connection()
         self._connection.execute("BEGIN IMMEDIATE")
-        schema = value(self._connection, "PRAGMA user_version")
+        schema = query_value(self._connection, "PRAGMA user_version")
         if schema != self._schema:
             raise Unavailable(
                 f"{self._path} was migrated to schema {schema} by another version of Cortex",
@@ -210,7 +210,7 @@ class Writer:
         try:
             self._connection = self._open_connection()
             self._connection.execute("BEGIN IMMEDIATE")
-            if value(self._connection, "SELECT commit_token FROM file_state") == token:
+            if query_value(self._connection, "SELECT commit_token FROM file_state") == token:
                 self._connection.execute("ROLLBACK")
                 self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_FULL)
                 return True
@@ -231,7 +231,7 @@ class Writer:
         self._roll_back()
         if isinstance(cause, apsw.IOError | apsw.CorruptError):
             self._drop_connection()
-        return caller_error(cause, self._path)
+        return to_caller_error(cause, self._path)
 
     def _roll_back(self) -> None:
         connection = self._connection
@@ -301,7 +301,7 @@ def _run_with_savepoints(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[J
                 raise _RolledBackError(error) from error
             connection.execute("ROLLBACK TO operation")
             connection.execute("RELEASE operation")
-            yield JobResult(job, None, caller_error(error, connection.filename))
+            yield JobResult(job, None, to_caller_error(error, connection.filename))
         else:
             yield JobResult(job, result)
 

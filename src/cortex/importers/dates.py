@@ -9,7 +9,7 @@ from functools import cached_property
 
 from cortex.base import times
 from cortex.errors import Invalid
-from cortex.importers.items import Notice, ReadOptions, place_name
+from cortex.importers.items import Notice, ReadOptions, sanitize_label
 
 _CHARS_MAX = 80
 _CLOCK = re.compile(
@@ -85,7 +85,7 @@ class DateReader:
                 self._remarks["zone"] = (
                     "dates without an offset are read in local time; use --timezone for another zone"
                 )
-            return times.canonical(moment if moment.tzinfo else moment.replace(tzinfo=self._zone))
+            return times.to_stored(moment if moment.tzinfo else moment.replace(tzinfo=self._zone))
         except (ValueError, OverflowError, OSError):
             order = f" in the order {self._date_order}" if self._date_order else ""
             raise Invalid(f"{written[:40]!r} is not a date{order}") from None
@@ -102,9 +102,9 @@ class DateReader:
 
     def report_unread(self, error: Invalid) -> None:
         """Add a notice that a date could not be parsed and was left as written."""
-        self._remarks.setdefault("unread", place_name(f"some dates are only kept in meta: {error.message}"))
+        self._remarks.setdefault("unread", sanitize_label(f"some dates are only kept in meta: {error.message}"))
 
-    def notices(self) -> Iterator[Notice]:
+    def list_notices(self) -> Iterator[Notice]:
         return map(Notice, self._remarks.values())
 
     def _parse(self, written: str) -> tuple[datetime, bool]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cortex.errors import Invalid
 from cortex.importers import legacy_encodings
-from cortex.importers.items import place_name
+from cortex.importers.items import sanitize_label
 
 UTF8 = "utf-8"
 # The error handler for all decoding. An invalid byte becomes a lone surrogate, which `check_item` reports.
@@ -139,4 +139,4 @@ def _sample_words(path: Path) -> list[bytes]:
 
 def _describe(fit: legacy_encodings.EncodingFit, other_reading: str) -> str:
     word = next((word for word in fit.words.split() if word not in other_reading), fit.words)
-    return f"{fit.name} ({place_name(word)[:16]!r})"
+    return f"{fit.name} ({sanitize_label(word)[:16]!r})"

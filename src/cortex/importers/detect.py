@@ -66,5 +66,5 @@ def _has_notes(form: str, head: str) -> bool:
         return known_programs.has_notes(json_keys.scan_keys(head))
     if form == "yaml":
         keys = _YAML_KEY.findall(head)
-        return not keys or any(key in columns.NOTE_LISTS or columns.names_note(key) for key in keys)
+        return not keys or any(key in columns.NOTE_LISTS or columns.is_note_key(key) for key in keys)
     return True

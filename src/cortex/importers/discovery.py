@@ -15,7 +15,7 @@ from cortex.base.system import client_folders
 from cortex.errors import CortexError
 from cortex.importers import document_names, files
 from cortex.importers.notes import decisions, markdown
-from cortex.importers.sources.folders import AGENT_FOLDERS, PROGRAM_FOLDERS, SkippedFile, boilerplate_reason
+from cortex.importers.sources.folders import AGENT_FOLDERS, PROGRAM_FOLDERS, SkippedFile, find_boilerplate_reason
 from cortex.settings import project_detection
 from cortex.settings.document_naming import NamingContext
 
@@ -79,14 +79,16 @@ def discover(here: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
     return _filter_importable(candidates, skipped), skipped
 
 
-def vanished_documents(known: Iterable[str], skipped: Iterable[SkippedFile], here: NamingContext) -> dict[str, Path]:
+def find_vanished_documents(
+    known: Iterable[str], skipped: Iterable[SkippedFile], here: NamingContext
+) -> dict[str, Path]:
     """Map name to path for previously discovered documents that are now missing or skipped."""
     skipped_paths = {each.path for each in skipped if not each.unread}
     # Worktrees share a project, so a file that exists in another worktree has not vanished.
-    trees = [] if here.root is None else [here.root, *project_detection.worktrees(here.root)]
+    trees = [] if here.root is None else [here.root, *project_detection.list_worktrees(here.root)]
     vanished: dict[str, Path] = {}
     for name in known:
-        path = document_names.place(name, here)
+        path = document_names.find_path(name, here)
         if path is None:
             continue
         if here.root in path.parents:
@@ -116,7 +118,7 @@ def _is_user_file(path: Path, home: Path) -> bool:
 
 
 def _get_client_folder(home: Path, client: str) -> Path:
-    folder = client_folders.client_folders(home)[client]
+    folder = client_folders.locate_client_folders(home)[client]
     assert folder is not None, "every client that discovery searches has a folder on every platform"
     return project_detection.resolve_path(folder)
 
@@ -204,7 +206,7 @@ def _find_skip_reason(candidate: Discovered, known: dict[Path | bytes, Path]) ->
 
     Raises CortexError or OSError if the file cannot be read.
     """
-    if reason := boilerplate_reason(candidate.path):
+    if reason := find_boilerplate_reason(candidate.path):
         return reason
     files.check_size(candidate.path)
     data = files.read_whole(candidate.path, limits.IMPORT_MARKDOWN_BYTES_MAX)
@@ -216,7 +218,7 @@ def _find_skip_reason(candidate: Discovered, known: dict[Path | bytes, Path]) ->
     lines = list(filter(None, map(str.strip, data.decode("utf-8", "replace").splitlines())))
     if not lines or _has_only_references(lines, is_index=candidate.path.name == _INDEX):
         return "it only refers to other files" if lines else "it is empty"
-    status = markdown.ended_status(candidate.path) if candidate.kind == "decision" else None
+    status = markdown.read_ended_status(candidate.path) if candidate.kind == "decision" else None
     return status and f"its decision is {status}"
 
 

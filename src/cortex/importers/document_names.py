@@ -5,10 +5,10 @@ Names are built in `settings/document_naming.py`, which hooks can import without
 
 from pathlib import Path
 
-from cortex.settings.document_naming import NamingContext, project_prefix
+from cortex.settings.document_naming import NamingContext, get_project_prefix
 
 
-def place(name: str, here: NamingContext) -> Path | None:
+def find_path(name: str, here: NamingContext) -> Path | None:
     """Return a document's path, or None if it belongs to another repository, user or machine."""
     outside = name.removeprefix(here.whose)
     if outside.startswith(("~/", "/")):
@@ -16,12 +16,12 @@ def place(name: str, here: NamingContext) -> Path | None:
         return path if name.startswith(here.whose) else None
     if here.root is None:
         return None
-    before = project_prefix(here.root, here)
+    before = get_project_prefix(here.root, here)
     within = name.removeprefix(before)
     return here.root / within if name.startswith(before) and ":" not in within else None
 
 
-def document(key: str | None, source: str | None) -> str | None:
+def find_document(key: str | None, source: str | None) -> str | None:
     """Return the document that a fact is a section of, or None.
 
     The fact key and the source must agree, since a user may store an unrelated fact under a key like `README.md#owner`.

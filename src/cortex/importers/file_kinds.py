@@ -92,7 +92,7 @@ def is_archive(path: Path) -> bool:
     return members is not None and {WORKBOOK, *_ZIPPED}.isdisjoint(members)
 
 
-def companion_reason(name: str, sibling_names: Collection[str]) -> str | None:
+def find_companion_reason(name: str, sibling_names: Collection[str]) -> str | None:
     """Return the reason to skip an auxiliary file of a service's export, or None for any other file."""
     if name == "memories.jsonl.gz" and "memories.json" in sibling_names:
         return "it repeats memories.json"

@@ -88,7 +88,7 @@ class ReadOptions(msgspec.Struct, frozen=True, kw_only=True):
 DETECT_ALL = ReadOptions()
 
 
-def place_name(text: str) -> str:
+def sanitize_label(text: str) -> str:
     """Make text from a file safe to show in a report: redacted, truncated and printable."""
     text = redact(text, credentials.find(text))
     cut = text if len(text) <= _PLACE_CHARS else text[: _PLACE_CHARS - 1] + "…"
@@ -99,20 +99,20 @@ def check_item(item: Item) -> Item | Skip:
     """Return the item, or a Skip if a field is empty, over a limit or not valid text."""
     reason = _find_content_fault(item.content) or _find_text_fault(item) or _find_tags_fault(item.tags)
     reason = reason or _find_meta_fault(item.meta) or _find_validity_fault(item)
-    return Skip(place_name(item.where), reason) if reason else item
+    return Skip(sanitize_label(item.where), reason) if reason else item
 
 
 def check_text_item(item: Item) -> Item | Skip:
     """Check an item from a plain-text format, in which a NUL character indicates binary data."""
     if "\0" in item.content:
-        return Skip(place_name(item.where), "the content holds a NUL character")
+        return Skip(sanitize_label(item.where), "the content holds a NUL character")
     return check_item(item)
 
 
 def to_utc(text: str) -> str | None:
     """Return the canonical form of a time with an offset, or None for anything else."""
     try:
-        return times.canonical(text)
+        return times.to_stored(text)
     except Invalid:
         return None
 
@@ -159,7 +159,7 @@ def _find_tags_fault(tags: tuple[str, ...]) -> str | None:
         return f"{len(tags)} tags, more than {limits.TAGS_MAX}"
     for tag in tags:
         if fault := _find_name_fault(tag, limits.TAG_CHARS_MAX):
-            return f"the tag {place_name(tag[:40])!r} {fault}"
+            return f"the tag {sanitize_label(tag[:40])!r} {fault}"
     return None
 
 

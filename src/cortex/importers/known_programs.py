@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from cortex.errors import Invalid
-from cortex.importers.items import place_name
+from cortex.importers.items import sanitize_label
 from cortex.importers.memories import sqlite_tables
 from cortex.importers.records import columns
 from cortex.importers.records.json_keys import MESSAGE_LISTS, SPEAKERS, UTTERANCES, JsonKeys
@@ -134,7 +134,7 @@ def identify_json(path: Path, keys: JsonKeys) -> str | None:
 def has_notes(keys: JsonKeys) -> bool:
     """Check whether generic JSON holds notes rather than settings or data."""
     in_lists = {key for name in keys.lists for key in keys.inner.get(name, ())}
-    return bool(keys.lists & columns.NOTE_LISTS) or any(map(columns.names_note, keys.outer | in_lists))
+    return bool(keys.lists & columns.NOTE_LISTS) or any(map(columns.is_note_key, keys.outer | in_lists))
 
 
 def identify_sqlite(path: Path) -> str:
@@ -145,7 +145,7 @@ def identify_sqlite(path: Path) -> str:
         if needed <= schema.get(table, set()):
             return form
     _refuse_unsupported(path, set(schema), _UNREAD_TABLES)
-    tables = place_name(", ".join(list(schema)[:10])) or "none"
+    tables = sanitize_label(", ".join(list(schema)[:10])) or "none"
     raise Invalid(f"{str(path)!r} is a SQLite file of an unknown program; its tables: {tables}", _AS_LIST)
 
 

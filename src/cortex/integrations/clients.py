@@ -244,5 +244,5 @@ HOSTS: tuple[ClientProgram, ...] = (
 BY_NAME: Mapping[str, ClientProgram] = {host.name: host for host in HOSTS}
 
 
-def agent_name(host: str) -> str:
+def get_agent_name(host: str) -> str:
     return machine.name_agent_here(host)

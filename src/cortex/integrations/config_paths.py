@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
 from cortex.base.system import client_folders
-from cortex.base.system.invocation import current_folder
+from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Unavailable
 from cortex.integrations.clients import Files
 from cortex.settings import project_detection
@@ -24,24 +24,26 @@ class MachinePaths(NamedTuple):
     system: str
 
 
-def this_machine() -> MachinePaths:
+def read_machine_paths() -> MachinePaths:
     """Return the paths of this machine and the current project. Raises Unavailable if there is no home folder."""
-    home = project_detection.user_home()
+    home = project_detection.find_user_home()
     if home is None:
         raise Unavailable("cannot find your home folder", "set HOME")
-    folder = current_folder()
-    return MachinePaths(home, project_detection.repository_root(folder, home=home) or folder, os.environ, sys.platform)
+    folder = get_current_folder()
+    return MachinePaths(
+        home, project_detection.find_repository_root(folder, home=home) or folder, os.environ, sys.platform
+    )
 
 
-def files_to_write(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
-    paths = all_files(files, scope, machine)
+def choose_files_to_write(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
+    paths = list_files(files, scope, machine)
     return [path for path in paths if path.parent.is_dir()] or paths[:1]
 
 
-def all_files(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
+def list_files(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
     if scope == "project":
         return [machine.project / name for name in files.project]
-    folders = client_folders.client_folders(machine.home, machine.environ, machine.system)
+    folders = client_folders.locate_client_folders(machine.home, machine.environ, machine.system)
     paths = []
     for name in files.user:
         placeholder, _, rest = name.removeprefix("{").partition("}/")

@@ -41,7 +41,7 @@ class _Record(Struct, frozen=True):
     granted: GrantRecord = _NO_GRANT
 
 
-def files_in_projects(home: Path) -> set[Path]:
+def list_changed_project_files(home: Path) -> set[Path]:
     records = [_read(record) for record in (home / _FOLDER).glob("*.json")]
     return {Path(record.path) for record in records if record is not None and not record.private}
 
@@ -51,18 +51,18 @@ def load(home: Path, target: Path) -> FileBackup | None:
     if record is None:
         return None
     try:
-        content = copy_path(home, target).read_bytes() if record.existed else None
+        content = locate_copy(home, target).read_bytes() if record.existed else None
     except OSError:  # the copy was deleted, so the original content is unknown
         return None
     return FileBackup(content, record.written, record.granted)
 
 
-def digest(data: bytes) -> str:
+def compute_digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
 
-def copy_path(home: Path, target: Path) -> Path:
-    return home / _FOLDER / f"{digest(os.fsencode(target))[:12]}-{target.name.lstrip('.')}"
+def locate_copy(home: Path, target: Path) -> Path:
+    return home / _FOLDER / f"{compute_digest(os.fsencode(target))[:12]}-{target.name.lstrip('.')}"
 
 
 def save(home: Path, target: Path, before: bytes | None, after: bytes, folders: list[Path], *, private: bool) -> None:
@@ -70,13 +70,15 @@ def save(home: Path, target: Path, before: bytes | None, after: bytes, folders: 
 
     `private` is true for a user's file and false for a project's.
     """
-    copy, previous = copy_path(home, target), _load_record(home, target)
+    copy, previous = locate_copy(home, target), _load_record(home, target)
     copy.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     if before is not None:
-        files.replace_whole(copy, before)
+        files.replace_atomically(copy, before)
     created_folders = [str(folder) for folder in folders] or ([] if previous is None else previous.folders)
     granted = _NO_GRANT if previous is None else previous.granted
-    _save_record(home, _Record(str(target), digest(after), before is not None, created_folders, private, granted))
+    _save_record(
+        home, _Record(str(target), compute_digest(after), before is not None, created_folders, private, granted)
+    )
 
 
 def save_granted(home: Path, target: Path, granted: GrantRecord) -> None:
@@ -89,7 +91,7 @@ def save_granted(home: Path, target: Path, granted: GrantRecord) -> None:
 def delete(home: Path, target: Path) -> None:
     """Delete a backup. If the file no longer exists, also remove the empty folders that were created for it."""
     record = _load_record(home, target)
-    copy_path(home, target).unlink(missing_ok=True)
+    locate_copy(home, target).unlink(missing_ok=True)
     _locate_record(home, target).unlink(missing_ok=True)
     for folder in record.folders if record is not None and not target.exists() else []:
         try:
@@ -107,7 +109,7 @@ def _pass_on_folder(home: Path, folder: str) -> None:
 
 
 def _save_record(home: Path, record: _Record) -> None:
-    files.replace_whole(_locate_record(home, Path(record.path)), msgspec.json.encode(record))
+    files.replace_atomically(_locate_record(home, Path(record.path)), msgspec.json.encode(record))
 
 
 def _load_record(home: Path, target: Path) -> _Record | None:
@@ -123,5 +125,5 @@ def _read(record: Path) -> _Record | None:
 
 
 def _locate_record(home: Path, target: Path) -> Path:
-    copy = copy_path(home, target)
+    copy = locate_copy(home, target)
     return copy.with_name(f"{copy.name}.json")

@@ -4,7 +4,7 @@ import os
 import shutil
 
 from cortex.integrations.clients import HOSTS, ClientProgram, Files
-from cortex.integrations.config_paths import MachinePaths, all_files
+from cortex.integrations.config_paths import MachinePaths, list_files
 
 # Each client's commands, and the files and folders that it creates when it first runs.
 _TRACES = {
@@ -25,6 +25,6 @@ def find_clients(machine: MachinePaths) -> list[ClientProgram]:
 
 def _is_present(client: ClientProgram, machine: MachinePaths) -> bool:
     commands, paths = _TRACES[client.name]
-    if any(os.access(path, os.F_OK) for path in all_files(Files(paths), "user", machine)):
+    if any(os.access(path, os.F_OK) for path in list_files(Files(paths), "user", machine)):
         return True
     return any(shutil.which(command, path=machine.environ.get("PATH", "")) for command in commands)

@@ -22,7 +22,7 @@ from cortex.integrations.clients import HOSTS, ClientProgram
 from cortex.integrations.config_paths import MachinePaths, Scope
 from cortex.integrations.hooks import events
 from cortex.integrations.hooks.command import CODE, NO_KEEP, split_options
-from cortex.integrations.json_edit import elements_of, members_of
+from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.tool_access import ToolAccess
 from cortex.settings import project_detection
 
@@ -97,7 +97,7 @@ class InstalledEntry(NamedTuple):
         return f"{self.host.title} {self.kind}{' in this project' if self.scope == 'project' else ''}"
 
     @property
-    def mending(self) -> str:
+    def repair_command(self) -> str:
         scope = " --scope project" if self.scope == "project" else ""
         hooks = (" --hooks" if self.keeps else f" --hooks {NO_KEEP}") if self.kind == "hooks" else ""
         return f"`cortex install --client {self.host.name}{scope}{hooks}`"
@@ -144,12 +144,12 @@ def find_installed(home: Path, machine: MachinePaths) -> list[tuple[InstalledEnt
 def _check_tools(link: InstalledEntry, home: Path, machine: MachinePaths) -> AccessReport | None:
     if link.kind != "server":
         return None
-    text = reversible_edit.text_of(link.path) or ""
+    text = reversible_edit.read_text(link.path) or ""
     config = settings.load(flags={"home": str(home)}, environ=_filter_inherited_variables(machine), cwd=machine.project)
     access = tool_access.read_access(link.host, "project", machine, config, text, {})
     granted = tool_permissions.list_granted(link.host, link.scope, machine, home)
     is_own = link.remembered or link.scope == "user"
-    return check_access(link.host, access, granted, link.mending.strip("`"), is_own=is_own)
+    return check_access(link.host, access, granted, link.repair_command.strip("`"), is_own=is_own)
 
 
 def _filter_inherited_variables(machine: MachinePaths) -> dict[str, str]:
@@ -161,8 +161,8 @@ def _list_candidates(home: Path, machine: MachinePaths) -> list[InstalledEntry]:
     scopes: tuple[Scope, ...] = ("user", "project")
     for host in HOSTS:
         for scope in scopes:
-            server_paths = config_paths.all_files(host.servers.files, scope, machine)
-            hooks = [] if host.hooks is None else config_paths.all_files(host.hooks.files, scope, machine)
+            server_paths = config_paths.list_files(host.servers.files, scope, machine)
+            hooks = [] if host.hooks is None else config_paths.list_files(host.hooks.files, scope, machine)
             for path in server_paths:
                 # If the project is the home folder, its files may also be the user's.
                 entries.setdefault(
@@ -189,7 +189,7 @@ def _had_hooks(home: Path, path: Path) -> bool:
 def _read(link: InstalledEntry, machine: MachinePaths) -> TestableCommand | SkipReason | None:
     """Return the Cortex command in a file, or None if none is expected there. Raises if the entry is broken."""
     try:
-        text = reversible_edit.text_of(link.path, marked=link.host.marked)
+        text = reversible_edit.read_text(link.path, marked=link.host.marked)
     except CortexError:
         if link.remembered:
             raise
@@ -208,40 +208,42 @@ def _read_server(link: InstalledEntry, text: str, machine: MachinePaths) -> Test
         if entry is None:
             raise _make_missing_error(link, "Cortex was installed there, but its server entry is missing")
         raise Conflict(
-            "the name cortex is used by another server there", f"rename that server, then run {link.mending}"
+            "the name cortex is used by another server there", f"rename that server, then run {link.repair_command}"
         )
     environment = {
-        name: value for name, value in members_of(members_of(entry).get("env")).items() if isinstance(value, str)
+        name: value for name, value in get_members(get_members(entry).get("env")).items() if isinstance(value, str)
     }
-    words = [str(word) for word in (members_of(entry).get("command", ""), *elements_of(members_of(entry).get("args")))]
+    words = [
+        str(word) for word in (get_members(entry).get("command", ""), *get_elements(get_members(entry).get("args")))
+    ]
     return _parse_command(link, words, ["mcp", "start"], environment, machine)
 
 
 def _read_hooks(link: InstalledEntry, text: str, machine: MachinePaths) -> TestableCommand | SkipReason | None:
-    lines = hooks_entry.installed_commands(link.host, link.path, text)
+    lines = hooks_entry.read_installed_commands(link.host, link.path, text)
     if not lines and not link.remembered:
         return None
     link = link._replace(keeps=not any(NO_KEEP in hooks_entry.split_words(line) for line in lines.values()))
     code = any(CODE in hooks_entry.split_words(line) for line in lines.values())
     missing = [
-        event for event in hooks_entry.wanted_events(link.host, keep=link.keeps, code=code) if event not in lines
+        event for event in hooks_entry.list_wanted_events(link.host, keep=link.keeps, code=code) if event not in lines
     ]
     # Earlier versions installed no prompt hook, no shell hook, and with --no-keep none for compactions.
     newer = {"prompt", "shell"} if link.keeps else {"prompt", "shell", "compact"}
-    if any(events.action_for(event) not in newer for event in missing):
+    if any(events.get_action(event) not in newer for event in missing):
         raise _make_missing_error(link, f"the Cortex hook is missing for {', '.join(missing)}")
-    event = next(event for event in link.host.events if events.action_for(event) == "recall")
+    event = next(event for event in link.host.events if events.get_action(event) == "recall")
     command = _parse_command(link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, machine)
     if missing and isinstance(command, TestableCommand):
-        lacks_shell = any(events.action_for(event) == "shell" for event in missing)
+        lacks_shell = any(events.get_action(event) == "shell" for event in missing)
         purpose = "saves uncommitted files before shell commands" if lacks_shell else "adds facts to prompts"
-        return command._replace(note=f"no hook {purpose} yet: {link.mending} adds it")
+        return command._replace(note=f"no hook {purpose} yet: {link.repair_command} adds it")
     return command
 
 
 def _make_missing_error(link: InstalledEntry, message: str) -> NotFound:
     uninstall = f"`cortex uninstall --client {link.host.name} --scope {link.scope}`"
-    return NotFound(message, f"run {link.mending}, or {uninstall} if you removed it on purpose")
+    return NotFound(message, f"run {link.repair_command}, or {uninstall} if you removed it on purpose")
 
 
 def _parse_command(
@@ -258,7 +260,7 @@ def _parse_command(
     if not program or (arguments[:2] if link.kind == "server" else arguments) != expected:
         return SkipReason(f"{link.path} starts Cortex with a custom command ({words[0] or 'no command'})")
     if shutil.which(words[0]) is None:
-        raise NotFound(f"cannot start {words[0]}: it is missing or not executable", link.mending)
+        raise NotFound(f"cannot start {words[0]}: it is missing or not executable", link.repair_command)
     if link.scope == "project":
         if words[0] != sys.executable:
             return SkipReason(f"{link.path} runs {words[0]}, and a project's files may come from an untrusted source")

@@ -13,7 +13,7 @@ from cortex.integrations import json_edit
 from cortex.integrations.clients import ClientProgram, Hooks
 from cortex.integrations.hooks import events
 from cortex.integrations.hooks.command import CODE, FOLLOW_MEMORY, NO_KEEP
-from cortex.integrations.json_edit import Json, Step, elements_of, members_of
+from cortex.integrations.json_edit import Json, Step, get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 
@@ -22,13 +22,13 @@ EDIT_HOOK_SECONDS = 10
 _HOOK = re.compile(r"\bcortex(?:\.exe)?[\"']? hook ")
 
 
-def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
+def build_hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
     hooks = host.hooks
     assert hooks is not None, f"{host.name} supports hooks"
     top = _locate_events(hooks, path)
     entries = {
         event: _build_entry(hooks, _format_command(launch, host.name, event), seconds)
-        for event, seconds in wanted_events(host, keep=launch.keep, code=launch.code).items()
+        for event, seconds in list_wanted_events(host, keep=launch.keep, code=launch.code).items()
     }
 
     def put(text: str) -> str:
@@ -48,7 +48,7 @@ def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEd
             return text
         after = json_edit.remove_empty(after, before, top)
         # Remove `version` with the hooks, unless the user has added hooks that need it.
-        remaining, original = json_edit.get_value(json_edit.parse(after), top), members_of(json_edit.parse(before))
+        remaining, original = json_edit.get_value(json_edit.parse(after), top), get_members(json_edit.parse(before))
         owns_version = (
             hooks.version is not None
             and "version" not in original
@@ -59,7 +59,7 @@ def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEd
     return FileEdit(path, put, take, partial(json_edit.parse, form=hooks.form), marked=host.marked)
 
 
-def wanted_events(host: ClientProgram, *, keep: bool, code: bool = False) -> dict[str, int]:
+def list_wanted_events(host: ClientProgram, *, keep: bool, code: bool = False) -> dict[str, int]:
     """Return the events to install, with their timeouts in seconds. Without `keep`, only those needed for recall."""
     wanted = {
         event: seconds for event, seconds in host.events.items() if keep or events.is_for_recall(host.name, event)
@@ -67,16 +67,16 @@ def wanted_events(host: ClientProgram, *, keep: bool, code: bool = False) -> dic
     return wanted | dict.fromkeys(host.tool_matchers, EDIT_HOOK_SECONDS) if code else wanted
 
 
-def installed_commands(host: ClientProgram, path: Path, text: str) -> dict[str, str]:
+def read_installed_commands(host: ClientProgram, path: Path, text: str) -> dict[str, str]:
     """Return the command of Cortex's hook for each event that has one. Raises Invalid if the file is damaged."""
     hooks = host.hooks
     assert hooks is not None, f"{host.name} supports hooks"
     commands: dict[str, str] = {}
-    for event, entries in members_of(
+    for event, entries in get_members(
         json_edit.get_value(json_edit.parse(text, hooks.form), _locate_events(hooks, path))
     ).items():
         for place in _find_own_places(entries):
-            commands[event] = str(members_of(json_edit.get_value(entries, place))["command"])
+            commands[event] = str(get_members(json_edit.get_value(entries, place))["command"])
     return commands
 
 
@@ -103,7 +103,7 @@ def _put_hook(text: str, place: json_edit.Place, entry: dict[str, Json], matcher
     entry = entry if grouped else entry | tools
     if own_place is None:
         return json_edit.set_value(
-            text, (*place, len(elements_of(entries))), {**tools, "hooks": [entry]} if grouped else entry
+            text, (*place, len(get_elements(entries))), {**tools, "hooks": [entry]} if grouped else entry
         )
     return (
         text
@@ -132,7 +132,7 @@ def _remove_hooks(text: str, before: str, place: json_edit.Place, own_places: li
 def _find_own_hooks(events: Json) -> dict[str, list[json_edit.Place]]:
     """Return the positions of Cortex's hooks, by event. Raises Conflict if there are implausibly many."""
     by_event = {
-        event: places for event, entries in members_of(events).items() if (places := list(_find_own_places(entries)))
+        event: places for event, entries in get_members(events).items() if (places := list(_find_own_places(entries)))
     }
     if sum(map(len, by_event.values())) > limits.HOST_PLACES_MAX:
         raise Conflict(f"the file has more than {limits.HOST_PLACES_MAX} Cortex hooks", "remove them by hand")
@@ -141,11 +141,11 @@ def _find_own_hooks(events: Json) -> dict[str, list[json_edit.Place]]:
 
 def _find_own_places(elements: Json) -> Iterator[json_edit.Place]:
     """Yield the positions of the hooks that run `cortex hook` among an event's hooks, grouped or not."""
-    for index, element in enumerate(elements_of(elements)):
-        inner = elements_of(members_of(element).get("hooks"))
+    for index, element in enumerate(get_elements(elements)):
+        inner = get_elements(get_members(element).get("hooks"))
         places: list[tuple[Step, ...]] = [(index, "hooks", at) for at in range(len(inner))] or [(index,)]
         for place in places:
-            if _HOOK.search(str(members_of(json_edit.get_value(elements, place)).get("command"))):
+            if _HOOK.search(str(get_members(json_edit.get_value(elements, place)).get("command"))):
                 yield place
 
 

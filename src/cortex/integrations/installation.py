@@ -19,10 +19,10 @@ from cortex.integrations import (
     worktree_setup,
 )
 from cortex.integrations.clients import ClientProgram, Files
-from cortex.integrations.config_paths import MachinePaths, Scope, all_files, files_to_write
+from cortex.integrations.config_paths import MachinePaths, Scope, choose_files_to_write, list_files
 from cortex.integrations.file_backup import GrantRecord
 from cortex.integrations.hooks.command import CODE, FOLLOW_MEMORY, NO_KEEP
-from cortex.integrations.json_edit import elements_of, members_of
+from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.integrations.tool_permissions import Grant
@@ -31,7 +31,7 @@ from cortex.settings import project_detection
 _Action: TypeAlias = Literal["put", "keep", "withdraw"]
 
 
-def install_edits(
+def list_install_edits(
     host: ClientProgram,
     scope: Scope,
     machine: MachinePaths,
@@ -59,7 +59,7 @@ def install_edits(
     wanted = {"server": True, "hooks": hooks, "rules": hooks, "skill": skill, "worktrees": launch.code}
     wanted["permissions"] = bool(grant.adding)
     withdrawn = {"hooks": remove_hooks, "rules": remove_hooks, "permissions": grant.withdraw and bool(grant.owned)}
-    parts = _list_parts(host, files_to_write, scope, machine, launch, grant)
+    parts = _list_parts(host, choose_files_to_write, scope, machine, launch, grant)
     paths = dict.fromkeys(edit.path for part, edit in parts if wanted[part] or withdrawn.get(part))
     if scope == "project":
         for path in paths:
@@ -92,22 +92,22 @@ class InstalledState(NamedTuple):
     follows: bool = False
 
 
-def installed_state(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> InstalledState:
+def read_installed_state(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> InstalledState:
     passed_settings: dict[str, str] = {}
     commands: list[str] = []
     if host.hooks is not None:
         for path, text in _read_trusted_files(host, host.hooks.files, scope, machine, home):
             with suppress(Invalid):  # a damaged file is reported when it is about to be written
-                commands += hooks_entry.installed_commands(host, path, text).values()
+                commands += hooks_entry.read_installed_commands(host, path, text).values()
     for command in commands:
-        passed_settings |= mcp_entry.entry_settings(hooks_entry.split_words(command), {})
+        passed_settings |= mcp_entry.read_entry_settings(hooks_entry.split_words(command), {})
     for _, text in _read_trusted_files(host, host.servers.files, scope, machine, home):
         with suppress(Invalid):
-            entry = members_of(mcp_entry.read_entry(host, text))
-            passed_settings |= mcp_entry.entry_settings(
-                map(str, elements_of(entry.get("args"))), members_of(entry.get("env"))
+            entry = get_members(mcp_entry.read_entry(host, text))
+            passed_settings |= mcp_entry.read_entry_settings(
+                map(str, get_elements(entry.get("args"))), get_members(entry.get("env"))
             )
-    is_foreign = not any(_is_trusted(path, scope, home) for path in all_files(host.servers.files, scope, machine))
+    is_foreign = not any(_is_trusted(path, scope, home) for path in list_files(host.servers.files, scope, machine))
     keeps = not any(NO_KEEP in hooks_entry.split_words(command) for command in commands)
     code = any(CODE in hooks_entry.split_words(command) for command in commands)
     follows = any(FOLLOW_MEMORY in hooks_entry.split_words(command) for command in commands)
@@ -117,10 +117,10 @@ def installed_state(host: ClientProgram, scope: Scope, machine: MachinePaths, ho
 def _read_trusted_files(
     host: ClientProgram, files: Files, scope: Scope, machine: MachinePaths, home: Path
 ) -> Iterator[tuple[Path, str]]:
-    for path in all_files(files, scope, machine):
+    for path in list_files(files, scope, machine):
         if _is_trusted(path, scope, home):
             with suppress(CortexError):
-                yield path, reversible_edit.text_of(path, marked=host.marked) or ""
+                yield path, reversible_edit.read_text(path, marked=host.marked) or ""
 
 
 def _is_trusted(path: Path, scope: Scope, home: Path) -> bool:
@@ -133,7 +133,7 @@ def _is_inside(path: Path, project: Path) -> bool:
     return project_detection.resolve_path(path).is_relative_to(project_detection.resolve_path(project))
 
 
-def uninstall_edits(
+def list_uninstall_edits(
     host: ClientProgram,
     scope: Scope | None,
     machine: MachinePaths,
@@ -147,19 +147,21 @@ def uninstall_edits(
     the project are skipped, since Cortex never wrote them. Parts that the clients in `staying` need are kept.
     """
     if scope is None:
-        edits = uninstall_edits(host, "user", machine, home, launch)
-        changed_files = file_backup.files_in_projects(home)
+        edits = list_uninstall_edits(host, "user", machine, home, launch)
+        changed_files = file_backup.list_changed_project_files(home)
         for folder in dict.fromkeys(folder for path in changed_files for folder in path.parents):
-            project_edits = uninstall_edits(host, "project", machine._replace(project=folder), home, launch, staying)
+            project_edits = list_uninstall_edits(
+                host, "project", machine._replace(project=folder), home, launch, staying
+            )
             edits += [edit for edit in project_edits if project_detection.resolve_path(edit.path) in changed_files]
         return edits
     sharing = worktree_setup.COPYING_HOSTS if host.name in worktree_setup.COPYING_HOSTS else ()
     is_shared = any(
-        installed_state(clients.BY_NAME[name], scope, machine, home).code for name in sharing if name in staying
+        read_installed_state(clients.BY_NAME[name], scope, machine, home).code for name in sharing if name in staying
     )
     granted = tool_permissions.list_granted(host, scope, machine, home)
     grant = Grant(granted or (tool_access.ALLOWABLE_TOOLS if _has_lost_records(host, scope, machine, home) else ()))
-    all_parts = _list_parts(host, all_files, scope, machine, launch, grant)
+    all_parts = _list_parts(host, list_files, scope, machine, launch, grant)
     parts = [edit for part, edit in all_parts if part != "worktrees" or not is_shared]
     if scope == "project":
         parts = [edit for edit in parts if _is_inside(edit.path, machine.project)]
@@ -169,9 +171,9 @@ def uninstall_edits(
 
 def _has_lost_records(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> bool:
     """Check whether `install` wrote the server's entry but its backup, which lists the allowed tools, is gone."""
-    for path in all_files(host.servers.files, scope, machine):
+    for path in list_files(host.servers.files, scope, machine):
         with suppress(CortexError):  # a damaged file is reported when it is about to be written
-            entry = mcp_entry.read_entry(host, reversible_edit.text_of(path, marked=host.marked) or "")
+            entry = mcp_entry.read_entry(host, reversible_edit.read_text(path, marked=host.marked) or "")
             if mcp_entry.is_written_by_install(entry):
                 return file_backup.load(home, project_detection.resolve_path(path)) is None
     return False
@@ -188,17 +190,22 @@ def _list_parts(
     """List every possible part in the files that `find` returns, in the order of writing."""
     parts: list[tuple[str, FileEdit]] = []
     parts += [
-        ("server", mcp_entry.server_edit(host, path, launch)) for path in find(host.servers.files, scope, machine)
+        ("server", mcp_entry.build_server_edit(host, path, launch)) for path in find(host.servers.files, scope, machine)
     ]
     if host.hooks is not None:
         parts += [
-            ("hooks", hooks_entry.hooks_edit(host, path, launch)) for path in find(host.hooks.files, scope, machine)
+            ("hooks", hooks_entry.build_hooks_edit(host, path, launch))
+            for path in find(host.hooks.files, scope, machine)
         ]
     if host.approvals is not None and (grant.owned or grant.adding):
         paths = find(host.approvals.files, scope, machine)
-        parts += [("permissions", tool_permissions.permissions_edit(host, path, grant)) for path in paths]
-    parts += [("rules", rules_text.rules(path, code=launch.code)) for path in find(host.rules, scope, machine)]
-    parts += [("skill", rules_text.skill(path, code=launch.code)) for path in find(host.skills, scope, machine)]
+        parts += [("permissions", tool_permissions.build_permissions_edit(host, path, grant)) for path in paths]
+    parts += [
+        ("rules", rules_text.build_rules_edit(path, code=launch.code)) for path in find(host.rules, scope, machine)
+    ]
+    parts += [
+        ("skill", rules_text.build_skill_edit(path, code=launch.code)) for path in find(host.skills, scope, machine)
+    ]
     if scope == "project":
         parts += [("worktrees", edit) for edit in worktree_setup.list_edits(host, machine.project)]
     return parts

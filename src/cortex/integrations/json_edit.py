@@ -74,11 +74,11 @@ def get_value(document: Json, path: Place) -> Json:
     return document
 
 
-def members_of(value: Json) -> dict[str, Json]:
+def get_members(value: Json) -> dict[str, Json]:
     return value if isinstance(value, dict) else {}
 
 
-def elements_of(value: Json) -> list[Json]:
+def get_elements(value: Json) -> list[Json]:
     return value if isinstance(value, list) else []
 
 
@@ -132,7 +132,7 @@ def remove_empty(text: str, before: str, path: Place) -> str:
     return remove_value(text, path)
 
 
-def line_end(text: str) -> str:
+def detect_line_end(text: str) -> str:
     return "\r\n" if "\r\n" in text else "\n"
 
 
@@ -200,7 +200,7 @@ def _nest_value(path: Place, value: Json) -> Json:
 
 
 def _append_item(source: _Source, begin: int, items: list[_Item], step: Step, value: Json) -> str:
-    text, newline = source.text, line_end(source.text)
+    text, newline = source.text, detect_line_end(source.text)
     name = f"{json.dumps(step, ensure_ascii=False)}: " if isinstance(step, str) else ""
     inline = _is_inline(source, begin, items)
     if not items:
@@ -262,7 +262,7 @@ def _format_value(source: _Source, value: Json, place: int, *, inline: bool, dee
         return json.dumps(value, ensure_ascii=False)
     indent = _get_indent(source.text, place) + (_detect_indent_unit(source) if deeper else "")
     lines = json.dumps(value, ensure_ascii=False, indent=_detect_indent_unit(source)).split("\n")
-    return (line_end(source.text) + indent).join(lines)
+    return (detect_line_end(source.text) + indent).join(lines)
 
 
 def _is_inline(source: _Source, begin: int, items: list[_Item]) -> bool:

@@ -47,7 +47,7 @@ def copy_if_cached(home: Path) -> Path | None:
         home.mkdir(mode=0o700, parents=True, exist_ok=True)
         with (
             target.with_suffix(".lock").open("a") as lock,
-            file_lock.locked(lock.fileno(), target, seconds=_COPY_SECONDS_MAX),
+            file_lock.hold_lock(lock.fileno(), target, seconds=_COPY_SECONDS_MAX),
         ):
             _update_copy(packages, target)
     except (OSError, subprocess.SubprocessError, metadata.PackageNotFoundError) as error:

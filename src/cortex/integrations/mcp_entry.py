@@ -10,7 +10,7 @@ from cortex.errors import Conflict
 from cortex.integrations import json_edit, toml_edit
 from cortex.integrations.clients import ClientProgram
 from cortex.integrations.hooks.command import split_options
-from cortex.integrations.json_edit import Json, elements_of, members_of
+from cortex.integrations.json_edit import Json, get_elements, get_members
 from cortex.integrations.reversible_edit import FileEdit
 
 SERVER_NAME = "cortex"
@@ -45,7 +45,7 @@ class LaunchCommand(NamedTuple):
     follow_memory: bool = False
 
 
-def server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
+def build_server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
     form, place = host.servers.form, (host.servers.key, SERVER_NAME)
     parse = partial(_parse_config, host)
 
@@ -57,7 +57,7 @@ def server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileE
         entry = _build_entry(old, launch, typed=host.servers.typed)
         # The set `all` has about a hundred tools, which are too many to send with every request.
         if "all" not in list_tool_sets(entry, launch.tool_sets):
-            entry |= {name: value for name, value in visibility_fields(host).items() if name not in entry}
+            entry |= {name: value for name, value in get_visibility_fields(host).items() if name not in entry}
         text = _add_wait(host, text)
         return text if entry == old else write_entry(text, entry)
 
@@ -83,18 +83,18 @@ def read_entry(host: ClientProgram, text: str) -> Json:
 
 def list_other_names(host: ClientProgram, text: str) -> list[str]:
     """Return the other names under which a configuration starts Cortex. Raises Invalid if it is damaged."""
-    servers = members_of(json_edit.get_value(_parse_config(host, text), (host.servers.key,)))
+    servers = get_members(json_edit.get_value(_parse_config(host, text), (host.servers.key,)))
     return [name for name, entry in servers.items() if name != SERVER_NAME and is_server(entry)]
 
 
-def visibility_fields(host: ClientProgram) -> dict[str, Json]:
+def get_visibility_fields(host: ClientProgram) -> dict[str, Json]:
     return {name: value if isinstance(value, bool) else [*value] for name, value in host.servers.visible.items()}
 
 
 def list_tool_sets(entry: Json, default: Iterable[str]) -> set[str]:
     """Return an entry's tool sets from its `--tools` option, else from its environment, else `default`."""
     names = json_edit.get_value(entry, ("env", "CORTEX_MCP_TOOLS")) or ",".join(default)
-    words = [str(word) for word in elements_of(members_of(entry).get("args"))]
+    words = [str(word) for word in get_elements(get_members(entry).get("args"))]
     for at, word in enumerate(words):
         if word.startswith("--tools=") or words[at - 1 : at] == ["--tools"]:
             names = word.removeprefix("--tools=")
@@ -104,11 +104,11 @@ def list_tool_sets(entry: Json, default: Iterable[str]) -> set[str]:
 def _add_wait(host: ClientProgram, text: str) -> str:
     """Make the client wait for its servers, unless the user has chosen how long."""
     key = host.servers.wait_key
-    if key is None or key in members_of(_parse_config(host, text)):
+    if key is None or key in get_members(_parse_config(host, text)):
         return text
     # A directive such as `#:schema` must stay on the first line.
     start = text.find("\n") + 1 if text.startswith("#:") else 0
-    return f"{text[:start]}{key}{_WAIT_LINE_END}{json_edit.line_end(text)}{text[start:]}"
+    return f"{text[:start]}{key}{_WAIT_LINE_END}{json_edit.detect_line_end(text)}{text[start:]}"
 
 
 def _remove_wait(host: ClientProgram, text: str) -> str:
@@ -116,7 +116,7 @@ def _remove_wait(host: ClientProgram, text: str) -> str:
     return text if key is None else re.sub(rf"(?m)^{re.escape(key + _WAIT_LINE_END)}\r?\n", "", text, count=1)
 
 
-def entry_settings(words: Iterable[str], environment: Mapping[str, Json]) -> dict[str, str]:
+def read_entry_settings(words: Iterable[str], environment: Mapping[str, Json]) -> dict[str, str]:
     _, flags = split_options(words)
     values = {name: flags.get(name, environment.get(variable)) for name, variable in _VARIABLES.items()}
     return {name: value for name, value in values.items() if isinstance(value, str)}
@@ -131,19 +131,19 @@ def _build_entry(old: Json, launch: LaunchCommand, *, typed: bool) -> dict[str, 
     """Build the server's entry, keeping the options, variables and other fields that the user added."""
     if old is not None and not is_server(old):
         raise Conflict(f"another server is already named {SERVER_NAME}", "rename that server, then try again")
-    existing = {} if launch.strange else members_of(old)
-    arguments = elements_of(existing.get("args"))
+    existing = {} if launch.strange else get_members(old)
+    arguments = get_elements(existing.get("args"))
     options = arguments[arguments.index("start") + 1 :] if arguments else []
     if launch.code:
         options = _add_code_tools(
-            options, str(members_of(existing.get("env")).get("CORTEX_MCP_TOOLS") or ",".join(launch.tool_sets))
+            options, str(get_members(existing.get("env")).get("CORTEX_MCP_TOOLS") or ",".join(launch.tool_sets))
         )
     entry: dict[str, Json] = {"type": "stdio"} if typed else {}
     entry |= existing
     entry["command"] = launch.words[0]
     entry["args"] = [*launch.words[1:], *_START, *options]
     variables: dict[str, Json] = {_VARIABLES[name]: value for name, value in launch.given.items()}
-    entry["env"] = {**members_of(existing.get("env")), _AGENT: launch.agent, **variables}
+    entry["env"] = {**get_members(existing.get("env")), _AGENT: launch.agent, **variables}
     return entry
 
 
@@ -158,10 +158,10 @@ def _add_code_tools(options: list[Json], default_sets: str) -> list[Json]:
 
 def is_written_by_install(entry: Json) -> bool:
     """Check whether an entry comes from `cortex install`, which always names an agent."""
-    return is_server(entry) and _AGENT in members_of(members_of(entry).get("env"))
+    return is_server(entry) and _AGENT in get_members(get_members(entry).get("env"))
 
 
 def is_server(entry: Json) -> bool:
-    arguments = elements_of(members_of(entry).get("args"))
+    arguments = get_elements(get_members(entry).get("args"))
     starts = any(arguments[at : at + 2] == _START for at in range(len(arguments)))
-    return starts and any("cortex" in str(word) for word in (members_of(entry).get("command"), *arguments))
+    return starts and any("cortex" in str(word) for word in (get_members(entry).get("command"), *arguments))

@@ -102,7 +102,7 @@ def write(home: Path, change: FileChange, *, private: bool) -> None:
     """
     target = change.path
     _remove_unfinished(target)
-    _remove_unfinished(file_backup.copy_path(home, target))
+    _remove_unfinished(file_backup.locate_copy(home, target))
     try:
         if change.found != change.after:
             _write(home, change, private=private)
@@ -151,7 +151,7 @@ def _check_unchanged(change: FileChange) -> None:
         raise Conflict(f"{change.path} was just changed by another program", "try again")
 
 
-def text_of(path: Path, *, marked: bool = True) -> str | None:
+def read_text(path: Path, *, marked: bool = True) -> str | None:
     """Return a file's text, or None if it is missing. `marked` is as in FileEdit.
 
     Raises Invalid, TooLarge or Unavailable if it cannot be read.
@@ -175,7 +175,7 @@ def _find_original(home: Path, edit: FileEdit, target: Path, current: bytes | No
     if current is None:
         return None
     backup = file_backup.load(home, target)
-    if backup is not None and backup.written == file_backup.digest(current):
+    if backup is not None and backup.written == file_backup.compute_digest(current):
         return backup.content
     original = None if backup is None else backup.content
     text, mark = _decode(current)

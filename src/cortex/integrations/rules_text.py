@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from cortex.integrations.json_edit import line_end
+from cortex.integrations.json_edit import detect_line_end
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.mcp.initialize import compose_instructions
 
@@ -38,14 +38,14 @@ user that hold in every repository. See `cortex --help` for more.
 """
 
 
-def rules(path: Path, *, code: bool = False) -> FileEdit:
+def build_rules_edit(path: Path, *, code: bool = False) -> FileEdit:
     if path.name == "AGENTS.md":
         return _build_section_edit(path, "", f"## Project memory\n\n{_get_instructions(code)}")
     head = next(head for end, head in _HEADS.items() if path.name.endswith(end))
     return _build_section_edit(path, f"---\n{head}\n---\n\n", f"# Project memory\n\n{_get_instructions(code)}")
 
 
-def skill(path: Path, *, code: bool = False) -> FileEdit:
+def build_skill_edit(path: Path, *, code: bool = False) -> FileEdit:
     """Return the edit that writes the instructions as a skill, which a model reads when it is relevant."""
     return _build_section_edit(path, _SKILL_HEAD, _SKILL.format(_get_instructions(code)))
 
@@ -60,7 +60,7 @@ def _build_section_edit(path: Path, head: str, content: str) -> FileEdit:
 
     def put(text: str) -> str:
         text = text or head
-        newline = line_end(text)
+        newline = detect_line_end(text)
         written = section.replace("\n", newline)
         if match := _SECTION.search(text):
             before = match[0][: match[0].index(_BEGIN)]

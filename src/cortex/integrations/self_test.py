@@ -57,7 +57,7 @@ async def check(entries: list[tuple[InstalledEntry, Found]]) -> list[Check]:
 
 def _build_check(link: InstalledEntry, result: str | SkipReason | CortexError) -> Check:
     if isinstance(result, CortexError):
-        return Check(name=link.name, ok=False, found=result.message, hint=result.hint or link.mending)
+        return Check(name=link.name, ok=False, found=result.message, hint=result.hint or link.repair_command)
     summary = f"not tested: {result.why}" if isinstance(result, SkipReason) else result
     if (access := link.access) is None:
         return Check(name=link.name, ok=True, found=summary, hint="")
@@ -71,7 +71,7 @@ async def _test_commands(commands: list[TestableCommand]) -> list[str | CortexEr
     # Ignore files that Windows still holds open.
     with tempfile.TemporaryDirectory(prefix="cortex-doctor-", ignore_cleanup_errors=True) as folder:
         trial = await _create_trial(Path(folder))
-        gate = asyncio.Semaphore(machine.cores())
+        gate = asyncio.Semaphore(machine.count_cores())
         keys = [(command.words, tuple(command.environment.items())) for command in commands]
         unique = dict(zip(keys, commands, strict=True))
         outcomes = await asyncio.gather(*(_test_command(command, trial, gate) for command in unique.values()))

@@ -9,7 +9,7 @@ from typing import cast
 
 from cortex.base import limits
 from cortex.errors import Conflict, Invalid
-from cortex.integrations.json_edit import Json, get_value, line_end, members_of
+from cortex.integrations.json_edit import Json, detect_line_end, get_members, get_value
 
 # A triple-quoted string may end with up to two quotes of its own.
 _TEXTS = re.compile(r'"""(?:[^\\]|\\.)*?"{3,5}|\'\'\'.*?\'{3,5}|"(?:[^"\\\n]|\\.)*"|\'[^\'\n]*\'|#[^\n]*', re.DOTALL)
@@ -42,7 +42,7 @@ def set_value(text: str, path: tuple[str, ...], table: dict[str, Json]) -> str:
 
 def _put_table(text: str, path: tuple[str, ...], table: dict[str, Json]) -> str:
     if _find_body(text, path) is not None:
-        current = members_of(get_value(parse(text), path))
+        current = get_members(get_value(parse(text), path))
         names = [*table, *(name for name in current if name not in table)]
         if len(names) > limits.HOST_PLACES_MAX:
             return _put_table(remove_value(text, path), path, table)
@@ -55,7 +55,7 @@ def _put_table(text: str, path: tuple[str, ...], table: dict[str, Json]) -> str:
                 else:
                     text = _set_key(remove_value(text, below), path, name, value)
         return text
-    newline = line_end(text)
+    newline = detect_line_end(text)
     lines = [
         f"[{'.'.join(map(_format_key, path))}]",
         *(f"{_format_key(name)} = {_format_value(value)}" for name, value in table.items()),
@@ -72,8 +72,8 @@ def _set_key(text: str, path: tuple[str, ...], name: str, value: Json) -> str:
     spans = [(start, end) for key, start, end in _list_statements(text, *body) if key == name]
     start, end = spans[0] if spans else (body[1], body[1])
     # Keep the rest of the line, which may be a comment.
-    rest = text[start + len(_mask(text[start:end]).rstrip()) : end] or line_end(text)
-    before = "" if text[:start].endswith("\n") else line_end(text)
+    rest = text[start + len(_mask(text[start:end]).rstrip()) : end] or detect_line_end(text)
+    before = "" if text[:start].endswith("\n") else detect_line_end(text)
     line = "" if value is None else f"{before}{_format_key(name)} = {_format_value(value)}{rest}"
     return text[:start] + line + _remove_spans(text, spans)[start:]
 

@@ -10,8 +10,8 @@ from typing import Literal, NamedTuple, TypeAlias
 from cortex.errors import CortexError
 from cortex.integrations import json_edit, mcp_entry, reversible_edit, toml_edit
 from cortex.integrations.clients import ClientProgram
-from cortex.integrations.config_paths import MachinePaths, Scope, all_files
-from cortex.integrations.json_edit import Json, elements_of, get_value, members_of
+from cortex.integrations.config_paths import MachinePaths, Scope, list_files
+from cortex.integrations.json_edit import Json, get_elements, get_members, get_value
 from cortex.integrations.mcp_entry import SERVER_NAME
 from cortex.integrations.tool_permissions import APPROVAL_KEY, APPROVED, qualify_name
 from cortex.settings import Settings
@@ -89,7 +89,7 @@ def read_access(
     tools = [f"cortex{'.' if is_dotted else '_'}{name}" for name in names]
     documents = dict(_read_documents(host, scope, machine, planned))
     rules = {tool: _find_rule(host, tool, documents) for tool in tools}
-    visibility = _read_visibility(host, members_of(entry), sets)
+    visibility = _read_visibility(host, get_members(entry), sets)
     other_names = mcp_entry.list_other_names(host, text)
     return ToolAccess(visibility, rules, other_names, _is_prompt_default(host, documents), "all" in sets)
 
@@ -109,7 +109,7 @@ def _find_setting(host: ClientProgram, documents: Mapping[Path, Json], *place: s
 
 
 def _read_visibility(host: ClientProgram, entry: dict[str, Json], sets: set[str]) -> Visibility:
-    fields = mcp_entry.visibility_fields(host)
+    fields = mcp_entry.get_visibility_fields(host)
     if not fields:
         return "visible" if host.name in _NEVER_DEFERS else "unknown"
     if not fields.keys() <= entry.keys():
@@ -117,7 +117,7 @@ def _read_visibility(host: ClientProgram, entry: dict[str, Json], sets: set[str]
             return "deferred"
         return "visible" if host.name in _READS_TOOL_MARKS else "too_many"
     for name, wanted in fields.items():
-        is_in_list = isinstance(wanted, list) and all(each in elements_of(entry[name]) for each in wanted)
+        is_in_list = isinstance(wanted, list) and all(each in get_elements(entry[name]) for each in wanted)
         if entry[name] != wanted and not is_in_list:
             return "declined"
     return "visible"
@@ -133,14 +133,14 @@ def _read_documents(
     scopes: tuple[Scope, ...] = ("user", "project") if scope == "project" else ("user",)
     for each in scopes:
         paths = [
-            *all_files(approvals.other_files, each, machine),
-            *all_files(approvals.files, each, machine),
+            *list_files(approvals.other_files, each, machine),
+            *list_files(approvals.files, each, machine),
         ]
         if approvals.style == "policies" and each == "user":
             paths += sorted(paths[-1].parent.glob("*.toml"))
         for path in paths:
             with suppress(CortexError):
-                text = texts[path] if path in texts else reversible_edit.text_of(path, marked=host.marked) or ""
+                text = texts[path] if path in texts else reversible_edit.read_text(path, marked=host.marked) or ""
                 yield path, toml_edit.parse(text) if path.suffix == ".toml" else json_edit.parse(text, approvals.form)
 
 
@@ -156,7 +156,7 @@ def _find_in_lists(host: ClientProgram, tool: str, documents: Mapping[Path, Json
     name, server = qualify_name(host, tool), f"mcp__{SERVER_NAME}"
     for decision in reversed(_STRICTNESS):
         for path, document in documents.items():
-            for pattern in map(str, elements_of(get_value(document, ("permissions", decision)))):
+            for pattern in map(str, get_elements(get_value(document, ("permissions", decision)))):
                 # Claude Code ignores an allow rule whose wildcard covers the server's name.
                 counts = decision != "allow" or pattern.startswith(f"{server}__")
                 if pattern == server or (counts and fnmatchcase(name, pattern)):
@@ -169,9 +169,9 @@ def _find_in_tables(host: ClientProgram, tool: str, documents: Mapping[Path, Jso
     find = partial(_find_setting, host, documents)
     if (switch := find("enabled")) and switch[0] is False:
         return ToolRule("deny", switch[1])
-    if (disabled := find("disabled_tools")) and tool in elements_of(disabled[0]):
+    if (disabled := find("disabled_tools")) and tool in get_elements(disabled[0]):
         return ToolRule("deny", disabled[1])
-    if (enabled := find("enabled_tools")) and tool not in elements_of(enabled[0]):
+    if (enabled := find("enabled_tools")) and tool not in get_elements(enabled[0]):
         return ToolRule("deny", enabled[1])
     if mode := find("tools", tool, APPROVAL_KEY):
         return ToolRule("allow" if mode[0] in (APPROVED, _AUTOMATIC) else "ask", mode[1])
@@ -184,15 +184,15 @@ def _find_in_policies(host: ClientProgram, tool: str, documents: Mapping[Path, J
     name = qualify_name(host, tool)
     ranked: list[tuple[float, ToolRule]] = []
     for path, document in documents.items():
-        for rule in map(members_of, elements_of(get_value(document, ("rule",)))):
+        for rule in map(get_members, get_elements(get_value(document, ("rule",)))):
             decision, priority = _POLICY_DECISIONS.get(str(rule.get("decision"))), rule.get("priority")
             if decision is not None and isinstance(priority, int) and _matches_policy(rule, tool, name):
                 ranked.append((priority, ToolRule(decision, path)))
-        entry = members_of(get_value(document, (host.servers.key, SERVER_NAME)))
-        is_included = tool in elements_of(entry.get("includeTools", [tool]))
+        entry = get_members(get_value(document, (host.servers.key, SERVER_NAME)))
+        is_included = tool in get_elements(entry.get("includeTools", [tool]))
         settings: list[tuple[int, Decision, bool]] = [
-            (1_000, "deny", not is_included or tool in elements_of(entry.get("excludeTools"))),
-            (900, "deny", SERVER_NAME in elements_of(get_value(document, ("mcp", "excluded")))),
+            (1_000, "deny", not is_included or tool in get_elements(entry.get("excludeTools"))),
+            (900, "deny", SERVER_NAME in get_elements(get_value(document, ("mcp", "excluded")))),
             (400, "deny", _matches_any(name, get_value(document, ("tools", "exclude")))),
             (350, "ask", _matches_any(name, get_value(document, ("tools", "confirmationRequired")))),
             (300, "allow", _matches_any(name, get_value(document, ("tools", "allowed")))),
@@ -207,7 +207,7 @@ def _find_in_policies(host: ClientProgram, tool: str, documents: Mapping[Path, J
 
 def _replaces_policy_folder(document: Json) -> bool:
     """Check whether `policyPaths` stops Gemini CLI from reading the folder that has Cortex's policy."""
-    paths = [str(path).replace("\\", "/") for path in elements_of(get_value(document, ("policyPaths",)))]
+    paths = [str(path).replace("\\", "/") for path in get_elements(get_value(document, ("policyPaths",)))]
     return bool(paths) and not any(path.rstrip("/").endswith(".gemini/policies") for path in paths)
 
 
@@ -215,7 +215,7 @@ def _matches_policy(rule: dict[str, Json], tool: str, name: str) -> bool:
     """Check whether a rule applies to every call of a tool in an ordinary session."""
     if rule.keys() & {"argsPattern", "commandPrefix", "commandRegex", "subagent", "toolAnnotations"}:
         return False
-    if rule.get("interactive") is False or "default" not in elements_of(rule.get("modes") or ["default"]):
+    if rule.get("interactive") is False or "default" not in get_elements(rule.get("modes") or ["default"]):
         return False
     patterns = rule.get("toolName", "*")
     patterns = patterns if isinstance(patterns, list) else [patterns]
@@ -225,4 +225,4 @@ def _matches_policy(rule: dict[str, Json], tool: str, name: str) -> bool:
 
 
 def _matches_any(name: str, patterns: Json) -> bool:
-    return any(fnmatchcase(name, str(pattern)) for pattern in elements_of(patterns))
+    return any(fnmatchcase(name, str(pattern)) for pattern in get_elements(patterns))

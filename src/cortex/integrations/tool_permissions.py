@@ -13,9 +13,9 @@ from typing import NamedTuple
 from cortex.errors import Conflict
 from cortex.integrations import file_backup, json_edit, toml_edit
 from cortex.integrations.clients import ClientProgram, Form
-from cortex.integrations.config_paths import MachinePaths, Scope, all_files
+from cortex.integrations.config_paths import MachinePaths, Scope, list_files
 from cortex.integrations.file_backup import GrantRecord
-from cortex.integrations.json_edit import Json, elements_of, members_of
+from cortex.integrations.json_edit import Json, get_elements, get_members
 from cortex.integrations.mcp_entry import SERVER_NAME, is_written_by_install
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.settings import project_detection
@@ -42,7 +42,7 @@ NO_GRANT = Grant()
 
 
 def list_granted(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> tuple[str, ...]:
-    paths = [] if host.approvals is None else all_files(host.approvals.files, scope, machine)
+    paths = [] if host.approvals is None else list_files(host.approvals.files, scope, machine)
     backups = [file_backup.load(home, project_detection.resolve_path(path)) for path in paths]
     return tuple(tool for backup in backups if backup is not None for tool in backup.granted.tools)
 
@@ -53,7 +53,7 @@ def qualify_name(host: ClientProgram, tool: str) -> str:
     return f"mcp__{SERVER_NAME}__{tool.replace('.', '_')}"
 
 
-def permissions_edit(host: ClientProgram, path: Path, grant: Grant) -> FileEdit:
+def build_permissions_edit(host: ClientProgram, path: Path, grant: Grant) -> FileEdit:
     assert host.approvals is not None, f"{host.name} reads permissions from a file"
     if host.approvals.style == "tables":
         edit = _edit_tables(path, (host.servers.key, SERVER_NAME), grant)
@@ -86,7 +86,7 @@ def _edit_list(path: Path, form: Form, place: tuple[str, str], adding: list[str]
 
 
 def _read_list(text: str, place: tuple[str, str]) -> list[Json]:
-    return elements_of(json_edit.get_value(json_edit.parse(text), place))
+    return get_elements(json_edit.get_value(json_edit.parse(text), place))
 
 
 def _edit_tables(path: Path, server: tuple[str, str], grant: Grant) -> FileEdit:
@@ -108,7 +108,7 @@ def _edit_tables(path: Path, server: tuple[str, str], grant: Grant) -> FileEdit:
 
 
 def _read_table(text: str, server: tuple[str, str], tool: str) -> dict[str, Json]:
-    return members_of(json_edit.get_value(toml_edit.parse(text), (*server, "tools", tool)))
+    return get_members(json_edit.get_value(toml_edit.parse(text), (*server, "tools", tool)))
 
 
 def _write_table(text: str, server: tuple[str, str], tool: str, table: dict[str, Json]) -> str:
@@ -119,8 +119,8 @@ def _write_table(text: str, server: tuple[str, str], tool: str, table: dict[str,
         if _read_table(after, server, tool) == table:
             return after
     # The user wrote `tools` as an inline table or with dotted keys, so a table header cannot be added.
-    entry = members_of(json_edit.get_value(toml_edit.parse(text), server))
-    tools = members_of(entry.pop("tools", None))
+    entry = get_members(json_edit.get_value(toml_edit.parse(text), server))
+    tools = get_members(entry.pop("tools", None))
     tools[tool] = table
     if not table:
         del tools[tool]
@@ -146,6 +146,6 @@ def _edit_policy(path: Path, grant: Grant) -> FileEdit:
     def put(text: str) -> str:
         rest = take(text, "")
         gap = [""] if rest and not rest.endswith("\n") else []
-        return rest + json_edit.line_end(text).join([*gap, *lines, ""])
+        return rest + json_edit.detect_line_end(text).join([*gap, *lines, ""])
 
     return FileEdit(path, put, take, toml_edit.parse)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cortex.integrations import clients, json_edit
 from cortex.integrations.clients import ClientProgram
-from cortex.integrations.json_edit import elements_of, members_of
+from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.reversible_edit import FileEdit
 
 # These clients copy the git-ignored files that `.worktreeinclude` lists. They share one section in it.
@@ -45,7 +45,7 @@ def _build_file_list_edit(path: Path) -> FileEdit:
         if _SECTION.search(text):
             return text
         gap = [""] if text and not text.endswith("\n") else []
-        return text + json_edit.line_end(text).join([*gap, _BEGIN, *(f"/{name}" for name in names), _END, ""])
+        return text + json_edit.detect_line_end(text).join([*gap, _BEGIN, *(f"/{name}" for name in names), _END, ""])
 
     def take(text: str, _before: str) -> str:
         return _SECTION.sub("", text)
@@ -57,7 +57,7 @@ def _add_cursor_setup(path: Path) -> FileEdit:
     """Add a setup command for new worktrees. A project that uses a setup script instead is left unchanged."""
 
     def put(text: str) -> str:
-        setup = members_of(json_edit.parse(text))
+        setup = get_members(json_edit.parse(text))
         # The Unix key would override the general key, so it is not added next to an existing general key.
         key = _CURSOR_ANY if _CURSOR_ANY in setup and _CURSOR_UNIX not in setup else _CURSOR_UNIX
         commands = setup.get(key, [])
@@ -67,7 +67,7 @@ def _add_cursor_setup(path: Path) -> FileEdit:
 
     def take(text: str, before: str) -> str:
         for key in (_CURSOR_UNIX, _CURSOR_ANY):
-            commands = elements_of(members_of(json_edit.parse(text)).get(key))
+            commands = get_elements(get_members(json_edit.parse(text)).get(key))
             if _CURSOR_COPY in commands:
                 text = json_edit.remove_value(text, (key, commands.index(_CURSOR_COPY)))
                 text = json_edit.remove_empty(text, before, (key,))

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import chain, checkpoint
 from cortex.ledger.findings import Findings
@@ -53,7 +53,7 @@ class ChainHead(NamedTuple):
 
 
 def read_key(tx: Tx, key_id: str, *, synced: bool = False) -> UsedKey:
-    return UsedKey(key_id, str(value(tx, "SELECT name FROM api_key WHERE id = ?", (key_id,)) or key_id), synced)
+    return UsedKey(key_id, str(query_value(tx, "SELECT name FROM api_key WHERE id = ?", (key_id,)) or key_id), synced)
 
 
 def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
@@ -65,9 +65,9 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
     except (Corrupt, Invalid):
         # Allow the write, but do not let the new signature hide the tampering: this chain will never verify.
         size, hashed = 0, "broken"
-    size = max(size, integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution"))
+    size = max(size, query_integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution"))
     for span in _merge_adjacent(spans):
-        entry_hash = value(
+        entry_hash = query_value(
             tx,
             "SELECT t.hash FROM ledger_log AS l JOIN transactions AS t ON t.log = l.id WHERE l.origin = ? AND idx = ?",
             (span.origin, span.last),
@@ -76,7 +76,7 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
         row = (size, span.origin, span.first, span.last, entry_hash, span.key.id, span.key.name, int(span.key.synced))
         tx.execute(f"INSERT INTO attribution ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
         hashed = _extend_chain(hashed, row)
-    signer = node_key.signer(str(value(tx, "SELECT origin FROM ledger_log WHERE active = 1")))
+    signer = node_key.load_signer(str(query_value(tx, "SELECT origin FROM ledger_log WHERE active = 1")))
     note = checkpoint.sign_text(f"{_HEADER} {size} {hashed}\n", signer)
     tx.execute("UPDATE file_state SET attribution_head = ?", (note,))
 
@@ -133,7 +133,7 @@ def _merge_adjacent(spans: Iterable[KeySpan]) -> list[KeySpan]:
 
 def _read_head(tx: Tx) -> ChainHead:
     """Return the signed head. Raises Corrupt unless the active log or one of its predecessors signed it."""
-    note = value(tx, "SELECT attribution_head FROM file_state")
+    note = query_value(tx, "SELECT attribution_head FROM file_state")
     if note is None:
         return ChainHead()
     signers = {line.name for line in checkpoint.split_note(str(note))[1]}
@@ -146,9 +146,9 @@ def _read_head(tx: Tx) -> ChainHead:
 
 def _list_own_logs(tx: Tx) -> Iterator[chain.LogState]:
     """Yield the active log, then its predecessors. Other logs belong to other nodes, whose keys must not count."""
-    log, seen = chain.active_log(tx), set[int]()
+    log, seen = chain.find_active_log(tx), set[int]()
     while log is not None and log.id not in seen:
         yield log
         seen.add(log.id)
-        parent = value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (log.id,))
+        parent = query_value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (log.id,))
         log = None if parent is None else chain.find_log(tx, str(parent).partition(" ")[0])

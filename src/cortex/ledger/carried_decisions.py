@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import limits
-from cortex.base.ids import dashed
+from cortex.base.ids import add_dashes
 from cortex.ledger.mark_entries import (
     DECISION,
     ENDING_DIGITS,
@@ -55,7 +55,7 @@ def read_decisions(connection: apsw.Connection, counts: str = "1") -> dict[str, 
     by_ending: defaultdict[str, FactDecisions] = defaultdict(FactDecisions)
     stamps, links = {}, []
     for subject, digest in rows:
-        fact_id, topic = dashed(digest[:16].hex()), subject[-ENDING_DIGITS:]
+        fact_id, topic = add_dashes(digest[:16].hex()), subject[-ENDING_DIGITS:]
         if topic == REVIEWED:
             stamps[fact_id] = int.from_bytes(digest[24:])
         elif topic == KEPT_REPEAT:

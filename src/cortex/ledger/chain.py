@@ -57,7 +57,7 @@ class LogState(Struct, frozen=True):
 
     @property
     def root(self) -> bytes:
-        return merkle.range_root(merkle.range_decode(self.range, self.size), self.size)
+        return merkle.compute_range_root(merkle.decode_range(self.range, self.size), self.size)
 
     @property
     def incarnation(self) -> str:
@@ -83,20 +83,20 @@ class _Entry(Struct, frozen=True):
     placed: EntryPosition
 
 
-def new_origin(node: str | None = None) -> str:
+def generate_origin(node: str | None = None) -> str:
     return f"cortex/{LOG}/{node or secrets.token_hex(8)}/{secrets.token_hex(8)}"
 
 
-def node_name(origin: str) -> str:
+def parse_node_name(origin: str) -> str:
     return origin.split("/")[2]
 
 
-def logs(tx: Tx) -> list[LogState]:
+def list_logs(tx: Tx) -> list[LogState]:
     """Return the state of every transactions log in the order of arrival, with the active log last."""
     return [_decode_state(row) for row in tx.execute(f"{_STATE} ORDER BY active AND seen IS NOT NULL, id")]
 
 
-def active_log(tx: Tx) -> LogState | None:
+def find_active_log(tx: Tx) -> LogState | None:
     """Return the state of the log that this database appends to, or None before `start_log`."""
     row = tx.execute(f"{_STATE} WHERE active = 1 AND log = '{LOG}'").fetchone()
     return None if row is None else _decode_state(row)
@@ -111,7 +111,7 @@ def create_log(tx: Tx, origin: str, vkey: str, *, at: str, active: bool) -> LogS
     tx.execute(
         "INSERT INTO ledger_log (log, origin, vkey, active, size, head, range, ts, clock, checkpoints, "
         "sealed_size) VALUES (?, ?, ?, ?, 0, ?, x'', ?, 0, 0, 0)",
-        (LOG, origin, vkey, active, bytes.fromhex(encoding.origin_link(origin)), at),
+        (LOG, origin, vkey, active, bytes.fromhex(encoding.hash_origin(origin)), at),
     )
     created = find_log(tx, origin)
     assert created is not None
@@ -120,7 +120,7 @@ def create_log(tx: Tx, origin: str, vkey: str, *, at: str, active: bool) -> LogS
 
 def start_log(tx: Tx, origin: str, vkey: str, *, at: str, actor: str) -> LogState:
     """Start a log and make it active. Its first leaf records the origin, size and root of the previous log, if any."""
-    previous = active_log(tx)
+    previous = find_active_log(tx)
     parent = None
     if previous is not None:
         parent = f"{previous.origin} {previous.size} {previous.root.hex()}"
@@ -132,7 +132,7 @@ def start_log(tx: Tx, origin: str, vkey: str, *, at: str, actor: str) -> LogStat
     log.add("origin", subject=vkey, parent=parent)
     log.end()
     log.flush(tx)
-    started = active_log(tx)
+    started = find_active_log(tx)
     assert started is not None
     return started
 
@@ -150,7 +150,7 @@ def write_entries(
 
 
 def _add_microsecond(ts: str) -> str:
-    return times.later(ts, seconds=1e-6)
+    return times.add_seconds(ts, seconds=1e-6)
 
 
 # The hint for a state row that Cortex cannot have written.
@@ -174,7 +174,7 @@ class LogAppender:
             )
         self.opened = self._state = state
         self._incarnation = state.incarnation
-        self._range = merkle.range_decode(state.range, state.size)
+        self._range = merkle.decode_range(state.range, state.size)
         self._size = state.size
         self._head = state.head
         # The time and counter of the last entry. The counter in a `rev` orders entries within one microsecond.
@@ -195,9 +195,9 @@ class LogAppender:
         # Log time never goes backwards, even if the wall clock does. A counter orders entries with equal times.
         self.ts = max(at, self._last)
         seen = self._state.seen
-        if seen is not None and self.ts <= seen <= times.later(at, seconds=limits.CLOCK_STEP_SECONDS):
+        if seen is not None and self.ts <= seen <= times.add_seconds(at, seconds=limits.CLOCK_STEP_SECONDS):
             self.ts = _add_microsecond(seen)
-        micros = times.micros(self.ts)
+        micros = times.to_micros(self.ts)
         if not 0 <= micros < MICROS_END:
             raise Unavailable(f"the system time is out of range: {self.ts}", "set the clock of this machine")
         self._micros = f"{micros:014x}"
@@ -235,8 +235,8 @@ class LogAppender:
         head = self._head
         for entry in self.entries:
             encoded = self._encode(entry, head)
-            before, head = head, merkle.leaf_hash(encoded)
-            completed = merkle.range_append(self._range, entry.placed.idx, head)
+            before, head = head, merkle.hash_leaf(encoded)
+            completed = merkle.append_to_range(self._range, entry.placed.idx, head)
             if len(completed) > limits.NODE_LEVEL_MIN:
                 self._nodes += [(self._state.id, *node) for node in completed[limits.NODE_LEVEL_MIN :]]
             self._rows.append(self._build_row(entry, before, head))
@@ -253,7 +253,7 @@ class LogAppender:
             self._state,
             size=self._size,
             head=self._head,
-            range=merkle.range_encode(self._range),
+            range=merkle.encode_range(self._range),
             ts=self._last,
             clock=self._clock,
         )
@@ -283,7 +283,7 @@ class LogAppender:
         )  # fmt: skip
 
 
-def leaf_bytes(tx: Tx, log: int, idx: int) -> bytes:
+def read_leaf_bytes(tx: Tx, log: int, idx: int) -> bytes:
     row = tx.execute(f"SELECT {LEAF_COLUMNS} FROM transactions WHERE log = ? AND idx = ?", (log, idx)).fetchone()
     if row is None:
         raise Invalid(f"the log has no entry {idx}", "pass an index below the size of the log")

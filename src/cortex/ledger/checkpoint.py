@@ -127,12 +127,12 @@ def parse_vkey(vkey: str, kind: int = LOG) -> Key:
     return key
 
 
-def body(checkpoint: Checkpoint) -> str:
+def format_body(checkpoint: Checkpoint) -> str:
     return f"{checkpoint.origin}\n{checkpoint.size}\n{encode_base64(checkpoint.root)}\n"
 
 
 def sign(checkpoint: Checkpoint, signer: Signer) -> str:
-    text = body(checkpoint)
+    text = format_body(checkpoint)
     try:
         well_formed = _parse_body(text) == checkpoint
     except Corrupt as error:

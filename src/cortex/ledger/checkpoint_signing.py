@@ -14,7 +14,7 @@ from cortex.ledger.stored_log import LogLayout, StoredLog
 
 def ensure_log(tx: Tx, key: NodeKey, *, at: str, actor: str) -> chain.LogState:
     """Return the active log. Start a new one if there is none, or if this machine lacks its signing key."""
-    state = chain.active_log(tx)
+    state = chain.find_active_log(tx)
     if state is not None and key.vkey(state.origin) == state.vkey:
         return state
     return begin_origin(tx, state, key, at=at, actor=actor)
@@ -27,7 +27,7 @@ def begin_origin(tx: Tx, before: chain.LogState | None, key: NodeKey, *, at: str
     """
     if before is not None and key.vkey(before.origin) == before.vkey:
         seal(tx, before, key)
-    origin = chain.new_origin(None if before is None else chain.node_name(before.origin))
+    origin = chain.generate_origin(None if before is None else chain.parse_node_name(before.origin))
     return chain.start_log(tx, origin, key.vkey(origin), at=at, actor=actor)
 
 
@@ -59,7 +59,7 @@ def seal(tx: Tx, state: chain.LogState, key: NodeKey) -> str:
     if (note := find_current_note(chain.open_log(tx, state.id), state.size, state.sealed_size)) is not None:
         return note
     head = Checkpoint(state.origin, state.size, state.root)
-    note = sign(head, key.signer(state.origin))
+    note = sign(head, key.load_signer(state.origin))
     store_checkpoint(tx, state, head, note, state.ts)
     return note
 
@@ -101,5 +101,5 @@ def find_current_note(log: StoredLog, size: int, sealed_size: int) -> str | None
     )
 
 
-def size_of(note: str) -> int:
+def parse_note_size(note: str) -> int:
     return parse(note)[0].size

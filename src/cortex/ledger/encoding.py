@@ -62,7 +62,7 @@ Row = tuple[
 ]
 
 
-def leaf(
+def encode_new_leaf(
     *,
     actor: str,
     batch: int,
@@ -121,17 +121,17 @@ def parse_leaf(line: bytes) -> Leaf:
         raise Invalid("the leaf is not valid JSON", _hint) from None
     if not isinstance(fields, dict) or fields.keys() != Leaf.__annotations__.keys():
         raise Invalid("the leaf has missing or unknown fields", _hint)
-    if leaf(**fields) != line:
+    if encode_new_leaf(**fields) != line:
         raise Invalid("the leaf is not in canonical form", _hint)
     return fields
 
 
-def origin_link(origin: str) -> str:
+def hash_origin(origin: str) -> str:
     """Return the `prev` of a log's first leaf, which is the hash of the log's origin."""
     return hashlib.sha256(origin.encode()).hexdigest()
 
 
-def fact_digest(salt: bytes, fields: Collection[Any]) -> bytes:
+def compute_fact_digest(salt: bytes, fields: Collection[Any]) -> bytes:
     """Return the HMAC-SHA-256 of the stored FACT_FIELDS. Length prefixes make the encoding unambiguous."""
     if len(fields) != len(FACT_FIELDS):
         raise Invalid(f"wrong number of fact fields: {len(fields)}", f"pass {', '.join(FACT_FIELDS)}")
@@ -177,6 +177,6 @@ def _check_version_and_kind(idx: int, kind: str, v: int) -> None:
 def _check_link(prev: str, ts: str) -> None:
     if _HASH.fullmatch(prev) is None:
         raise Invalid(f"invalid prev: {prev[:70]!r}", "pass 64 lowercase hex digits")
-    stored = times.canonical(ts)
+    stored = times.to_stored(ts)
     if stored != ts:
         raise Invalid(f"the time {ts[:40]!r} is not in canonical form", f"write it as {stored}")

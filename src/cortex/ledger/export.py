@@ -36,7 +36,7 @@ Get these lines from the log's owner, separately from this bundle. The bundle co
 """
 
 
-def format_of(target: Path) -> Format:
+def detect_format(target: Path) -> Format:
     endings: dict[str, Format] = {"": "directory", ".zip": "zip", ".json": "json", ".csv": "csv"}
     if target.suffix.lower() not in endings:
         raise Invalid(
@@ -85,11 +85,11 @@ def write(bundle: Bundle, target: Path, form: Format) -> None:
     if form == "directory":
         _write_directory(target, bundle)
         return
-    with files.new_file(target) as file:
+    with files.create_file(target) as file:
         _WRITERS[form](file, bundle)
 
 
-def digest(target: Path, form: Format) -> bytes:
+def compute_digest(target: Path, form: Format) -> bytes:
     """Return the SHA-256 of an export. For a folder, hash leaves.jsonl followed by checkpoints.jsonl.
 
     Raises Unavailable if the export cannot be read.
@@ -112,11 +112,11 @@ def _encode_notes(notes: list[Any]) -> Iterator[bytes]:
 
 
 def _write_directory(target: Path, bundle: Bundle) -> None:
-    with files.new_folder(target) as folder:
-        files.write_whole(folder / "README.md", _README.encode())
-        with files.new_file(folder / "checkpoints.jsonl") as file:
+    with files.create_folder(target) as folder:
+        files.write_atomically(folder / "README.md", _README.encode())
+        with files.create_file(folder / "checkpoints.jsonl") as file:
             file.writelines(_encode_notes(bundle.notes))
-        with files.new_file(folder / "leaves.jsonl") as file:
+        with files.create_file(folder / "leaves.jsonl") as file:
             file.writelines(leaf + b"\n" for leaf in bundle.read_leaves())
 
 

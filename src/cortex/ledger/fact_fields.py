@@ -23,5 +23,5 @@ FACT_FIELDS: Final[dict[str, Holds]] = {
 FACT_PREFIX = b"cortex-fact/v1\n"
 
 
-def fields_with(*value_types: Holds) -> tuple[str, ...]:
+def list_fields_of_type(*value_types: Holds) -> tuple[str, ...]:
     return tuple(name for name, holds in FACT_FIELDS.items() if holds in value_types)

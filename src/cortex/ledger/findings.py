@@ -101,7 +101,9 @@ class Findings:
 
 
 @contextmanager
-def unforeseen(findings: Findings, what: str, code: str = "LEAF_FORM", *, origin: str | None = None) -> Iterator[None]:
+def report_unexpected_errors(
+    findings: Findings, what: str, code: str = "LEAF_FORM", *, origin: str | None = None
+) -> Iterator[None]:
     """Turn an unexpected exception in a verification pass into a finding.
 
     Otherwise an attacker could edit the database so that verification crashes instead of reporting the tampering.

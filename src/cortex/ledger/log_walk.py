@@ -15,15 +15,15 @@ class LogWalk:
     def __init__(self, log: StoredLog, origin: str, findings: Findings, resume: VerifiedLog | None) -> None:
         self.log, self.origin, self._findings = log, origin, findings
         self.size = resume.size if resume else 0
-        self.head = bytes.fromhex(resume.head if resume else encoding.origin_link(origin))
-        self.range = merkle.range_decode(bytes.fromhex(resume.range), resume.size) if resume else []
+        self.head = bytes.fromhex(resume.head if resume else encoding.hash_origin(origin))
+        self.range = merkle.decode_range(bytes.fromhex(resume.range), resume.size) if resume else []
         self.ts = resume.ts if resume else ""
         # The index that the next entry should have. Unlike `size`, it skips over gaps.
         self.next = self.size
 
     @property
     def root(self) -> bytes:
-        return merkle.range_root(self.range, self.size)
+        return merkle.compute_range_root(self.range, self.size)
 
     def report(self, code: str, what: str, entry: int | None = None) -> None:
         self._findings.add(code, what, origin=self.origin, entry=entry)
@@ -37,7 +37,7 @@ class LogWalk:
         self.head, self.ts, self.next = stored_hash, ts, idx + 1
 
     def add_leaf(self, leaf_hash: bytes) -> None:
-        nodes = merkle.range_append(self.range, self.size, leaf_hash)
+        nodes = merkle.append_to_range(self.range, self.size, leaf_hash)
         self.size += 1
         for level, index, node in nodes[limits.NODE_LEVEL_MIN :]:
             self._check_node(level, index, node)
@@ -50,8 +50,8 @@ class LogWalk:
                 self.add_leaf(hashes[at])
                 at += 1
                 continue
-            block_root = merkle.root(hashes[at : at + BLOCK_LEAVES])
-            nodes = merkle.range_append(self.range, self.size >> limits.NODE_LEVEL_MIN, block_root)
+            block_root = merkle.compute_root(hashes[at : at + BLOCK_LEAVES])
+            nodes = merkle.append_to_range(self.range, self.size >> limits.NODE_LEVEL_MIN, block_root)
             at += BLOCK_LEAVES
             self.size += BLOCK_LEAVES
             for level, index, node in nodes:
@@ -69,7 +69,7 @@ class LogWalk:
             origin=self.origin,
             size=self.size,
             root=self.root.hex(),
-            range=merkle.range_encode(self.range).hex(),
+            range=merkle.encode_range(self.range).hex(),
             head=self.head.hex(),
             ts=self.ts,
             verified_at="",

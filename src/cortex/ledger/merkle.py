@@ -15,35 +15,35 @@ Node = tuple[int, int, bytes]
 _sha256 = hashlib.sha256
 
 
-def leaf_hash(data: bytes) -> bytes:
+def hash_leaf(data: bytes) -> bytes:
     return _sha256(b"\x00" + data).digest()
 
 
-def node_hash(left: bytes, right: bytes) -> bytes:
+def hash_node(left: bytes, right: bytes) -> bytes:
     return _sha256(b"\x01" + left + right).digest()
 
 
-def root(hashes: Iterable[bytes]) -> bytes:
+def compute_root(hashes: Iterable[bytes]) -> bytes:
     level = list(hashes)
     if not level:
         return EMPTY_ROOT
     while len(level) > 1:
         # An odd last node moves up unchanged. Duplicating it would give two trees the same root (CVE-2012-2459).
         rest = level[-1:] if len(level) % 2 else []
-        level = [node_hash(level[at], level[at + 1]) for at in range(0, len(level) - 1, 2)] + rest
+        level = [hash_node(level[at], level[at + 1]) for at in range(0, len(level) - 1, 2)] + rest
     return level[0]
 
 
-def root_at(get: Get, size: int) -> bytes:
+def compute_root_at(get: Get, size: int) -> bytes:
     range_, start = list[bytes](), 0
     for level in reversed(range(size.bit_length())):
         if size >> level & 1:
             range_.append(get(level, start >> level))
             start += 1 << level
-    return range_root(range_, size)
+    return compute_range_root(range_, size)
 
 
-def inclusion_proof(index: int, size: int, get: Get) -> list[bytes]:
+def build_inclusion_proof(index: int, size: int, get: Get) -> list[bytes]:
     """Return the sibling hashes from leaf `index` up to the root of a tree of `size` (RFC 9162, 2.1.3.1)."""
     if not 0 <= index < size:
         raise Invalid(f"leaf {index} is outside a tree of size {size}", "pass an index below the size")
@@ -60,7 +60,7 @@ def inclusion_proof(index: int, size: int, get: Get) -> list[bytes]:
     return proof[::-1]
 
 
-def consistency_proof(size1: int, size2: int, get: Get) -> list[bytes]:
+def build_consistency_proof(size1: int, size2: int, get: Get) -> list[bytes]:
     """Return the proof that the tree of `size1` leaves is a prefix of the tree of `size2` (RFC 9162, 2.1.4.1)."""
     if not 0 < size1 <= size2:
         raise Invalid(
@@ -92,11 +92,11 @@ def verify_inclusion(leaf: bytes, index: int, size: int, proof: Sequence[bytes],
         if last == 0:
             raise Corrupt(f"a proof of {len(proof)} hashes is too long for a tree of size {size}", _hint)
         if node & 1 or node == last:
-            computed = node_hash(sibling, computed)
+            computed = hash_node(sibling, computed)
             while not node & 1 and node:
                 node, last = node >> 1, last >> 1
         else:
-            computed = node_hash(computed, sibling)
+            computed = hash_node(computed, sibling)
         node, last = node >> 1, last >> 1
     if last != 0:
         raise Corrupt(f"a proof of {len(proof)} hashes is too short for a tree of size {size}", _hint)
@@ -128,7 +128,7 @@ def verify_consistency(size1: int, size2: int, proof: Sequence[bytes], root1: by
         raise Corrupt(f"the tree of size {size1} is not a prefix of the tree of size {size2}", _hint)
 
 
-def range_append(range_: list[bytes], size: int, leaf: bytes) -> list[Node]:
+def append_to_range(range_: list[bytes], size: int, leaf: bytes) -> list[Node]:
     """Add a leaf hash to the compact range of `size` leaves, in place.
 
     Returns (level, index, hash) of every node that it completes, the leaf first.
@@ -144,21 +144,21 @@ def range_append(range_: list[bytes], size: int, leaf: bytes) -> list[Node]:
     return nodes
 
 
-def range_root(range_: Sequence[bytes], size: int) -> bytes:
+def compute_range_root(range_: Sequence[bytes], size: int) -> bytes:
     _check_range(range_, size)
     if not range_:
         return EMPTY_ROOT
     subtree_root = range_[-1]
     for left in range_[-2::-1]:
-        subtree_root = node_hash(left, subtree_root)
+        subtree_root = hash_node(left, subtree_root)
     return subtree_root
 
 
-def range_encode(range_: Iterable[bytes]) -> bytes:
+def encode_range(range_: Iterable[bytes]) -> bytes:
     return b"".join(range_)
 
 
-def range_decode(stored: bytes, size: int) -> list[bytes]:
+def decode_range(stored: bytes, size: int) -> list[bytes]:
     range_ = [stored[at : at + HASH_BYTES] for at in range(0, len(stored), HASH_BYTES)]
     _check_range(range_, size)
     return range_
@@ -180,7 +180,7 @@ def _compute_subtree_root(start: int, end: int, get: Get) -> bytes:
         start += 1 << level
     subtree_root = parts.pop()
     while parts:
-        subtree_root = node_hash(parts.pop(), subtree_root)
+        subtree_root = hash_node(parts.pop(), subtree_root)
     return subtree_root
 
 
@@ -193,11 +193,11 @@ def _follow_consistency_path(path: Sequence[bytes], node: int, last: int) -> tup
         if last == 0:
             raise Corrupt("a consistency proof is too long for its tree", _hint)
         if node & 1 or node == last:
-            old_root, new_root = node_hash(sibling, old_root), node_hash(sibling, new_root)
+            old_root, new_root = hash_node(sibling, old_root), hash_node(sibling, new_root)
             while not node & 1 and node:
                 node, last = node >> 1, last >> 1
         else:
-            new_root = node_hash(new_root, sibling)
+            new_root = hash_node(new_root, sibling)
         node, last = node >> 1, last >> 1
     return old_root, new_root, last
 

@@ -9,7 +9,7 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from cortex.base.system.files import read_start, replace_whole, stat_or_none, write_whole
+from cortex.base.system.files import read_start, replace_atomically, stat_or_none, write_atomically
 from cortex.errors import Conflict, Unavailable
 from cortex.ledger.checkpoint import SEED_BYTES, Signer
 
@@ -32,7 +32,7 @@ class SeedFile:
     def exists(self) -> bool:
         return stat_or_none(self.path) is not None
 
-    def load_or_make(self) -> bytes:
+    def load_or_create(self) -> bytes:
         """Return the seed, creating it if necessary. If two processes race, both use the seed of the winner."""
         try:
             return self._load()
@@ -46,7 +46,7 @@ class SeedFile:
 
     def replace(self, seed: bytes) -> None:
         try:
-            replace_whole(self.path, self._encode(seed))
+            replace_atomically(self.path, self._encode(seed))
         except OSError as error:
             raise Unavailable(f"cannot write {self.path}: {error.strerror}", self.unwritable_hint) from None
 
@@ -65,7 +65,7 @@ class SeedFile:
 
     def _create(self) -> None:
         try:
-            write_whole(self.path, self._encode(os.urandom(SEED_BYTES)))
+            write_atomically(self.path, self._encode(os.urandom(SEED_BYTES)))
         except Conflict:
             pass
         except Unavailable as error:
@@ -100,16 +100,16 @@ class NodeKey:
     def exists(self) -> bool:
         return self._file.exists()
 
-    def signer(self, origin: str) -> Signer:
+    def load_signer(self, origin: str) -> Signer:
         return Signer(origin, self.read_seed(origin))
 
     def read_seed(self, origin: str) -> bytes:
         if self._seed is None:
-            self._seed = self._file.load_or_make()
+            self._seed = self._file.load_or_create()
         if not origin.startswith(_VOTES_ORIGIN):
             return self._seed
         if origin not in self._votes_seeds:
-            self._votes_seeds[origin] = self.votes_file.load_or_make() if self.votes_file.exists() else self._seed
+            self._votes_seeds[origin] = self.votes_file.load_or_create() if self.votes_file.exists() else self._seed
         return self._votes_seeds[origin]
 
     def set_votes_seed(self, seed: bytes) -> None:
@@ -120,5 +120,5 @@ class NodeKey:
 
     def vkey(self, origin: str) -> str:
         if origin not in self._vkeys:
-            self._vkeys[origin] = self.signer(origin).vkey
+            self._vkeys[origin] = self.load_signer(origin).vkey
         return self._vkeys[origin]

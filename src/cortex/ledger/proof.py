@@ -40,7 +40,7 @@ def encode(proof: Proof) -> str:
 
 
 def prove_inclusion(log: StoredLog, index: int, note: str) -> str:
-    hashes = merkle.inclusion_proof(index, checkpoints.parse(note)[0].size, log.read_node)
+    hashes = merkle.build_inclusion_proof(index, checkpoints.parse(note)[0].size, log.read_node)
     return encode(Proof(index, tuple(hashes), note))
 
 

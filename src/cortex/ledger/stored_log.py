@@ -5,7 +5,7 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Corrupt
 from cortex.ledger import merkle
 
@@ -41,10 +41,10 @@ class StoredLog(Struct, frozen=True):
 
     def find_stored_node(self, level: int, index: int) -> object:
         query = f"SELECT hash FROM {self.layout.node_table} WHERE {self.scope} AND level = ? AND idx = ?"
-        return value(self.tx, query, (level, index))
+        return query_value(self.tx, query, (level, index))
 
     def count_stored_nodes(self) -> int:
-        return integer(self.tx, f"SELECT count(*) FROM {self.layout.node_table} WHERE {self.scope}")
+        return query_integer(self.tx, f"SELECT count(*) FROM {self.layout.node_table} WHERE {self.scope}")
 
     def read_node(self, level: int, index: int) -> bytes:
         """Return the root of a complete subtree. Below NODE_LEVEL_MIN it is computed from the leaves."""
@@ -60,10 +60,10 @@ class StoredLog(Struct, frozen=True):
             f" ORDER BY {position}",
             (first, first + (1 << level)),
         )
-        return merkle.root(row[0] for row in rows)
+        return merkle.compute_root(row[0] for row in rows)
 
     def compute_root(self, size: int) -> bytes:
-        return merkle.root_at(self.read_node, size)
+        return merkle.compute_root_at(self.read_node, size)
 
     def find_last_checkpoint(self) -> tuple[str, int, bytes] | None:
         row: Any = self._select_checkpoints("note, tree_size, tree_root", "DESC LIMIT 1").fetchone()
@@ -74,11 +74,11 @@ class StoredLog(Struct, frozen=True):
 
     def count_signed_leaves(self) -> int:
         query = f"SELECT coalesce(max(tree_size), 0) FROM {self.layout.checkpoint_table} WHERE {self.scope}"
-        return integer(self.tx, query)
+        return query_integer(self.tx, query)
 
     def read_checkpoint_column(self, size: int, column: str) -> Any:
         query = f"SELECT {column} FROM {self.layout.checkpoint_table} WHERE {self.scope} AND tree_size = ?"
-        return value(self.tx, query, (size,))
+        return query_value(self.tx, query, (size,))
 
     def write_checkpoint_column(self, size: int, column: str, content: str | bytes) -> None:
         query = f"UPDATE {self.layout.checkpoint_table} SET {column} = ? WHERE {self.scope} AND tree_size = ?"
@@ -86,7 +86,7 @@ class StoredLog(Struct, frozen=True):
 
     def has_signed_other_root(self, size: int, root: bytes) -> bool:
         query = f"SELECT 1 FROM {self.layout.checkpoint_table} WHERE {self.scope} AND tree_size = ? AND tree_root <> ?"
-        return value(self.tx, query, (size, root)) is not None
+        return query_value(self.tx, query, (size, root)) is not None
 
     def _select_checkpoints(self, columns: str, order: str) -> Any:
         table, number = self.layout.checkpoint_table, self.layout.checkpoint_number_column

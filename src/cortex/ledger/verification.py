@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from cortex.base import limits, times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.ledger import chain, checkpoint, encoding, merkle
 from cortex.ledger.chain import LogState
@@ -48,10 +48,10 @@ def check(
     checks, and the state to save if there were no findings.
     """
     # The last index is cheap to look up. Count the entries only if all of them will be read anyway.
-    count = integer(tx, "SELECT coalesce(max(idx), -1) FROM transactions WHERE log = ?", (state.id,)) + 1
+    count = query_integer(tx, "SELECT coalesce(max(idx), -1) FROM transactions WHERE log = ?", (state.id,)) + 1
     resume = remembered if incremental and remembered is not None and remembered.size <= count else None
     if resume is None:
-        count = integer(tx, "SELECT count(*) FROM transactions WHERE log = ?", (state.id,))
+        count = query_integer(tx, "SELECT count(*) FROM transactions WHERE log = ?", (state.id,))
     walk = _Walk(tx, state, findings, resume)
     start = walk.size
     signed = _check_checkpoints(tx, state, count, walk)
@@ -70,13 +70,13 @@ def check(
         root=walk.root.hex(),
         checked_from=start,
         checkpoints=signed,
-        signatures=key_used(own_vkey, state.vkey),
+        signatures=describe_checkpoint_key(own_vkey, state.vkey),
         memory=describe_remembered(remembered),
     )
     return checked, walk.save_position()
 
 
-def unread_log(state: LogState) -> LogChecked:
+def summarize_unread_log(state: LogState) -> LogChecked:
     return LogChecked(
         origin=state.origin, active=state.active, size=0, root="", checked_from=0, checkpoints=0, signatures="none",
         memory="none",
@@ -84,10 +84,10 @@ def unread_log(state: LogState) -> LogChecked:
 
 
 def describe_remembered(log: VerifiedLog | None) -> str:
-    return "none" if log is None else f"{counted(log.size, 'entry', 'entries')}, verified at {log.verified_at}"
+    return "none" if log is None else f"{format_count(log.size, 'entry', 'entries')}, verified at {log.verified_at}"
 
 
-def key_used(own_vkey: str | None, vkey: str) -> str:
+def describe_checkpoint_key(own_vkey: str | None, vkey: str) -> str:
     """Describe the key that checkpoints were checked against. A key that is not this node's proves nothing."""
     if own_vkey == vkey:
         return "this node's key"
@@ -183,7 +183,7 @@ def _check_entry(walk: _Walk, row: tuple[Any, ...]) -> None:
     if not _is_well_formed(v, kind, idx, ts):
         walk.report("LEAF_FORM", f"invalid version, kind or time: version {v}, kind {kind!r}, time {ts!r}", idx)
     try:
-        hashed = merkle.leaf_hash(chain.encode_row(row[:-1]))
+        hashed = merkle.hash_leaf(chain.encode_row(row[:-1]))
     except Corrupt as error:
         walk.report("LEAF_FORM", error.message, idx)
         hashed = bytes(merkle.HASH_BYTES)
@@ -247,7 +247,7 @@ def is_key_of(vkey: str, origin: str) -> bool:
 
 
 def _check_state(state: LogState, walk: _Walk) -> None:
-    expected = (walk.size, walk.head, merkle.range_encode(walk.range), walk.ts)
+    expected = (walk.size, walk.head, merkle.encode_range(walk.range), walk.ts)
     if (state.size, state.head, state.range, state.ts) != expected:
         walk.report(
             "TREE_STATE", f"the state row, which records {state.size} entries, does not match the log", walk.size

@@ -16,7 +16,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.base.system import files
-from cortex.base.system.file_lock import locked
+from cortex.base.system.file_lock import hold_lock
 from cortex.errors import Unavailable
 
 _HASH_CHARS = 64
@@ -79,18 +79,18 @@ class VerifiedState(Struct, frozen=True, kw_only=True):
     logs: list[VerifiedLog]
     votes: VerifiedVotesLog | None = None
 
-    def log_state(self, origin: str) -> VerifiedLog | None:
+    def find_log_state(self, origin: str) -> VerifiedLog | None:
         return next((log for log in self.logs if log.origin == origin), None)
 
 
-def state_path(home: Path, database: Path) -> Path:
+def get_state_path(home: Path, database: Path) -> Path:
     name = hashlib.sha256(os.fsencode(database.resolve())).hexdigest()[:32]
     return home / "verified" / f"{name}.json"
 
 
 def load(home: Path, database: Path) -> VerifiedState:
     """Load the verified state of a database, which is empty at first. Raises Unavailable if the file is damaged."""
-    file = state_path(home, database)
+    file = get_state_path(home, database)
     try:
         return msgspec.json.decode(files.read_start(file, limits.REMEMBERED_FILE_BYTES_MAX), type=VerifiedState)
     except FileNotFoundError:
@@ -116,23 +116,23 @@ def save(home: Path, database: Path, logs: list[VerifiedLog]) -> str | None:
     def replace_logs(before: VerifiedState) -> VerifiedState:
         return structs.replace(before, logs=logs)
 
-    return update(home, database, replace_logs, mend=True)
+    return update(home, database, replace_logs, replace_damaged=True)
 
 
 def update(
-    home: Path, database: Path, change: Callable[[VerifiedState], VerifiedState], *, mend: bool = False
+    home: Path, database: Path, change: Callable[[VerifiedState], VerifiedState], *, replace_damaged: bool = False
 ) -> str | None:
     """Apply `change` to the verified state atomically, one process at a time.
 
     With `replace_damaged`, a damaged file counts as empty. Return None, or the reason why the file could not be
     written. That is not an error, because the verification result is still valid.
     """
-    file = state_path(home, database)
+    file = get_state_path(home, database)
     try:
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         with _lock_folder(file.parent):
-            after = change(_load_for_update(home, database, mend))
-            files.replace_whole(file, msgspec.json.encode(structs.replace(after, path=str(database.resolve()))))
+            after = change(_load_for_update(home, database, replace_damaged))
+            files.replace_atomically(file, msgspec.json.encode(structs.replace(after, path=str(database.resolve()))))
     except OSError as error:
         return f"cannot save the verified state in {file.parent}: {error.strerror}"
     except Unavailable as error:
@@ -161,7 +161,7 @@ def _lock_folder(folder: Path) -> Iterator[None]:
         return
     handle = os.open(folder, os.O_RDONLY)
     try:
-        with locked(handle, folder):
+        with hold_lock(handle, folder):
             yield
     finally:
         os.close(handle)

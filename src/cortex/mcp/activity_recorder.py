@@ -10,8 +10,8 @@ from cortex.base import times, token_count
 from cortex.base.anchors import CodeFact
 from cortex.mcp.connection import McpConnection
 from cortex.memory.activity import keeping
-from cortex.memory.activity.client_names import name_client
-from cortex.memory.activity.events import FactRef, RecordedEvent, refer_to
+from cortex.memory.activity.client_names import identify_client
+from cortex.memory.activity.events import FactRef, RecordedEvent, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.episodes.model import Episode, WorkPattern
 from cortex.memory.model import ChainFact, ChangedFact, Fact, NearbyFact, SlotValue, StoredFact, WrittenFact
@@ -65,13 +65,13 @@ class ActivityRecorder:
         self, caller: Caller, handshake_name: str, tool: str, response: Struct, result: dict[str, Any]
     ) -> None:
         """Record a reply before sending it, so that a store that echoes it is detected. Never raises."""
-        client, has_key = name_client(caller.actor, handshake_name), caller.grant.key is not None
+        client, has_key = identify_client(caller.actor, handshake_name), caller.grant.key is not None
         # A caller with an API key may be on another machine.
         self._record.mark("used", caller.actor if has_key else client)
         if not self._connection.keeps:
             self._record.mark("remote", caller.actor)
             return
-        if not (has_key or keeping.is_kept(self._record, client, caller.project)):
+        if not (has_key or keeping.is_recording(self._record, client, caller.project)):
             return
         at = times.now()
         summary = _recent.summarize(response, result, second=at[: len("2026-03-01T09:00:00")])
@@ -101,12 +101,12 @@ def _list_changed(response: Struct) -> list[FactRef]:
     if not isinstance(response, ChangedFact):
         return []
     ended = [FactRef(old.id) for old in response.replaced] if isinstance(response, WrittenFact) else []
-    return ended if isinstance(response, StoredFact) and response.duplicate else [refer_to(response), *ended]
+    return ended if isinstance(response, StoredFact) and response.duplicate else [make_fact_ref(response), *ended]
 
 
 def _list_shown(response: Struct, result: dict[str, Any]) -> list[FactRef]:
     if isinstance(response, Briefing):
-        return [refer_to(fact) for fact in response.facts]
+        return [make_fact_ref(fact) for fact in response.facts]
     refs: dict[str, FactRef] = {}
     _collect_facts(response, refs)
     # A reply that was truncated to its budget lacks some of the response's facts.
@@ -122,7 +122,7 @@ def _collect_facts(value: object, refs: dict[str, FactRef]) -> None:
     if isinstance(value, Fact):
         previous = refs.get(value.id)
         if previous is None or previous.revision < value.revision:
-            refs[value.id] = refer_to(value)
+            refs[value.id] = make_fact_ref(value)
     elif isinstance(value, NearbyFact | ChainFact | SlotValue | CodeFact | Episode | WorkPattern):
         refs.setdefault(value.id, FactRef(value.id))
     for part in _list_parts(value):

@@ -15,7 +15,7 @@ from cortex.ops.operation import Operation, Request
 # Enough for the truncation note and a line or two.
 MCP_ASKED_TOKENS_MIN = 200
 
-_schema_of = cache(json_schema.of_request)
+_schema_of = cache(json_schema.build_request_schema)
 
 
 def take_max_tokens(operation: Operation, arguments: dict[str, Any]) -> int | None:
@@ -37,13 +37,13 @@ def decode_arguments(operation: Operation, arguments: dict[str, Any], tool_name:
     """Decode a call's request. With `batch`, it belongs to another operation. Raises Invalid or TooLarge."""
     assert operation.mcp is not None
     repair = _ArgumentRepair()
-    repaired = repair.fields(arguments, _schema_of(operation.request))
+    repaired = repair.repair_fields(arguments, _schema_of(operation.request))
     for name in operation.mcp.hidden:
         if name in repaired:
             raise Invalid(f"{operation.tool_name} does not accept {name}", "leave it out")
     target, repaired = translate_arguments(operation, repaired)
     if target is not operation:
-        repaired = repair.fields(repaired, _schema_of(target.request))
+        repaired = repair.repair_fields(repaired, _schema_of(target.request))
     return decode(target, repaired, lax=True, caller=tool_name)
 
 
@@ -53,7 +53,7 @@ class _ArgumentRepair:
     def __init__(self) -> None:
         self._values = 0
 
-    def fields(self, values: dict[str, Any], schema: Schema) -> dict[str, Any]:
+    def repair_fields(self, values: dict[str, Any], schema: Schema) -> dict[str, Any]:
         """Repair an object and drop its empty optional fields. Unknown fields stay, so that decoding reports them."""
         repaired = dict(values)
         for name in values.keys() & schema["properties"].keys():
@@ -68,7 +68,7 @@ class _ArgumentRepair:
         if isinstance(value, str) and schema.get("type") == "integer" and value[1:].isdigit():
             return value.removeprefix("+")
         if isinstance(value, dict) and "properties" in schema:
-            return self.fields(value, schema)
+            return self.repair_fields(value, schema)
         if isinstance(value, list) and "properties" in schema.get("items", ()):
             return [self._repair_value(f"{name}[{number}]", item, schema["items"]) for number, item in enumerate(value)]
         return value

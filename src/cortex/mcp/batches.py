@@ -32,7 +32,7 @@ class MessageBatch:
     def refuse(self, request_id: RequestId, error: CortexError) -> None:
         request = next(each for each in self.messages if isinstance(each, JSONRPCRequest) and each.id == request_id)
         self.messages.remove(request)
-        self.answers.append(jsonrpc.refusal(error, request))
+        self.answers.append(jsonrpc.build_error_response(error, request))
 
 
 def read_message_or_batch(data: bytes) -> JSONRPCMessage | MessageBatch:
@@ -68,16 +68,18 @@ def apply_rate_limit(sent: JSONRPCMessage | MessageBatch, admit: Callable[[], No
 
 def refuse_all(error: CortexError, sent: JSONRPCMessage | MessageBatch | None) -> jsonrpc.Outgoing:
     if not isinstance(sent, MessageBatch):
-        return jsonrpc.refusal(error, sent)
+        return jsonrpc.build_error_response(error, sent)
     for request_id in sent.request_ids:
         sent.refuse(request_id, error)
-    return sent.answers or jsonrpc.refusal(error)
+    return sent.answers or jsonrpc.build_error_response(error)
 
 
 def _add(batch: MessageBatch, message: JSONRPCMessage) -> None:
     if isinstance(message, JSONRPCRequest) and message.method == "initialize":
-        batch.answers.append(jsonrpc.refusal(Invalid("initialize cannot be part of a batch", "send it alone"), message))
+        batch.answers.append(
+            jsonrpc.build_error_response(Invalid("initialize cannot be part of a batch", "send it alone"), message)
+        )
     elif isinstance(message, JSONRPCRequest) and message.id in batch.request_ids:
-        batch.answers.append(jsonrpc.refusal(jsonrpc.id_in_use(message.id), message))
+        batch.answers.append(jsonrpc.build_error_response(jsonrpc.make_id_in_use_error(message.id), message))
     else:
         batch.messages.append(message)

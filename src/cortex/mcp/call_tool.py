@@ -14,7 +14,7 @@ from cortex.base import limits, times, token_count
 from cortex.errors import CortexError, Internal
 from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
-from cortex.mcp.jsonrpc import error_text
+from cortex.mcp.jsonrpc import format_error
 from cortex.mcp.output import json_schema, redact, text, token_budget
 from cortex.mcp.output.result_cache import ResultCache
 from cortex.mcp.project import Calling
@@ -55,18 +55,18 @@ async def call(
     session: ClientSession, offered: Mapping[str, Operation], calling: Calling, params: CallToolRequestParams
 ) -> dict[str, Any]:
     """Run the tool that `params` names. An unknown tool is a protocol error, and other failures are error results."""
-    tool_name = tools.called_name(params.name)
+    tool_name = tools.normalize_tool_name(params.name)
     operation = offered.get(tool_name) or tools.find_unlisted(tool_name)
     if operation is None:
-        names = ", ".join(lists.listed_name(name, session.settings) for name in offered)
+        names = ", ".join(lists.format_tool_name(name, session.settings) for name in offered)
         raise MCPError(code=INVALID_PARAMS, message=f"Unknown tool: {params.name[:100]!r}. Available tools: {names}")
-    name = lists.listed_name(operation.tool_name, session.settings)
+    name = lists.format_tool_name(operation.tool_name, session.settings)
     try:
         values = dict(params.arguments or {})
         form = _choose_format(session, calling, arguments.take_max_tokens(operation, values))
         return await _answer(session, calling, operation, arguments.decode_arguments(operation, values, name), form)
     except CortexError as error:
-        return _build_error_result(redact.error(error, session.settings))
+        return _build_error_result(redact.redact_error(error, session.settings))
     except (MCPError, roots.RootsNeeded):
         raise
     except Exception:  # log the details, and tell the client only that the call failed
@@ -76,7 +76,7 @@ async def call(
         )
 
 
-async def result_text(session: ClientSession, calling: Calling, request: Request[Any]) -> str:
+async def run_for_text(session: ClientSession, calling: Calling, request: Request[Any]) -> str:
     form = _ResultFormat(session.settings.mcp_result_tokens, structured=False)
     result = await _answer(session, calling, BY_REQUEST[type(request)], request, form)
     return str(result["content"][0]["text"])
@@ -112,7 +112,7 @@ def _choose_format(session: ClientSession, calling: Calling, max_tokens: int | N
 
 
 async def _run(session: ClientSession, calling: Calling, request: Request[Any]) -> Struct:
-    return redact.response(await session.run(calling, request))
+    return redact.redact_response(await session.run(calling, request))
 
 
 async def _build_batch_result(
@@ -126,7 +126,7 @@ async def _build_batch_result(
 
 
 def _build_error_result(error: CortexError) -> dict[str, Any]:
-    return {"content": [{"type": "text", "text": error_text(error)}], "isError": True, "resultType": "complete"}
+    return {"content": [{"type": "text", "text": format_error(error)}], "isError": True, "resultType": "complete"}
 
 
 def _cap_briefing_budget(request: Request[Any], session: ClientSession, form: _ResultFormat) -> Request[Any]:
@@ -143,13 +143,13 @@ async def _build_result(
 ) -> dict[str, Any]:
     at, tokens_max = times.now(), form.tokens - form.reserved
     now, second = times.parse(at), at[: len("2026-03-01T09:00:00")]
-    key = _recent.key(response, tokens_max, structured=form.structured)
+    key = _recent.make_key(response, tokens_max, structured=form.structured)
     if (cached := _recent.get(key, second)) is not None:
         return cached
     if output := BY_REQUEST[type(request)].output:
         response = output.shorten(response, lambda part: _fits(part, now, form))
     fitted = _fit(response, now, form)
-    if fitted.whole:
+    if fitted.is_complete:
         result = _pack_result(fitted.response, text.render(fitted.response, now), form)
         _recent.put(key, second, result)
         return result
@@ -161,7 +161,7 @@ async def _build_result(
         request = structs.replace(request, limit=page_size)
         fitted = _fit(await _run(session, calling, request), now, form)
     rendered = text.render(fitted.response, now)
-    if not fitted.whole and not isinstance(fitted.response, Briefing):
+    if not fitted.is_complete and not isinstance(fitted.response, Briefing):
         rendered = _append_note(rendered, _describe_truncation(session, fitted, response, form.tokens), tokens_max)
     return _pack_result(fitted.response, rendered, form)
 
@@ -169,7 +169,7 @@ async def _build_result(
 def _pack_result(response: Struct, rendered: str, form: _ResultFormat) -> dict[str, Any]:
     return {
         "content": [{"type": "text", "text": rendered}],
-        **({"structuredContent": json_schema.plain(response)} if form.structured else {}),
+        **({"structuredContent": json_schema.to_plain(response)} if form.structured else {}),
         "isError": False,
         "resultType": "complete",  # required by the newest protocol version; the SDK omits it for older ones
     }
@@ -184,11 +184,11 @@ def _fit(response: Struct, now: datetime, form: _ResultFormat) -> token_budget.T
 
 def _fits(response: Struct, now: datetime, form: _ResultFormat, note_tokens: int = 0) -> bool:
     tokens_max = form.tokens - form.reserved
-    if form.structured and not token_budget.within(
-        msgspec.json.encode(json_schema.plain(response)).decode(), tokens_max
+    if form.structured and not token_budget.is_within_budget(
+        msgspec.json.encode(json_schema.to_plain(response)).decode(), tokens_max
     ):
         return False
-    return token_budget.within(text.render(response, now), tokens_max - note_tokens)
+    return token_budget.is_within_budget(text.render(response, now), tokens_max - note_tokens)
 
 
 def _choose_page_size(
@@ -204,7 +204,7 @@ def _choose_page_size(
 def _describe_truncation(
     session: ClientSession, fitted: token_budget.TruncatedResponse, response: Struct, tokens_max: int
 ) -> str:
-    show = lists.listed_name("cortex_show", session.settings)
+    show = lists.format_tool_name("cortex_show", session.settings)
     sentences = [
         f"{shown} of {total} {name} shown; request fewer, or narrow the query."
         for name, shown, total in fitted.shortened
@@ -222,7 +222,7 @@ def _describe_truncation(
 def _append_note(rendered: str, note: str, tokens_max: int) -> str:
     """Append the note, dropping whole lines to fit `tokens_max`. A partial line would leave its quotes open."""
     lines = rendered.split("\n")
-    while lines and not token_budget.within("\n".join([*lines, note]), tokens_max):
+    while lines and not token_budget.is_within_budget("\n".join([*lines, note]), tokens_max):
         lines.pop()
     return "\n".join([*lines, note])
 

@@ -8,7 +8,7 @@ from pathlib import Path
 _VARIABLES = ("CLAUDE_PROJECT_DIR", "WORKSPACE_FOLDER_PATHS")
 
 
-def client_folder(environ: Mapping[str, str]) -> Path | None:
+def find_client_folder(environ: Mapping[str, str]) -> Path | None:
     for variable in _VARIABLES:
         first = environ.get(variable, "").split(os.pathsep)[0]
         if first and "\0" not in first and Path(first).is_absolute():

@@ -77,7 +77,7 @@ def compose_instructions(tool_sets: tuple[str, ...]) -> str:
     return "\n".join([*memory, CODE_INSTRUCTIONS] if {"code", "all"} & {*tool_sets} else memory)
 
 
-def initialize_reply(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> bytes | None:
+def answer_initialize(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> bytes | None:
     """Return the response line for an `initialize` request, or None to leave the line to the SDK."""
     request = read_request(line)
     if request is None or not _is_initialize(request):
@@ -89,15 +89,15 @@ def initialize_reply(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> b
         "serverInfo": _SERVER,
         "instructions": compose_instructions(tool_sets),
     }
-    return reply(request["id"], result=result)
+    return encode_reply(request["id"], result=result)
 
 
-def discover_reply(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> bytes | None:
+def answer_discover(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> bytes | None:
     """Return the response line for `server/discover`. Claude Code sends it first, and `initialize` if it is slow."""
     request = read_request(line)
     match request:
         case {"method": "server/discover", "params": {"_meta": dict(meta)}} if "progressToken" not in meta:
-            if stateless_client_name(request) is None:
+            if read_stateless_client_name(request) is None:
                 return None
         case _:
             return None
@@ -106,10 +106,10 @@ def discover_reply(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> byt
         "capabilities": CAPABILITIES,
         "instructions": compose_instructions(tool_sets),
     }
-    return reply(request["id"], result=result | STATELESS_FIELDS)
+    return encode_reply(request["id"], result=result | STATELESS_FIELDS)
 
 
-def stateless_client_name(request: Any) -> str | None:
+def read_stateless_client_name(request: Any) -> str | None:
     """Return the client's name from a valid stateless request without arguments, or None for any other."""
     match request:
         case {"params": {"_meta": dict(meta), **rest}} if not rest and is_id(meta.get("progressToken", 0)):
@@ -122,13 +122,13 @@ def stateless_client_name(request: Any) -> str | None:
     return str(meta[f"{_META}clientInfo"]["name"]) if is_valid else None
 
 
-def reply(request_id: str | int | None, **outcome: object) -> bytes:
+def encode_reply(request_id: str | int | None, **outcome: object) -> bytes:
     """Encode a response as a line, exactly as the SDK does."""
     message = {"jsonrpc": "2.0", "id": request_id} | outcome
     return json.dumps(message, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
 
 
-def client_name_in(line: bytes) -> str | None:
+def read_client_name(line: bytes) -> str | None:
     request = read_request(line)
     return str(request["params"]["clientInfo"]["name"]) if _is_initialize(request) else None
 

@@ -77,21 +77,23 @@ def read(data: bytes) -> JSONRPCMessage:
     return message
 
 
-def refusal(error: CortexError, message: JSONRPCMessage | None = None) -> JSONRPCError:
+def build_error_response(error: CortexError, message: JSONRPCMessage | None = None) -> JSONRPCError:
     request_id = message.id if isinstance(message, JSONRPCRequest) else None
-    return JSONRPCError(jsonrpc="2.0", id=request_id, error=ErrorData(code=INVALID_REQUEST, message=error_text(error)))
+    return JSONRPCError(
+        jsonrpc="2.0", id=request_id, error=ErrorData(code=INVALID_REQUEST, message=format_error(error))
+    )
 
 
-def id_in_use(request_id: RequestId) -> Conflict:
+def make_id_in_use_error(request_id: RequestId) -> Conflict:
     return Conflict(f"a request with the id {request_id!r} is still in progress", "give every request its own id")
 
 
-def cancellation(request_id: RequestId) -> JSONRPCError:
+def build_cancelled_response(request_id: RequestId) -> JSONRPCError:
     """Return the response to a cancelled request. HTTP and batches need one."""
     return JSONRPCError(jsonrpc="2.0", id=request_id, error=ErrorData(code=-32800, message="Request cancelled"))
 
 
-def error_text(error: CortexError) -> str:
+def format_error(error: CortexError) -> str:
     """Format an error as one line: `kind: message — hint`."""
     hint = f" — {error.hint}" if error.hint else ""
     if error.retry_after_ms is not None:

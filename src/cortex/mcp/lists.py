@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from cortex.mcp.hosts import gets_structured
-from cortex.mcp.initialize import STATELESS_FIELDS, is_id, read_request, reply, stateless_client_name
+from cortex.mcp.initialize import STATELESS_FIELDS, encode_reply, is_id, read_request, read_stateless_client_name
 from cortex.settings import Settings
 from cortex.settings.value_types import TOOL_PRESETS
 
@@ -24,7 +24,7 @@ ALWAYS_LOAD = {"anthropic/alwaysLoad": True}
 _INCLUDED = {"trust": ("memory", "trust"), "all": TOOL_PRESETS}
 
 
-def list_reply(line: bytes, settings: Settings, client_name: str = "") -> bytes | None:
+def answer_list(line: bytes, settings: Settings, client_name: str = "") -> bytes | None:
     """Return the response line for a request for a whole list, or None to leave the line to the SDK.
 
     Use it only for a client with full permissions, after a handshake in one of `initialize.VERSIONS`.
@@ -32,21 +32,21 @@ def list_reply(line: bytes, settings: Settings, client_name: str = "") -> bytes 
     request = read_request(line)
     if not _is_whole_list(request):
         return None
-    return reply(request["id"], result=_make_list(request["method"], settings, client_name))
+    return encode_reply(request["id"], result=_make_list(request["method"], settings, client_name))
 
 
-def stateless_list_reply(line: bytes, settings: Settings) -> bytes | None:
+def answer_stateless_list(line: bytes, settings: Settings) -> bytes | None:
     """Like `answer_list`, for the stateless protocol. Codex drops a server whose tools take over a second to list."""
     request = read_request(line)
-    client_name = stateless_client_name(request)
+    client_name = read_stateless_client_name(request)
     if client_name is None or request.get("method") not in METHODS:
         return None
-    return reply(request["id"], result=_make_list(request["method"], settings, client_name) | STATELESS_FIELDS)
+    return encode_reply(request["id"], result=_make_list(request["method"], settings, client_name) | STATELESS_FIELDS)
 
 
 def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, Any]:
     if method == TOOLS:
-        entries = _read_lines(*(f'{{"preset":"{name}"' for name in offered_presets(settings)))
+        entries = _read_lines(*(f'{{"preset":"{name}"' for name in list_offered_presets(settings)))
         tools = [_adapt_tool(entry["tool"], settings) for entry in entries]
         if not gets_structured(settings, client_name):
             for tool in tools:
@@ -55,17 +55,17 @@ def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, A
     return dict(_read_lines(f'"{method}":')[0])
 
 
-def offered_presets(settings: Settings) -> tuple[str, ...]:
+def list_offered_presets(settings: Settings) -> tuple[str, ...]:
     chosen = {part for name in settings.mcp_tools for part in _INCLUDED.get(name, (name,))}
     return tuple(name for name in TOOL_PRESETS if name in chosen)
 
 
-def marks_default_tools(settings: Settings) -> bool:
+def should_mark_default_tools(settings: Settings) -> bool:
     """Check whether the seven default tools get ALWAYS_LOAD. `cortex install` makes smaller sets fully visible."""
     return "all" in settings.mcp_tools
 
 
-def listed_name(tool_name: str, settings: Settings) -> str:
+def format_tool_name(tool_name: str, settings: Settings) -> str:
     """Return a tool's listed name, with a dot after `cortex` if `mcp.tool_names` is `dotted`."""
     return tool_name.replace("_", ".", 1) if settings.mcp_tool_names == "dotted" else tool_name
 
@@ -96,6 +96,6 @@ def _read_lines(*beginnings: str) -> list[Any]:
 
 
 def _adapt_tool(tool: dict[str, Any], settings: Settings) -> dict[str, Any]:
-    if not marks_default_tools(settings):
+    if not should_mark_default_tools(settings):
         tool.pop("_meta", None)
-    return tool | {"name": listed_name(tool["name"], settings)}
+    return tool | {"name": format_tool_name(tool["name"], settings)}

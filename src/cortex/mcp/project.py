@@ -67,11 +67,11 @@ class ProjectResolver:
         """Return the client's working directory, if it is known. Raises RootsNeeded."""
         return self._folders.get(await self.project(calling))
 
-    def known_folder(self, project: str) -> Path | None:
+    def get_known_folder(self, project: str) -> Path | None:
         """Return the client's folder without asking the client. The project may have come from a setting instead."""
         return self._folders.get(project) or next(reversed(self._folders.values()), self._folder)
 
-    def changed(self) -> None:
+    def on_roots_changed(self) -> None:
         self._project = None
         self._changes += 1
 
@@ -80,7 +80,7 @@ class ProjectResolver:
         return await self.tracker.place_caller(app, caller, self._folders.get(caller.project))
 
     async def _detect_from_roots(self, uris: list[str] | None) -> str:
-        folder = next(filter(None, map(folder_of, uris or ())), self._folder)
+        folder = next(filter(None, map(parse_folder_uri, uris or ())), self._folder)
         if self._last_root is None or (uris is not None and self._last_root[0] != folder):
             self._last_root = folder, await self._detect(folder)
         return self._last_root[1]
@@ -88,18 +88,18 @@ class ProjectResolver:
     async def _detect(self, folder: Path | None) -> str:
         if folder is None:
             return self._default_project
-        project = await asyncio.to_thread(project_of, folder)
+        project = await asyncio.to_thread(detect_project, folder)
         if self._folders.pop(project, None) is None and len(self._folders) >= MCP_FOLDERS_MAX:
             del self._folders[next(iter(self._folders))]
         self._folders[project] = folder
         return project
 
 
-def project_of(folder: Path) -> str:
-    return project_detection.detect(folder, home=project_detection.user_home() or Path("/"))
+def detect_project(folder: Path) -> str:
+    return project_detection.detect(folder, home=project_detection.find_user_home() or Path("/"))
 
 
-def folder_of(uri: str) -> Path | None:
+def parse_folder_uri(uri: str) -> Path | None:
     try:
         parts = urlsplit(uri)
     except ValueError:
@@ -128,4 +128,4 @@ async def _fetch_root(calling: Calling) -> Path | None:
     except (MCPError, ValueError) as error:  # ValueError means a malformed response
         logger.warning("cannot get the client's roots: %s", error)
         return None
-    return next((folder for root in listed.roots if (folder := folder_of(str(root.uri)))), None)
+    return next((folder for root in listed.roots if (folder := parse_folder_uri(str(root.uri)))), None)

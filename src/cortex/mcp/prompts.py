@@ -20,7 +20,7 @@ from mcp.types import (
 from cortex.errors import CortexError, Invalid
 from cortex.mcp import call_tool
 from cortex.mcp.project import Calling
-from cortex.mcp.session import ClientSession, protocol_error
+from cortex.mcp.session import ClientSession, to_protocol_error
 from cortex.ops.catalog import BY_NAME
 from cortex.ops.invoke import decode
 from cortex.ops.operation import Request
@@ -57,7 +57,7 @@ async def get_prompt(session: ClientSession, calling: Calling, params: GetPrompt
     try:
         text = await spec.write(session, calling, _map_arguments(spec, params.arguments or {}))
     except CortexError as error:
-        raise protocol_error(error) from None
+        raise to_protocol_error(error) from None
     message = PromptMessage(role="user", content=TextContent(type="text", text=text))
     return GetPromptResult(description=spec.shown.title, messages=[message])
 
@@ -70,13 +70,13 @@ def _map_arguments(spec: _PromptSpec, arguments: dict[str, str]) -> dict[str, st
 
 
 async def _write_briefing(session: ClientSession, calling: Calling, arguments: dict[str, str]) -> str:
-    return await call_tool.result_text(session, calling, decode(BY_NAME["memory.recall"], arguments, lax=True))
+    return await call_tool.run_for_text(session, calling, decode(BY_NAME["memory.recall"], arguments, lax=True))
 
 
 async def _write_review(session: ClientSession, calling: Calling, arguments: dict[str, str]) -> str:
     fields: dict[str, Any] = {"verdicts": ["contested", "disputed"], **arguments}
     request: Request[Any] = decode(BY_NAME["fact.list"], fields)
-    return f"{_REVIEW}\n{await call_tool.result_text(session, calling, request)}"
+    return f"{_REVIEW}\n{await call_tool.run_for_text(session, calling, request)}"
 
 
 def _make_argument(name: str, about: str) -> PromptArgument:

@@ -23,9 +23,9 @@ from msgspec import structs
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound
 from cortex.ledger import chain
 from cortex.mcp import call_tool
-from cortex.mcp.jsonrpc import error_text
+from cortex.mcp.jsonrpc import format_error
 from cortex.mcp.project import Calling
-from cortex.mcp.session import ClientSession, protocol_error
+from cortex.mcp.session import ClientSession, to_protocol_error
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.facts.read import FactPage, ListFacts, ShowFact
 from cortex.ops.invoke import permit
@@ -73,23 +73,23 @@ async def read_resource(
     try:
         text, kind = await _read_text(session, calling, uri)
     except CortexError as error:
-        raise resource_error(calling, uri, error) from None
+        raise make_resource_error(calling, uri, error) from None
     return ReadResourceResult(contents=[TextResourceContents(uri=uri, mime_type=kind, text=text)])
 
 
-def resource_error(calling: Calling, uri: str, error: CortexError) -> MCPError:
+def make_resource_error(calling: Calling, uri: str, error: CortexError) -> MCPError:
     """Return the protocol error for a resource. Up to version 2025-11-25, a missing one has its own code."""
     if not isinstance(error, NotFound):
-        return protocol_error(error)
+        return to_protocol_error(error)
     code = _RESOURCE_NOT_FOUND if calling.protocol_version in HANDSHAKE_PROTOCOL_VERSIONS else INVALID_PARAMS
-    return MCPError(code=code, message=error_text(error), data={"uri": uri[:_URI_CHARS_MAX]})
+    return MCPError(code=code, message=format_error(error), data={"uri": uri[:_URI_CHARS_MAX]})
 
 
 async def _read_text(session: ClientSession, calling: Calling, uri: str) -> tuple[str, str]:
     request = _build_request(uri)
     if isinstance(request, MakeCheckpoint):
         return (await session.run(calling, request)).note, "text/plain"
-    return await call_tool.result_text(session, calling, request), _MARKDOWN
+    return await call_tool.run_for_text(session, calling, request), _MARKDOWN
 
 
 def _build_request(uri: str) -> Request[Any]:
@@ -115,13 +115,13 @@ def _split_uri(uri: str) -> tuple[str, str]:
     return (parts.netloc, name) if parts.scheme == _SCHEME else ("", "")
 
 
-async def state(session: ClientSession, calling: Calling, uri: str) -> bytes | None:
+async def read_fingerprint(session: ClientSession, calling: Calling, uri: str) -> bytes | None:
     """Return a value that changes with a resource, or None if the caller cannot see it. Raises Invalid."""
     request = _build_request(uri)
     try:
         if isinstance(request, MakeCheckpoint):
             permit(session.grant, BY_REQUEST[MakeCheckpoint])
-            log = await (await session.app()).context.database.read(chain.active_log)
+            log = await (await session.app()).context.database.read(chain.find_active_log)
             return None if log is None else f"{log.origin} {log.size}".encode()
         response = await session.run(calling, request)
     except (NotFound, Forbidden):

@@ -44,7 +44,7 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
         return await call_tool.call(session, catalog.offer(session.settings, session.grant), calling, params)
 
     async def on_roots_changed(calling: Calling, _params: NotificationParams) -> None:
-        at(calling).resolver.changed()
+        at(calling).resolver.on_roots_changed()
 
     server: Server[Any] = Server(
         initialize.NAME,

@@ -10,13 +10,13 @@ from mcp.shared.exceptions import MCPError
 from mcp.types import INTERNAL_ERROR, INVALID_PARAMS
 from msgspec import Struct, structs
 
-from cortex.app import App, actor_name, open_app
+from cortex.app import App, open_app, sanitize_actor_name
 from cortex.base import limits
 from cortex.errors import CortexError, Unavailable
 from cortex.mcp import hosts
 from cortex.mcp.activity_recorder import ActivityRecorder
 from cortex.mcp.connection import McpConnection
-from cortex.mcp.jsonrpc import error_text
+from cortex.mcp.jsonrpc import format_error
 from cortex.mcp.project import Calling, ProjectResolver
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Caller, Context
@@ -82,7 +82,7 @@ class ClientSession:
                 context = replace(context, caller=replace(context.caller, full_ids=True))
             if operation.order == "home" or getattr(request, "at", None):
                 return await self._run_in_workspace(app, context, calling, request)
-            folder = self.resolver.known_folder(caller.project) if self.grant.key is None else None
+            folder = self.resolver.get_known_folder(caller.project) if self.grant.key is None else None
             if folder != context.caller.folder:  # anchors are checked in the client's own worktree
                 context = replace(context, caller=replace(context.caller, folder=folder))
             return await _call_with_progress(app, context, calling, request)
@@ -104,7 +104,7 @@ class ClientSession:
 
     def record_reply(self, calling: Calling, tool: str, response: Struct, result: dict[str, Any]) -> None:
         assert self._last is not None, "a request was run"
-        self._recorder.add_reply(self._last.caller, client_name(calling), tool, response, result)
+        self._recorder.add_reply(self._last.caller, get_client_name(calling), tool, response, result)
 
     def gets_structured(self, calling: Calling) -> bool:
         if calling.meta and calling.meta.get(hosts.STRUCTURED_META) is True:
@@ -166,14 +166,14 @@ class LazyApp:
             self._opening.result().close()
 
 
-def owner(settings: Settings, resolver: ProjectResolver) -> Identify:
+def make_owner_identifier(settings: Settings, resolver: ProjectResolver) -> Identify:
     """Return the function that identifies the caller if the database's owner started the client."""
     cached: Caller | None = None
 
     async def identify(calling: Calling) -> Caller:
         nonlocal cached
         project = settings.project if settings.project is not None else await resolver.project(calling)
-        actor = settings.agent or client_name(calling)
+        actor = settings.agent or get_client_name(calling)
         if cached is None or (cached.actor, cached.project) != (actor, project):
             cached = Caller(actor=actor, claimed=settings.agent is None, face="mcp", project=project)
         return cached
@@ -181,9 +181,9 @@ def owner(settings: Settings, resolver: ProjectResolver) -> Identify:
     return identify
 
 
-def client_name(calling: Calling) -> str:
+def get_client_name(calling: Calling) -> str:
     client = calling.session.client_params.client_info.name if calling.session.client_params else ""
-    return actor_name(client) if client else _UNKNOWN_CLIENT
+    return sanitize_actor_name(client) if client else _UNKNOWN_CLIENT
 
 
 class _Reporter:
@@ -217,7 +217,7 @@ class _Reporter:
         task.add_done_callback(self._sending.discard)
 
 
-def protocol_error(error: CortexError) -> MCPError:
+def to_protocol_error(error: CortexError) -> MCPError:
     """Convert an error for resources and prompts, which have no error results."""
     is_server_fault = error.kind in {"internal", "corrupt", "unavailable"}
-    return MCPError(code=INTERNAL_ERROR if is_server_fault else INVALID_PARAMS, message=error_text(error))
+    return MCPError(code=INTERNAL_ERROR if is_server_fault else INVALID_PARAMS, message=format_error(error))

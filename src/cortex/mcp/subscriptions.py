@@ -20,7 +20,7 @@ from mcp.types import (
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.mcp import resources
 from cortex.mcp.project import Calling
-from cortex.mcp.session import ClientSession, protocol_error
+from cortex.mcp.session import ClientSession, to_protocol_error
 
 # The most subscriptions of one client, and the polling interval.
 MCP_WATCHED_MAX = 100
@@ -50,7 +50,7 @@ class Subscriptions:
             return None if shared is None else shared + (app.context.private.version() or 0)
 
         version = read_version()
-        self._subscribed[uri] = calling, notify, await resources.state(self._session, calling, uri)
+        self._subscribed[uri] = calling, notify, await resources.read_fingerprint(self._session, calling, uri)
         if self._poller is None or self._poller.done():
             self._poller = asyncio.create_task(self._poll(read_version, version))
 
@@ -75,7 +75,7 @@ class Subscriptions:
 
     async def _compare(self, uri: str) -> None:
         calling, notify, before = self._subscribed[uri]
-        now = await resources.state(self._session, calling, uri)
+        now = await resources.read_fingerprint(self._session, calling, uri)
         if uri in self._subscribed and now != before:
             self._subscribed[uri] = calling, notify, now
             await notify(uri)
@@ -85,7 +85,7 @@ async def subscribe(session: ClientSession, calling: Calling, params: SubscribeR
     try:
         await _get_subscriptions(session).add(calling, str(params.uri), calling.session.send_resource_updated)
     except CortexError as error:
-        raise resources.resource_error(calling, str(params.uri), error) from None
+        raise resources.make_resource_error(calling, str(params.uri), error) from None
     return EmptyResult()
 
 
@@ -110,7 +110,7 @@ async def listen(
                 await subscriptions.add(calling, str(uri), notify)
         return await ListenHandler(bus)(calling, params)
     except CortexError as error:
-        raise protocol_error(error) from None
+        raise to_protocol_error(error) from None
     finally:
         subscriptions.close()
 

@@ -7,13 +7,13 @@ from mcp.types import ListToolsResult, Tool, ToolAnnotations
 
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.initialize import NAME
-from cortex.mcp.lists import ALWAYS_LOAD, listed_name, marks_default_tools, offered_presets
+from cortex.mcp.lists import ALWAYS_LOAD, format_tool_name, list_offered_presets, should_mark_default_tools
 from cortex.mcp.output import json_schema
 from cortex.mcp.tool_table import TOOL_MODULES
 from cortex.mcp.tool_texts import TOOL_TEXTS, ToolText
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import catalog
-from cortex.ops.invoke import permitted
+from cortex.ops.invoke import is_permitted
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import Permissions
 from cortex.settings import Settings
@@ -34,11 +34,11 @@ class ToolList(Mapping[str, Operation]):
 
     def __init__(self, settings: Settings, grant: Permissions) -> None:
         self._settings, self._grant = settings, grant
-        presets = offered_presets(settings)
+        presets = list_offered_presets(settings)
         self._names = dict.fromkeys(name for name, (preset, _) in TOOL_MODULES.items() if preset in presets)
 
     def __getitem__(self, tool_name: str) -> Operation:
-        if tool_name in self._names and permitted(self._grant, operation := _load_tool(tool_name)):
+        if tool_name in self._names and is_permitted(self._grant, operation := _load_tool(tool_name)):
             return operation
         raise KeyError(tool_name)
 
@@ -81,7 +81,7 @@ def find_unlisted(tool_name: str) -> Operation | None:
     return _load_tool(tool_name) if tool_name in EARLIER_TOOLS else None
 
 
-def called_name(name: str) -> str:
+def normalize_tool_name(name: str) -> str:
     return name.replace(".", "_")
 
 
@@ -92,11 +92,13 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
     reads = operation.effect == "read"
     text = TOOL_TEXTS.get(operation.tool_name)
     return Tool(
-        name=listed_name(operation.tool_name, settings),
+        name=format_tool_name(operation.tool_name, settings),
         title=operation.mcp.title,
         description=text.description if text else operation.about,
-        input_schema=_build_input_schema(json_schema.of_request(operation.request, operation.mcp.hidden), text),
-        output_schema=json_schema.of_response(operation.response),
+        input_schema=_build_input_schema(
+            json_schema.build_request_schema(operation.request, operation.mcp.hidden), text
+        ),
+        output_schema=json_schema.build_response_schema(operation.response),
         annotations=ToolAnnotations(
             title=operation.mcp.title,
             read_only_hint=reads,
@@ -104,12 +106,12 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
             idempotent_hint=reads or operation.mcp.idempotent,
             open_world_hint=False,
         ),
-        _meta=ALWAYS_LOAD if text and marks_default_tools(settings) else None,
+        _meta=ALWAYS_LOAD if text and should_mark_default_tools(settings) else None,
     )
 
 
 def _build_input_schema(full_schema: json_schema.Schema, text: ToolText | None) -> json_schema.Schema:
-    schema = json_schema.for_hosts(full_schema)
+    schema = json_schema.adapt_for_clients(full_schema)
     if text is not None:
         schema = json_schema.shorten(schema, text.arguments)
     # Some clients reject an object without properties, so list the argument that all tools accept.

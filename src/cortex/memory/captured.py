@@ -7,9 +7,9 @@ import itertools
 from typing import Any, NamedTuple
 
 from cortex.base import ids, times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
-from cortex.memory.time_view import effective_now
+from cortex.memory.time_view import compute_effective_now
 
 LESSON_TAG = "unconfirmed"
 RULE_TAG = "from-prompt"
@@ -65,8 +65,8 @@ def list_lessons(tx: Tx) -> list[CapturedLesson]:
 def is_forgotten_lesson(tx: Tx, project: str, text: str) -> bool:
     """Check whether the project had this lesson and it was forgotten. A lesson erased by sharing does not count."""
     fact_id = choose_lesson_id(tx, project, text)
-    has_text = value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND content IS NOT NULL", (fact_id,))
-    return is_used(tx, fact_id) and not has_text and not value(tx, _IS_SHARED, (_SHARED + fact_id,))
+    has_text = query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND content IS NOT NULL", (fact_id,))
+    return is_used(tx, fact_id) and not has_text and not query_value(tx, _IS_SHARED, (_SHARED + fact_id,))
 
 
 def list_shared_lessons(tx: Tx) -> list[SharedLesson]:
@@ -88,7 +88,7 @@ def remove_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
 def is_candidate(fact: Fact) -> bool:
     if CANDIDATE_TAG not in fact.tags or fact.valid_until is None:
         return False
-    return fact.valid_until <= times.later(fact.valid_from, seconds=1)
+    return fact.valid_until <= times.add_seconds(fact.valid_from, seconds=1)
 
 
 def count_candidates(tx: Tx) -> dict[str, int]:
@@ -103,21 +103,21 @@ def find_waiting_candidate(tx: Tx, project: str, text: str) -> str | None:
     """Return the id of the candidate rule with this text, unless it was accepted, discarded or forgotten."""
     fact_id = choose_candidate_id(tx, project, text)
     waiting = f"SELECT 1 FROM revision AS r WHERE r.fact_id = ? AND r.retired_at IS NULL AND {IS_CANDIDATE}"
-    return fact_id if value(tx, waiting, (fact_id,)) else None
+    return fact_id if query_value(tx, waiting, (fact_id,)) else None
 
 
-def memory_tag(client: str) -> str:
+def make_memory_tag(client: str) -> str:
     return f"memory:{client}"
 
 
 def find_own_tag(agent: str) -> str | None:
     """Return the tag of the notes that the client of an agent such as `codex@laptop` already loads itself."""
-    return next((memory_tag(client) for client in FOLLOWED_CLIENTS if agent.startswith(client)), None)
+    return next((make_memory_tag(client) for client in FOLLOWED_CLIENTS if agent.startswith(client)), None)
 
 
 def is_used(tx: Tx, fact_id: str) -> bool:
     """Check whether any fact has this id, even a retracted or forgotten one."""
-    return value(tx, "SELECT 1 FROM fact WHERE id = ?", (fact_id,)) is not None
+    return query_value(tx, "SELECT 1 FROM fact WHERE id = ?", (fact_id,)) is not None
 
 
 def choose_lesson_id(tx: Tx, project: str, text: str) -> str:
@@ -131,7 +131,7 @@ def choose_candidate_id(tx: Tx, project: str, text: str) -> str:
 def _choose_id(tx: Tx, kind: str, project: str, text: str) -> str:
     """Derive an id from the text. Projects can be renamed, so the project is included only to avoid a collision."""
     fact_id = ids.uuid8(f"{kind}\n{_normalize(text)}")
-    if value(tx, _PROJECT, (fact_id,)) in (None, project):
+    if query_value(tx, _PROJECT, (fact_id,)) in (None, project):
         return fact_id
     return ids.uuid8(f"{kind}\n{project}\n{_normalize(text)}")
 
@@ -146,7 +146,7 @@ def choose_rule_id(tx: Tx | None, project: str, text: str) -> str:
     def is_usable(fact_id: str) -> bool:
         if tx is None or not is_used(tx, fact_id):
             return True
-        current = value(tx, _CURRENT_TEXT, (fact_id, effective_now(tx, times.now())))
+        current = query_value(tx, _CURRENT_TEXT, (fact_id, compute_effective_now(tx, times.now())))
         return _normalize(str(current or "")) == plain
 
     return next(filter(is_usable, (ids.uuid8(f"rule\n{project}\n{plain}\n{number}") for number in itertools.count())))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 
 if TYPE_CHECKING:
     from cortex.retrieval.index.fuse import Fused
@@ -25,7 +25,7 @@ _BY_PROJECT = "FROM project AS p CROSS JOIN revision AS r ON p.id = r.project_id
 
 def is_merged(tx: Tx) -> bool:
     """Check whether the database has ever received entries from another node."""
-    return value(tx, "SELECT seen FROM member") is not None
+    return query_value(tx, "SELECT seen FROM member") is not None
 
 
 def order_ties(tx: Tx, ranked: list["Fused"]) -> list["Fused"]:
@@ -45,6 +45,6 @@ def choose_source(tx: Tx, within: str, bindings: dict[str, Any]) -> str:
     threshold = f"max({SORTED_ROWS}, (SELECT coalesce(max(id), 0) FROM revision) / {SORTED_ONE_IN})"
     return (
         BY_REV
-        if value(tx, f"SELECT 1 {_BY_PROJECT} WHERE {within} LIMIT 1 OFFSET {threshold}", bindings)
+        if query_value(tx, f"SELECT 1 {_BY_PROJECT} WHERE {within} LIMIT 1 OFFSET {threshold}", bindings)
         else _BY_PROJECT
     )

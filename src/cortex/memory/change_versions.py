@@ -29,7 +29,7 @@ def read_versions(tx: Tx, names: tuple[str, ...] | None) -> Versions:
     return tuple(row)
 
 
-def only_grew(before: Versions, current: Versions) -> bool:
+def has_only_grown(before: Versions, current: Versions) -> bool:
     """Check whether the only changes between two versions are added facts or vectors."""
     return len(before) == len(current) and all(map(_has_only_grown, before, current))
 

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.memory.erasure import UNSCRUBBED
 from cortex.memory.projects import IN_USE
 
@@ -22,12 +22,12 @@ class Counts(Struct, frozen=True, kw_only=True):
 
 def count(tx: Tx) -> Counts:
     return Counts(
-        facts=integer(tx, "SELECT count(*) FROM revision WHERE retired_at IS NULL"),
-        revisions=integer(tx, "SELECT count(*) FROM revision"),
-        projects=integer(tx, f"SELECT count(*) FROM project AS p WHERE {IN_USE}"),
-        forgotten=integer(tx, "SELECT count(*) FROM fact WHERE erased_at IS NOT NULL"),
-        unscrubbed=integer(tx, f"SELECT count(*) FROM fact WHERE {UNSCRUBBED}"),
-        origins=integer(tx, "SELECT count(*) FROM ledger_log"),
-        entries=integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log"),
-        checkpoints=integer(tx, "SELECT coalesce(sum(checkpoints), 0) FROM ledger_log"),
+        facts=query_integer(tx, "SELECT count(*) FROM revision WHERE retired_at IS NULL"),
+        revisions=query_integer(tx, "SELECT count(*) FROM revision"),
+        projects=query_integer(tx, f"SELECT count(*) FROM project AS p WHERE {IN_USE}"),
+        forgotten=query_integer(tx, "SELECT count(*) FROM fact WHERE erased_at IS NOT NULL"),
+        unscrubbed=query_integer(tx, f"SELECT count(*) FROM fact WHERE {UNSCRUBBED}"),
+        origins=query_integer(tx, "SELECT count(*) FROM ledger_log"),
+        entries=query_integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log"),
+        checkpoints=query_integer(tx, "SELECT coalesce(sum(checkpoints), 0) FROM ledger_log"),
     )

@@ -9,9 +9,9 @@ from typing import Literal
 import apsw
 
 from cortex.base.system.files import stat_or_none
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.db.sqlite_errors import translate
-from cortex.ledger.fact_fields import fields_with
+from cortex.ledger.fact_fields import list_fields_of_type
 from cortex.retrieval.index.vector_store import WINDOW
 
 # The largest page size. SQLite itself never reads more at once.
@@ -34,7 +34,7 @@ class Sample:
     of: Literal["salt", "text", "vector"]
 
 
-def samples(tx: Tx, fact_id: str) -> tuple[Sample, ...]:
+def take_samples(tx: Tx, fact_id: str) -> tuple[Sample, ...]:
     """Sample the salts, texts, vectors and vote reasons of a fact's last revisions. Call this before erasing it."""
     rows = tx.execute(
         "SELECT salt, content FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT ?", (fact_id, _REVISIONS_MAX)
@@ -104,22 +104,22 @@ def _read_chunks(file: Path) -> Generator[bytes, None, None]:
         raise translate(error, str(file)) from error
 
 
-def held_elsewhere(tx: Tx, sample: Sample) -> bool:
+def is_stored_elsewhere(tx: Tx, sample: Sample) -> bool:
     """Check whether a sample also occurs in data that is still stored, such as another fact's text or vector."""
     if sample.of == "vector":
         same = "SELECT 1 FROM vector WHERE substr(codes, 1, ?) = ? LIMIT 1"
-        return value(tx, same, (len(sample.found), sample.found)) is not None
+        return query_value(tx, same, (len(sample.found), sample.found)) is not None
     if sample.of == "salt":
         return False
     piece = sample.found.decode(errors="ignore")
     return any(
-        value(tx, _build_contains_sql(table, columns), (piece,)) is not None for table, columns in _TEXTS.items()
+        query_value(tx, _build_contains_sql(table, columns), (piece,)) is not None for table, columns in _TEXTS.items()
     )
 
 
 # Every column that holds text supplied by callers.
 _TEXTS = {
-    "revision": (*fields_with("text", "line", "json"), "actor", "grams"),
+    "revision": (*list_fields_of_type("text", "line", "json"), "actor", "grams"),
     "project": ("name",),
     "import_run": ("name",),
     "entity": ("key", "name"),
@@ -134,7 +134,7 @@ def _build_contains_sql(table: str, columns: tuple[str, ...]) -> str:
     return f"SELECT 1 FROM {table} WHERE {' OR '.join(f'instr({column}, ?1)' for column in columns)} LIMIT 1"
 
 
-def unscrubbed(tx: Tx) -> list[str]:
+def list_unscrubbed(tx: Tx) -> list[str]:
     """Return the erased facts whose traces may remain in the raw files, because scrubbing failed or found some."""
     return [row[0] for row in tx.execute(f"SELECT id FROM fact WHERE {UNSCRUBBED} ORDER BY id")]
 

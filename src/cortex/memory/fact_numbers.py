@@ -6,8 +6,8 @@ number is computed from the last 52 bits of its id, so nothing is stored and eve
 
 import re
 
-from cortex.base.ids import plain
-from cortex.db.connect import Tx, value
+from cortex.base.ids import to_hex
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
@@ -19,12 +19,12 @@ _COMPUTED_FROM: int = 16**_SUFFIX_DIGITS
 _NUMBER = re.compile(r"#[0-9]{1,16}|[1-9][0-9]{0,6}")
 
 
-def number_of(fact: Fact) -> int:
+def get_fact_number(fact: Fact) -> int:
     """Return a number that `expand_number` resolves to this fact."""
     earlier = (fact.meta or {}).get("cortex4")
     if isinstance(earlier, dict) and type(earlier.get("id")) is int and 0 <= earlier["id"] < _COMPUTED_FROM:
         return int(earlier["id"])
-    return _COMPUTED_FROM + int(plain(fact.id)[-_SUFFIX_DIGITS:], 16)
+    return _COMPUTED_FROM + int(to_hex(fact.id)[-_SUFFIX_DIGITS:], 16)
 
 
 def expand_number(tx: Tx, name: str, reach: ProjectAccess) -> str:
@@ -38,7 +38,7 @@ def expand_number(tx: Tx, name: str, reach: ProjectAccess) -> str:
     number = int(name.removeprefix("#"))
     if number // _COMPUTED_FROM == 1:
         return f"{number - _COMPUTED_FROM:0{_SUFFIX_DIGITS}x}"
-    within, bindings = reach.condition("name")
+    within, bindings = reach.to_sql("name")
     numbered = """FROM revision AS r WHERE instr(r.meta, '"cortex4":')"""
     if reach.limited:
         numbered += f" AND r.project_id IN (SELECT id FROM project WHERE {within})"
@@ -54,7 +54,7 @@ def expand_number(tx: Tx, name: str, reach: ProjectAccess) -> str:
             "pass the id instead",
         )
     if not ids and (
-        name.startswith("#") or value(tx, f"SELECT 1 {numbered} AND r.meta ->> '$.cortex4.id' LIMIT 1", bindings)
+        name.startswith("#") or query_value(tx, f"SELECT 1 {numbered} AND r.meta ->> '$.cortex4.id' LIMIT 1", bindings)
     ):
         raise NotFound(f"no fact has the number {number}", "if you meant an id, pass its last 8 hex digits")
     return ids[0] if ids else name

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import PREFIX as MARK_PREFIX
 
 if TYPE_CHECKING:
@@ -99,15 +99,15 @@ def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
         " AND e.idx < t.batch + t.batch_n AND e.idx <> t.idx WHERE t.log = ? AND t.idx = ?"
         f" AND (e.kind IN ('fact', 'retract') OR {_IS_IMPORT})"
     )
-    return value(tx, query, (log, idx)) == 1
+    return query_value(tx, query, (log, idx)) == 1
 
 
 def is_import_entry(tx: Tx, log: int, idx: int) -> bool:
     """Check whether a ledger entry belongs to a batch that ends with an import entry."""
-    return value(tx, select_is_import("?", "?"), (log, idx)) == 1
+    return query_value(tx, build_is_import_sql("?", "?"), (log, idx)) == 1
 
 
-def select_is_import(log: str, idx: str) -> str:
+def build_is_import_sql(log: str, idx: str) -> str:
     return (
         f"SELECT {_IS_IMPORT} FROM transactions AS t JOIN transactions AS e ON e.log = t.log"
         f" AND e.idx = t.batch + t.batch_n - 1 WHERE t.log = {log} AND t.idx = {idx}"

@@ -11,7 +11,7 @@ TYPE = "episode"
 KEY_PREFIX = "session "
 
 # A condition on a revision aliased `r`.
-KEPT = f"(r.type = '{TYPE}' AND ifnull(r.key, '') GLOB '{KEY_PREFIX}*')"
+IS_SAVED_SESSION = f"(r.type = '{TYPE}' AND ifnull(r.key, '') GLOB '{KEY_PREFIX}*')"
 
 # Selects whether a query includes saved sessions, excludes them, or returns only them.
 Sessions: TypeAlias = Literal["with", "without", "only"]
@@ -28,10 +28,14 @@ FORGOTTEN = "[forgotten]"
 _QUOTED_WORDS_MIN = 5
 _OLDER = re.compile("Session in [^.]+. Asked: ")
 
-CONDITIONS: dict[Sessions, tuple[str, ...]] = {"with": (), "without": (f"NOT {KEPT}",), "only": (KEPT,)}
+CONDITIONS: dict[Sessions, tuple[str, ...]] = {
+    "with": (),
+    "without": (f"NOT {IS_SAVED_SESSION}",),
+    "only": (IS_SAVED_SESSION,),
+}
 
 
-def session_key(session: str) -> str:
+def make_session_key(session: str) -> str:
     """Return the key of a session's fact. It uses only the end of the id, since every recall shows the key."""
     return f"{KEY_PREFIX}{session[-8:]}"
 

@@ -4,7 +4,7 @@ import math
 import re
 from typing import Any
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.retrieval.index import full_text, languages
 
 SAMPLE_FACTS = 200
@@ -28,7 +28,7 @@ _SAMPLE = (
 
 def estimate_foreign_share(tx: Tx) -> float:
     """Return the share of current facts that are not English, from 0 to 1. The result is deterministic."""
-    last = integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
+    last = query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
     spread = (1 + int(n * _GOLDEN_RATIO % 1 * last) for n in range(SAMPLE_FACTS))
     starts = range(1, last + 1) if last <= SAMPLE_FACTS else spread
     rows: list[Any] = [row for start in starts for row in tx.execute(_SAMPLE, (SAMPLE_CHARS, start))]

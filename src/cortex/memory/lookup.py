@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 
 from cortex.base import limits
-from cortex.base.ids import dashed, plain
+from cortex.base.ids import add_dashes, to_hex
 from cortex.base.quoting import abridge
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import change_order, fact_numbers, kept_sessions, pins
@@ -20,7 +20,7 @@ from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.staleness import Staleness
 from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
 from cortex.memory.time_view import TimeView
-from cortex.memory.unvouched import APART, unvouched_sql
+from cortex.memory.unvouched import APART, build_unvouched_sql
 from cortex.votes import tally
 
 OBJECTION_CHARS_MAX = 200
@@ -33,22 +33,22 @@ _SUMS = "v.verdict || ' ' || v.resolved || ' ' || v.sigma_e6 || ' ' || ifnull(v.
 STANDING = select_tally(_SUMS)
 # The objection of a tally aliased `v`, as JSON. Resolving a fact as true overrules earlier objections.
 OBJECTION = (
-    f"(SELECT json_array(c.agent, e.reason, v.counted_con - 1, {unvouched_sql('c.agent')}) FROM vote_current AS c"
+    f"(SELECT json_array(c.agent, e.reason, v.counted_con - 1, {build_unvouched_sql('c.agent')}) FROM vote_current AS c"
     " CROSS JOIN vote_ledger AS b ON b.id = c.leaf + 1 CROSS JOIN vote_reason AS e ON e.event_id = b.event_id"
     " WHERE c.fact = v.fact AND c.digest = v.digest AND c.vote < 0 AND c.counted AND (v.resolved <= 0 OR NOT EXISTS"
     " (SELECT 1 FROM vote_ledger AS s WHERE s.kind <> 'vote' AND s.kind = 'resolve' AND s.id > b.id"
-    f" AND s.event ->> '$.fact' = v.fact)) ORDER BY {unvouched_sql('c.agent')}, c.weight_e6 DESC, c.leaf DESC LIMIT 1)"
+    f" AND s.event ->> '$.fact' = v.fact)) ORDER BY {build_unvouched_sql('c.agent')}, c.weight_e6 DESC, c.leaf DESC LIMIT 1)"
 )
 # Tally and objection share one column, so that a fact without votes costs a single index lookup.
 _VOTES = select_tally(
     f"{_SUMS} || '|' || ifnull(iif(v.counted_con, {OBJECTION}, NULL), '')", f"{_SUMS} || '|' || ifnull(v.objection, '')"
 )
 _NOT_FALSE = f"ifnull({select_tally('v.resolved')}, 0) >= 0"
-# The verdict that readers see. This must match `tally.shown_verdict`.
+# The verdict that readers see. This must match `tally.get_effective_verdict`.
 _VERDICT = select_tally("iif(v.resolved, iif(v.resolved > 0, 'verified', 'disputed'), v.verdict)")
 
 # The FACT_FIELDS of a revision, in order.
-SAID = ", ".join(f"r.{name}" for name in FACT_FIELDS)
+FIELD_COLUMNS = ", ".join(f"r.{name}" for name in FACT_FIELDS)
 
 # The author of a fact's text. An agent that only ends a replaced fact does not become its author.
 _AUTHOR = (
@@ -56,10 +56,12 @@ _AUTHOR = (
     " ORDER BY same.number LIMIT 1))"
 )
 _BY_AGENT = f"instr(lower({_AUTHOR}) || '@', lower(:only_agent) || '@') = 1"
-COLUMNS = f"r.fact_id, p.name, {SAID}, r.recorded_at, r.retired_at, r.number, {_AUTHOR}, {pins.IS_PINNED}, {_VOTES}"
+COLUMNS = (
+    f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {_AUTHOR}, {pins.IS_PINNED}, {_VOTES}"
+)
 
 
-def columns(chars: int) -> str:
+def build_columns(chars: int) -> str:
     """Return COLUMNS with the content truncated to `chars`. Texts with a NUL are not, since substr stops there."""
     short = f"octet_length(r.content) <= {chars} OR instr(r.content, char(0))"
     return COLUMNS.replace("r.content", f"CASE WHEN {short} THEN r.content ELSE substr(r.content, 1, {chars}) END")
@@ -74,7 +76,7 @@ _decode_meta = msgspec.json.Decoder(dict[str, Any]).decode
 _ROW = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "pinned")
 
 
-def fact_of_row(row: tuple[Any, ...]) -> Fact:
+def decode_fact(row: tuple[Any, ...]) -> Fact:
     return Fact(**decode_row(row))
 
 
@@ -116,13 +118,13 @@ def read_nearby(tx: Tx, fact_ids: Iterable[str]) -> list[NearbyFact]:
 def get_revision(tx: Tx, row_id: int) -> Fact:
     row = tx.execute(f"SELECT {COLUMNS} {FROM} WHERE r.id = ?", (row_id,)).fetchone()
     assert row is not None, f"revision row {row_id}"
-    return fact_of_row(row)
+    return decode_fact(row)
 
 
 _ID_DIGITS = 32
-_WHOLE = "SELECT id, erased_at, project_id FROM fact WHERE id = :first"
+_BY_FULL_ID = "SELECT id, erased_at, project_id FROM fact WHERE id = :first"
 # Recent facts have no tail yet. Without INDEXED BY, SQLite would scan all facts for them.
-_PARTS = (
+_BY_PARTIAL_ID = (
     "SELECT id, erased_at, project_id FROM fact WHERE id >= :first AND id < :past UNION"
     " SELECT id, erased_at, project_id FROM fact_by_tail WHERE tail >= :tail AND tail < :past_tail UNION"
     " SELECT id, erased_at, project_id FROM fact INDEXED BY fact_recent"
@@ -136,17 +138,17 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False)
     Only accessible projects are searched. Raises Invalid for a malformed id, Conflict if several facts match, and
     NotFound if none does. A forgotten fact matches only if `forgotten` is true.
     """
-    digits = plain(fact_numbers.expand_number(tx, name.strip(), reach))
+    digits = to_hex(fact_numbers.expand_number(tx, name.strip(), reach))
     if not _HEX.fullmatch(digits) or len(digits) < limits.ID_PREFIX_CHARS_MIN:
         raise Invalid(
             f"{name[:60]!r} is not an id",
             f"pass an id, or at least its last {limits.ID_PREFIX_CHARS_MIN} hex digits, as shown by `cortex list`",
         )
-    first, backward = dashed(digits), digits[::-1]
-    within, bindings = reach.condition("name")
+    first, backward = add_dashes(digits), digits[::-1]
+    within, bindings = reach.to_sql("name")
     inside = f"WHERE project_id IN (SELECT id FROM project WHERE {within})" if reach.limited else ""
     rows: list[Any] = tx.execute(
-        f"SELECT id, erased_at FROM ({_WHOLE if len(digits) == _ID_DIGITS else _PARTS})"
+        f"SELECT id, erased_at FROM ({_BY_FULL_ID if len(digits) == _ID_DIGITS else _BY_PARTIAL_ID})"
         f" {inside} ORDER BY erased_at IS NOT NULL, id LIMIT 4",
         {**bindings, "first": first, "past": f"{first}g", "tail": backward, "past_tail": f"{backward}g",
          "ending": f"*{digits}"},
@@ -164,33 +166,33 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False)
     raise NotFound(f"no such fact: {name}", "`cortex list` and `cortex search` show ids")
 
 
-def current(tx: Tx, fact_id: str, known_at: str | None = None) -> Fact:
+def get_current(tx: Tx, fact_id: str, known_at: str | None = None) -> Fact:
     """Return the revision that was current at `known_at`. For None, return the newest, even if retracted."""
-    clause, bindings = ("1", {}) if known_at is None else TimeView(None, known_at).known("r")
+    clause, bindings = ("1", {}) if known_at is None else TimeView(None, known_at).build_known_sql("r")
     row = tx.execute(
         f"SELECT {COLUMNS} {FROM} WHERE r.fact_id = :id AND {clause} ORDER BY r.number DESC LIMIT 1",
         {**bindings, "id": fact_id},
     ).fetchone()
     if row is None:
         raise NotFound(f"fact {fact_id} had no current revision at {known_at}", "`cortex history` lists its revisions")
-    return fact_of_row(row)
+    return decode_fact(row)
 
 
-def history(tx: Tx, fact_id: str) -> list[Fact]:
+def read_history(tx: Tx, fact_id: str) -> list[Fact]:
     """Return every revision of a fact, oldest first, each with the agent that recorded it."""
     recorded = COLUMNS.replace(_AUTHOR, "r.actor")
     rows = tx.execute(f"SELECT {recorded} {FROM} WHERE r.fact_id = ? ORDER BY r.number", (fact_id,))
-    return [fact_of_row(row) for row in rows]
+    return [decode_fact(row) for row in rows]
 
 
-def facts_keyed_below(tx: Tx, project: str, prefix: str, view: TimeView) -> list[Fact]:
-    visible, bindings = view.condition()
+def list_by_key_prefix(tx: Tx, project: str, prefix: str, view: TimeView) -> list[Fact]:
+    visible, bindings = view.to_sql()
     rows = tx.execute(
         f"SELECT {COLUMNS} {FROM} WHERE r.project_id = (SELECT id FROM project WHERE name = :project)"
         f" AND r.key >= :prefix AND r.key < :past AND {visible} ORDER BY r.key, r.id",
         {**bindings, "project": project, "prefix": prefix, "past": prefix[:-1] + chr(ord(prefix[-1]) + 1)},
     )
-    return [fact_of_row(row) for row in rows]
+    return [decode_fact(row) for row in rows]
 
 
 class Filters(msgspec.Struct, frozen=True, kw_only=True):
@@ -219,7 +221,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     agent: str | None = None
     stale: Staleness | None = None
 
-    def dated(self, since: str | None, until: str | None) -> "Filters":
+    def with_dates(self, since: str | None, until: str | None) -> "Filters":
         """Return these filters, limited to facts whose `valid_from` is in an inclusive range."""
         return msgspec.structs.replace(self, since=since and str(since), until=until and str(until))
 
@@ -227,14 +229,14 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         """Return these filters with false facts hidden. Queries of the past (`known_at`) still show them."""
         return msgspec.structs.replace(self, hide_false=known_at is None)
 
-    def condition(self) -> tuple[str, dict[str, Any]]:
+    def to_sql(self) -> tuple[str, dict[str, Any]]:
         """Return an SQL condition on `r` and `p`, and its bindings. A fact needs all `tags` and one of the `types`."""
         parts = [*kept_sessions.CONDITIONS[self.sessions]]
         bindings: dict[str, Any] = {}
         if self.projects is not None:
             parts.append(f"p.name IN ({_bind_placeholders('project', self.projects, bindings)})")
         if self.reach.limited:
-            within, patterns = self.reach.condition("p.name")
+            within, patterns = self.reach.to_sql("p.name")
             parts.append(within)
             bindings |= patterns
         if self.types:
@@ -245,7 +247,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
             parts.append(f"{_VERDICT} IN ({_bind_placeholders('verdict', self.verdicts, bindings)})")
         if self.pinned:
             parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
-        parts += [*self._build_exclusions(bindings), *([self.stale.condition(bindings)] if self.stale else [])]
+        parts += [*self._build_exclusions(bindings), *([self.stale.to_sql(bindings)] if self.stale else [])]
         tests = {"key": "r.key =", "thread": "r.thread =", "since": "r.valid_from >=", "until": "r.valid_from <="}
         for name, test in tests.items():
             if (wanted := getattr(self, name)) is not None:
@@ -279,7 +281,7 @@ def _bind_placeholders(stem: str, values: Iterable[str], bindings: dict[str, Any
     return ", ".join(f":{name}" for name in _bind_values(stem, values, bindings))
 
 
-def ranked_facts(
+def list_ranked_facts(
     tx: Tx, filters: Filters, view: TimeView, *, ranks: Mapping[str, int], other: int, limit: int, chars: int
 ) -> list[Fact]:
     """Return facts ordered by the rank of their type, then most recently changed, truncated to `chars`.
@@ -296,13 +298,13 @@ def ranked_facts(
         chosen += [row_id for _, row_id in heapq.nlargest(limit - len(chosen), rows)]
         if len(chosen) == limit:
             break
-    read = f"SELECT {columns(chars)} {FROM} WHERE r.id = ?"
-    return [fact_of_row(row) for row_id in chosen for row in tx.execute(read, (row_id,))]
+    read = f"SELECT {build_columns(chars)} {FROM} WHERE r.id = ?"
+    return [decode_fact(row) for row_id in chosen for row in tx.execute(read, (row_id,))]
 
 
 def list_types(tx: Tx, filters: Filters) -> list[tuple[int, str]]:
     """Return a (project id, type) pair for every fact type that the filtered projects have or had."""
-    within, bindings = Filters(projects=filters.projects, reach=filters.reach).condition()
+    within, bindings = Filters(projects=filters.projects, reach=filters.reach).to_sql()
     # This takes one index seek per type, however many facts there are.
     rows: Any = tx.execute(
         "WITH RECURSIVE held (place, kind) AS ("
@@ -317,8 +319,8 @@ def list_types(tx: Tx, filters: Filters) -> list[tuple[int, str]]:
 
 def _list_latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str, limit: int) -> list[Any]:
     """Return the sort key and row id of the most recently changed facts of one type in one project."""
-    narrow, params = msgspec.structs.replace(filters, projects=None, reach=EVERYWHERE).condition()
-    visible, bindings = view.condition()
+    narrow, params = msgspec.structs.replace(filters, projects=None, reach=EVERYWHERE).to_sql()
+    visible, bindings = view.to_sql()
     within, named = "r.project_id = :place AND r.type = :kind", {"place": place, "kind": kind}
     source, order = "FROM revision AS r", "r.id"
     if change_order.is_merged(tx):
@@ -329,21 +331,21 @@ def _list_latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str
     ).fetchall()
 
 
-def all_facts(tx: Tx, filters: Filters, view: TimeView) -> Iterator[Fact]:
+def iter_facts(tx: Tx, filters: Filters, view: TimeView) -> Iterator[Fact]:
     """Yield all matching facts, least recently changed first."""
-    narrow, params = filters.condition()
-    visible, bindings = view.condition()
+    narrow, params = filters.to_sql()
+    visible, bindings = view.to_sql()
     source, order = (change_order.BY_REV, "r.rev") if change_order.is_merged(tx) else (FROM, "r.id")
     rows = tx.execute(
         f"SELECT {COLUMNS} {source} WHERE {narrow} AND {visible} ORDER BY {order}", {**params, **bindings}
     )
-    return (fact_of_row(row) for row in rows)
+    return (decode_fact(row) for row in rows)
 
 
 def count(tx: Tx, filters: Filters) -> int:
     """Count the current facts that match, whatever their valid time."""
-    narrow, params = filters.condition()
-    return integer(tx, f"SELECT count(*) {FROM} WHERE {narrow} AND r.retired_at IS NULL", params)
+    narrow, params = filters.to_sql()
+    return query_integer(tx, f"SELECT count(*) {FROM} WHERE {narrow} AND r.retired_at IS NULL", params)
 
 
 class Revision(msgspec.Struct, frozen=True):
@@ -359,30 +361,30 @@ class Revision(msgspec.Struct, frozen=True):
     apart: bool
 
 
-def revisions(tx: Tx, filters: Filters, view: TimeView, *, before: int, limit: int) -> Iterator[Revision]:
+def iter_revisions(tx: Tx, filters: Filters, view: TimeView, *, before: int, limit: int) -> Iterator[Revision]:
     """Yield current and retired revisions below the row `before`, newest first."""
-    narrow, params = filters.condition()
-    visible, bindings = view.condition()
+    narrow, params = filters.to_sql()
+    visible, bindings = view.to_sql()
     rows = tx.execute(
         f"SELECT r.id, {visible}, {APART}, {COLUMNS} {FROM}"
         f" WHERE {narrow} AND r.id < :before ORDER BY r.id DESC LIMIT :limit",
         {**params, **bindings, "before": before, "limit": limit},
     )
     return (
-        Revision(row[0], fact_of_row(row[3:]), holds=bool(row[1]), voted=row[-1] is not None, apart=bool(row[2]))
+        Revision(row[0], decode_fact(row[3:]), holds=bool(row[1]), voted=row[-1] is not None, apart=bool(row[2]))
         for row in rows
     )
 
 
-def row_of(tx: Tx, fact: Fact) -> int:
-    return integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
+def find_row_id(tx: Tx, fact: Fact) -> int:
+    return query_integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
 
 
 def find_neighbours(tx: Tx, fact: Fact, view: TimeView, distance: int) -> list[Fact]:
     """Return the turns up to `distance` positions before and after a fact in its thread, in order."""
     if fact.thread is None or fact.seq is None or distance == 0:
         return []
-    visible, bindings = view.condition()
+    visible, bindings = view.to_sql()
     if view.known_at is None:
         visible += f" AND {_NOT_FALSE}"
     wanted: Mapping[str, Any] = {
@@ -394,4 +396,4 @@ def find_neighbours(tx: Tx, fact: Fact, view: TimeView, distance: int) -> list[F
         f" AND r.fact_id <> :id AND {visible} ORDER BY r.seq, r.rev LIMIT {4 * limits.CONTEXT_MAX}",
         wanted,
     )
-    return [fact_of_row(row) for row in rows]
+    return [decode_fact(row) for row in rows]

@@ -12,12 +12,12 @@ clock. Marks by unvouched agents are ignored.
 
 from typing import TYPE_CHECKING
 
-from cortex.base.ids import dashed, plain
-from cortex.db.connect import Tx, value
+from cortex.base.ids import add_dashes, to_hex
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict
 from cortex.ledger import mark_entries
 from cortex.ledger.mark_entries import ENTRY_KIND, PREFIX
-from cortex.memory.unvouched import unvouched_sql
+from cortex.memory.unvouched import build_unvouched_sql
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _COUNTER = slice(16, 24)
 _COUNTER_MAX = 2**64 - 1
 # True if an entry aliased `m` is a mark by a vouched agent.
-COUNTS = f"m.kind = '{ENTRY_KIND}' AND NOT {unvouched_sql('m.actor')}"
+COUNTS = f"m.kind = '{ENTRY_KIND}' AND NOT {build_unvouched_sql('m.actor')}"
 
 
 def is_mark(kind: str, subject: str | None) -> bool:
@@ -33,12 +33,12 @@ def is_mark(kind: str, subject: str | None) -> bool:
 
 
 def read_fact_id(digest: bytes) -> str:
-    return dashed(digest[:16].hex())
+    return add_dashes(digest[:16].hex())
 
 
-def may_mark(tx: Tx, actor: str) -> bool:
+def can_mark(tx: Tx, actor: str) -> bool:
     """Check whether an agent is vouched for, so that its marks count."""
-    return not value(tx, f"SELECT {unvouched_sql(':actor')}", {"actor": actor})
+    return not query_value(tx, f"SELECT {build_unvouched_sql(':actor')}", {"actor": actor})
 
 
 def write_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, state: int) -> None:
@@ -48,24 +48,24 @@ def write_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str
 
 def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, project: str, state: int) -> None:
     """Write a mark under an explicit subject, for kinds of marks that have several subjects per fact."""
-    last = value(tx, "SELECT max(digest) FROM transactions WHERE subject = ?", (subject,))
+    last = query_value(tx, "SELECT max(digest) FROM transactions WHERE subject = ?", (subject,))
     # Entries of the same transaction are not in the table yet.
     digests = [last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)]
     counter = int.from_bytes(max(digests)[_COUNTER]) + 1
     if counter > _COUNTER_MAX:
         raise Conflict(f"cannot mark fact {fact_id}: another node wrote an invalid mark", "store the fact again")
-    digest = bytes.fromhex(plain(fact_id)) + counter.to_bytes(8) + state.to_bytes(8)
+    digest = bytes.fromhex(to_hex(fact_id)) + counter.to_bytes(8) + state.to_bytes(8)
     log.add(ENTRY_KIND, subject=subject, project=project, digest=digest)
 
 
 def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
     """Return the value of a fact's mark, including changes in the current transaction, or 0 if it has none."""
     subject = mark + fact_id[8:]
-    last = value(tx, f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {COUNTS}", (subject,))
+    last = query_value(tx, f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {COUNTS}", (subject,))
     return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])
 
 
-def is_marked_sql(mark: str) -> str:
+def build_is_marked_sql(mark: str) -> str:
     """Return SQL that tests whether a revision aliased `r` has this mark. It is free if no fact has one."""
     latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = '{mark}' || substr(r.fact_id, 9)"
     return (

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Generic, Literal, TypeVar
 from msgspec import Meta, Struct, structs
 
 from cortex.base.anchors import Anchor
-from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
+from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.votes.tally import Verdict
 
 # The number of similar facts that the response to a store request lists.
@@ -40,9 +40,9 @@ class FactFields(Struct, Generic[Tags, Data], frozen=True, kw_only=True):
 
 
 # Returns the FACT_FIELDS of a fact or request as a tuple.
-said_by = attrgetter(*FACT_FIELDS)
+get_fact_fields = attrgetter(*FACT_FIELDS)
 # The fields that views show as a name and a value if set. Others, such as `type`, have their own place in the layout.
-NAMED_FIELDS = tuple(name for name in fields_with("line", "number") if name != "type")
+NAMED_FIELDS = tuple(name for name in list_fields_of_type("line", "number") if name != "type")
 
 
 class Objection(Struct, frozen=True, kw_only=True):
@@ -198,7 +198,7 @@ class ForgetReceipt(Struct, frozen=True, kw_only=True):
 Receipt = ForgetReceipt
 
 
-def slot_notes(fact: Fact, before: str | None, now: str | None, format_id: Callable[[str], str]) -> list[str]:
+def describe_key_change(fact: Fact, before: str | None, now: str | None, format_id: Callable[[str], str]) -> list[str]:
     """Return notes on how a change affected the value of the fact's key. `format_id` formats the ids."""
     if now is None or (now == fact.id and before in {None, now}):
         return []
@@ -210,13 +210,13 @@ def slot_notes(fact: Fact, before: str | None, now: str | None, format_id: Calla
     return [note] if before == fact.id else []
 
 
-def written_fact(
+def make_written_fact(
     fact: Fact, personal: tuple[str, ...], *, slot_before: str | None, slot_now: str | None
 ) -> WrittenFact:
     return WrittenFact(**structs.asdict(fact), personal=list(personal), slot_before=slot_before, slot_now=slot_now)
 
 
-def stored_fact(
+def make_stored_fact(
     fact: Fact,
     *,
     duplicate: bool,

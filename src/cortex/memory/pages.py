@@ -56,11 +56,11 @@ def read_page(
     A position is a row id, or a `rev` in a merged database. The page ends at `limit` facts or PAGE_BYTES_MAX. `accepts`
     is an extra filter that SQL cannot express.
     """
-    narrow, params = filters.condition()
-    visible, bindings = view.condition()
+    narrow, params = filters.to_sql()
+    visible, bindings = view.to_sql()
     source, position = lookup.FROM, "r.id"
     if change_order.is_merged(tx) if before is None else isinstance(before, str):
-        within, names = lookup.Filters(projects=filters.projects, key=filters.key, thread=filters.thread).condition()
+        within, names = lookup.Filters(projects=filters.projects, key=filters.key, thread=filters.thread).to_sql()
         source, position = change_order.choose_source(tx, within, names), "r.rev"
     below = "" if before is None else f"AND {position} < :before"
     rows: Any = tx.execute(
@@ -71,7 +71,7 @@ def read_page(
     page: list[tuple[int | str, Fact]] = []
     size = 0
     for row in rows:
-        fact = lookup.fact_of_row(row[1:])
+        fact = lookup.decode_fact(row[1:])
         if accepts is not None and not accepts(fact):
             continue
         if len(page) == limit or size >= limits.PAGE_BYTES_MAX:

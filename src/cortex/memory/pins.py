@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import PIN, PIN_EXPORT_KEY
 from cortex.memory import marks
 from cortex.memory.model import Fact
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
 # True if a revision aliased `r` is the current revision of a pinned fact.
-IS_PINNED = f"(r.retired_at IS NULL AND {marks.is_marked_sql(PIN)})"
+IS_PINNED = f"(r.retired_at IS NULL AND {marks.build_is_marked_sql(PIN)})"
 # The ids of the pinned facts of all projects, including those that were ended, retracted or forgotten since.
 PINNED_IDS = marks.select_marked_sql(PIN)
 
@@ -45,7 +45,7 @@ def set_pinned(tx: Tx, log: "LogAppender", fact_id: str, project: str, *, pinned
 
 def add_pin(tx: Tx, log: "LogAppender", fact_id: str, project: str) -> None:
     """Pin a fact as part of another change. Does nothing if the author is unvouched."""
-    if marks.may_mark(tx, log.actor):
+    if marks.can_mark(tx, log.actor):
         set_pinned(tx, log, fact_id, project, pinned=True)
 
 
@@ -57,7 +57,7 @@ def pass_pin(tx: Tx, log: "LogAppender", old_id: str, new_id: str, project: str)
 
 def pass_pin_by_key(tx: Tx, log: "LogAppender", new_id: str, project: str) -> None:
     """Pin a new fact with a key if the key's previous value is pinned."""
-    if (previous := value(tx, _PREVIOUS_VALUE, (new_id,))) is not None:
+    if (previous := query_value(tx, _PREVIOUS_VALUE, (new_id,))) is not None:
         pass_pin(tx, log, str(previous), new_id, project)
 
 

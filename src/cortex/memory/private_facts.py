@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from itertools import zip_longest
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import arranging, ranks
@@ -11,9 +11,9 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.settings.project_detection import USER
 
 
-def keeps_user(tx: Tx) -> bool:
+def has_private_user_project(tx: Tx) -> bool:
     """Check whether the project `user` is in this private database. Shared `user` facts are then other people's."""
-    return value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
+    return query_value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
 
 
 def set_keeps_user(tx: Tx, *, keeps: bool) -> None:

@@ -30,7 +30,7 @@ class ProjectAccess:
         """Check whether a project name is accessible. The project need not exist."""
         return self.patterns is None or match_globs(map(to_glob, self.patterns), project)
 
-    def condition(self, column: str) -> tuple[str, dict[str, Any]]:
+    def to_sql(self, column: str) -> tuple[str, dict[str, Any]]:
         """Return an SQL condition that is true if `column` names an accessible project, and its bindings."""
         if self.patterns is None:
             return "1", {}

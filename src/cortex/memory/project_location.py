@@ -9,11 +9,11 @@ import apsw
 import msgspec
 from msgspec import Struct
 
-from cortex.db.connect import Tx, connect, value
+from cortex.db.connect import Tx, connect, query_value
 from cortex.errors import CortexError
 from cortex.memory import projects
 from cortex.memory.project_access import ProjectAccess
-from cortex.settings import Settings, default_project, known_folders
+from cortex.settings import Settings, get_default_project, known_folders
 from cortex.settings.known_folders import KnownFolder
 from cortex.settings.project_detection import Checkout
 
@@ -46,7 +46,7 @@ def locate_project(settings: Settings, folder: Path, tx: Tx | None = None) -> Pr
     """
     checkout = known_folders.find_checkout(folder) if settings.project is None else None
     if checkout is None:
-        return ProjectLocation(default_project(settings, folder))
+        return ProjectLocation(get_default_project(settings, folder))
     if settings.url is not None:
         entry = known_folders.record_checkout(settings, checkout)
         return ProjectLocation(checkout.project, elsewhere=entry.former if entry else ())
@@ -69,7 +69,7 @@ class RenameWatcher:
     def __init__(self, settings: Settings, folder: Path) -> None:
         self._settings = settings
         self._folder = folder
-        self._record = known_folders.record_path(settings)
+        self._record = known_folders.locate_record(settings)
         self._seen = self._read_stamp()
         self._next_check = 0.0
 
@@ -87,7 +87,7 @@ class RenameWatcher:
             return name  # the next call tries again
         self._seen = stamp
         # The rename may belong to another folder that had this name earlier.
-        return present if present != name and present == default_project(self._settings, self._folder) else name
+        return present if present != name and present == get_default_project(self._settings, self._folder) else name
 
     def _read_stamp(self) -> tuple[int, int, int] | None:
         try:
@@ -115,7 +115,7 @@ def _locate(tx: Tx, settings: Settings, checkout: Checkout) -> ProjectLocation:
 def _is_name_of_a_folder(settings: Settings, name: str) -> bool:
     """Check whether another known folder, such as a second clone, still has this project name."""
     paths = (entry.path for entry in known_folders.list_folders(settings) if entry.project == name)
-    return any(os.path.lexists(path) and default_project(settings, path) == name for path in paths)
+    return any(os.path.lexists(path) and get_default_project(settings, path) == name for path in paths)
 
 
 def _can_rename_safely(tx: Tx, checkout: Checkout, entry: KnownFolder, old: str) -> bool:
@@ -127,7 +127,9 @@ def _can_rename_safely(tx: Tx, checkout: Checkout, entry: KnownFolder, old: str)
     if checkout.git_dir.name != ".git":
         return False
     # Users of API keys may have clones on other machines that still use the old remote's name.
-    is_shared = value(tx, "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL") is not None
+    is_shared = (
+        query_value(tx, "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL") is not None
+    )
     return "/" not in old or not is_shared
 
 
@@ -142,7 +144,7 @@ def _guess_names(tx: Tx, settings: Settings, checkout: Checkout) -> list[str]:
     """Guess which projects hold the facts of a folder with no recorded former names. Guesses are only reported."""
     # Another clone of the same remote may have renamed the project.
     names = [projects.follow_renames(tx, checkout.project)] if "/" in checkout.project else []
-    if checkout.cloned_from() is None:
+    if checkout.read_clone_url() is None:
         # A folder that was moved to another disk or machine has a new identity.
         same_name = (entry for entry in known_folders.list_folders(settings) if entry.path.name == checkout.root.name)
         names += [checkout.name_without_remote, *(e.project for e in same_name if not os.path.lexists(e.path))]

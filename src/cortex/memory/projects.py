@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.memory.project_access import ProjectAccess
 
@@ -17,14 +17,14 @@ IN_USE = "EXISTS (SELECT 1 FROM revision WHERE project_id = p.id)"
 
 
 def find_number(tx: Tx, name: str) -> int | None:
-    project_id = value(tx, "SELECT id FROM project WHERE name = ?", (name,))
+    project_id = query_value(tx, "SELECT id FROM project WHERE name = ?", (name,))
     assert project_id is None or isinstance(project_id, int)
     return project_id
 
 
 def has_facts(tx: Tx, name: str) -> bool:
     """Check whether a project has any facts, including retracted ones."""
-    return value(tx, "SELECT 1 FROM revision WHERE project_id = ? LIMIT 1", (find_number(tx, name),)) is not None
+    return query_value(tx, "SELECT 1 FROM revision WHERE project_id = ? LIMIT 1", (find_number(tx, name),)) is not None
 
 
 def keep_with_facts(tx: Tx, names: Iterable[str]) -> tuple[str, ...]:
@@ -63,7 +63,7 @@ def find_numbers(tx: Tx, names: tuple[str, ...] | None, reach: ProjectAccess) ->
     If `names` is None, return the ids of all accessible projects, or None if access is unlimited.
     """
     if names is None and reach.limited:
-        within, bindings = reach.condition("name")
+        within, bindings = reach.to_sql("name")
         rows: Any = tx.execute(f"SELECT id FROM project WHERE {within} ORDER BY id", bindings)
         return tuple(project_id for (project_id,) in rows)
     if names is None:

@@ -71,7 +71,7 @@ def find_successor(tx: Tx, fact: Fact, reach: ProjectAccess) -> Fact | None:
     candidates.pop(fact.id, None)
     # If a chain was imported into another project of the same database, it continues with the copies.
     best = min(candidates, key=lambda one: (candidates[one] != fact.project, one != link, one), default=None)
-    return None if best is None else lookup.current(tx, best)
+    return None if best is None else lookup.get_current(tx, best)
 
 
 def _map_accessible(tx: Tx, query: str, bindings: dict[str, str], reach: ProjectAccess) -> dict[str, str]:
@@ -95,18 +95,18 @@ def find_private_successor(tx: Tx, shared_id: str) -> str | None:
     return rows[0][0] if rows else None
 
 
-def list_naming(tx: Tx, fact: Fact) -> list[Fact]:
+def list_possible_predecessors(tx: Tx, fact: Fact) -> list[Fact]:
     """Return the ended facts whose replacement link may refer to this fact, most recently ended first."""
     origin = (fact.meta or {}).get("imported")
     origin_id = str(origin.get("id")) if isinstance(origin, dict) else fact.id
     rows: list[Any] = tx.execute(_ENDED, (fact.id[-ENDING_DIGITS:], origin_id)).fetchall()
-    return [lookup.current(tx, fact_id) for (fact_id,) in rows]
+    return [lookup.get_current(tx, fact_id) for (fact_id,) in rows]
 
 
 def list_predecessors(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[Fact]:
     return [
         old
-        for old in list_naming(tx, fact)
+        for old in list_possible_predecessors(tx, fact)
         if reach.includes(old.project) and (successor := find_successor(tx, old, reach)) and successor.id == fact.id
     ]
 

@@ -5,12 +5,12 @@ from typing import Any
 from cortex.db.connect import Tx
 from cortex.memory import lookup
 from cortex.memory.model import SlotValue
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 
 
-def values(tx: Tx, project: str, key: str, known_at: str | None = None) -> list[SlotValue]:
+def list_values(tx: Tx, project: str, key: str, known_at: str | None = None) -> list[SlotValue]:
     """Return a key's values in time order. Each ends when the next begins, or at its own `valid_until`."""
-    known, bindings = TimeView(None, known_at).known("r")
+    known, bindings = TimeView(None, known_at).build_known_sql("r")
     rows: list[Any] = tx.execute(
         f"SELECT r.fact_id, r.content, r.number, r.valid_from, r.valid_until {lookup.FROM} WHERE p.name = :project "
         f"AND r.key = :key AND {known} ORDER BY r.valid_from, r.rev, r.fact_id",
@@ -25,12 +25,12 @@ def values(tx: Tx, project: str, key: str, known_at: str | None = None) -> list[
     return spans
 
 
-def current(tx: Tx, project: str, key: str | None, now: str, known_at: str | None = None) -> str | None:
+def find_current_id(tx: Tx, project: str, key: str | None, now: str, known_at: str | None = None) -> str | None:
     """Return the id of a key's value now or at `known_at`: the latest fact to start, unless it has ended."""
     if key is None:
         return None
-    known, bindings = TimeView(None, known_at).known("r")
-    now = known_at or effective_now(tx, now)
+    known, bindings = TimeView(None, known_at).build_known_sql("r")
+    now = known_at or compute_effective_now(tx, now)
     row: Any = tx.execute(
         "SELECT r.fact_id, r.valid_until FROM revision AS r WHERE r.project_id = (SELECT id FROM project WHERE name ="
         f" :project) AND r.key = :key AND {known} AND r.valid_from <= :now"

@@ -13,7 +13,7 @@ class Staleness(msgspec.Struct, frozen=True):
     outdated_ids: frozenset[str]
     recorded_by: str
 
-    def condition(self, bindings: dict[str, Any]) -> str:
+    def to_sql(self, bindings: dict[str, Any]) -> str:
         """Return an SQL condition on a revision aliased `r`, and add its values to `bindings`."""
         bindings |= {"outdated_ids": msgspec.json.encode(self.outdated_ids).decode(), "recorded_by": self.recorded_by}
         return (

@@ -48,11 +48,11 @@ class TimeView(Struct, frozen=True):
     known_at: str | None = None
     before: tuple[int, int] | LogSizes | None = None
 
-    def condition(self) -> tuple[str, dict[str, Any]]:
-        known, bindings = self.known("r")
+    def to_sql(self) -> tuple[str, dict[str, Any]]:
+        known, bindings = self.build_known_sql("r")
         if self.as_of is None:
             return known, bindings
-        later_known, _ = self.known("later")
+        later_known, _ = self.build_known_sql("later")
         slot = (
             "(r.key IS NULL OR NOT EXISTS (SELECT 1 FROM revision AS later WHERE later.project_id = r.project_id "
             f"AND later.key = r.key AND {later_known} AND later.valid_from <= :as_of "
@@ -61,7 +61,7 @@ class TimeView(Struct, frozen=True):
         valid = "r.valid_from <= :as_of AND (r.valid_until IS NULL OR r.valid_until > :as_of)"
         return f"{known} AND {valid} AND {slot}", {**bindings, "as_of": self.as_of}
 
-    def known(self, alias: str) -> tuple[str, dict[str, Any]]:
+    def build_known_sql(self, alias: str) -> tuple[str, dict[str, Any]]:
         """Return SQL for the revisions that were current at `known_at` and within the snapshot `before`."""
         recorded, ended = [], [f"{alias}.retired_at IS NULL"]
         bindings: dict[str, Any] = {}
@@ -86,7 +86,7 @@ class TimeView(Struct, frozen=True):
         return " AND ".join([*recorded, f"({' OR '.join(ended)})"]), bindings
 
 
-def effective_now(tx: Tx, now: str) -> str:
+def compute_effective_now(tx: Tx, now: str) -> str:
     """Return the time that reads treat as now: the wall clock, or the last ledger entry if that is slightly ahead.
 
     A clock that stepped back, or a process or node that is slightly ahead, must not hide a newly stored fact.

@@ -12,12 +12,12 @@ from cortex.memory.model import Fact
 from cortex.memory.tally_sql import select_tally
 
 
-def unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
+def find_unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
     revisions = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
     return frozenset(str(fact_id) for (fact_id,) in tx.execute(_AMONG, (revisions,)))
 
 
-def unvouched_sql(name: str) -> str:
+def build_unvouched_sql(name: str) -> str:
     """Return SQL that tests whether the SQL expression `name` is an unvouched agent."""
     # Agent names are case-insensitive. The level "untrusted" is ignored if it only results from a first vote for which
     # Cortex created the key. It counts if the agent brought its own key or the admin key lowered the level. The
@@ -38,7 +38,7 @@ _WROTE = (
     " WHERE w.fact_id = r.fact_id AND w.number <= r.number AND w.number > ifnull("
     "(SELECT o.number FROM revision AS o WHERE o.fact_id = r.fact_id AND o.number < r.number AND o.content <> r.content"
     " ORDER BY o.number DESC LIMIT 1), 0)"
-    f" AND (w.content, w.type, w.key) IS NOT (b.content, b.type, b.key) AND {unvouched_sql('w.actor')})"
+    f" AND (w.content, w.type, w.key) IS NOT (b.content, b.type, b.key) AND {build_unvouched_sql('w.actor')})"
 )
 # True if votes on this revision or a person's resolution vouch for it. Its unvouched author's vote does not count.
 _VOUCHED = select_tally(
@@ -46,7 +46,7 @@ _VOUCHED = select_tally(
     " WHEN v.verdict IN ('verified', 'disputed') THEN v.verdict = 'verified' ELSE v.vouched_sum > 0 END"
 )
 # True if a briefing sets a revision aliased `r` apart. Most facts have one revision, which is the fast path.
-APART = f"(iif(r.number = 1, {unvouched_sql('r.actor')}, {_WROTE}) AND {_VOUCHED} IS NOT 1)"
+APART = f"(iif(r.number = 1, {build_unvouched_sql('r.actor')}, {_WROTE}) AND {_VOUCHED} IS NOT 1)"
 _AMONG = (
     "SELECT r.fact_id FROM json_each(?) AS j CROSS JOIN revision AS r"
     f" ON r.fact_id = j.value ->> 0 AND r.number = j.value ->> 1 WHERE {APART}"

@@ -20,7 +20,7 @@ def check_sane(at: str) -> None:
 
 def check_ahead(at: str, now: str, what: str) -> None:
     """Raise ClockAhead if a timestamp signed on another machine is too far ahead of the local clock."""
-    if times.micros(at) - times.micros(now) > _AHEAD_MICROS:
+    if times.to_micros(at) - times.to_micros(now) > _AHEAD_MICROS:
         raise ClockAhead(
             f"the {what} is dated in the future: {at}, but the time here is {now}",
             f"correct the clock of the machine that signed it; it may be at most {CLOCK_AHEAD_SECONDS} seconds ahead",

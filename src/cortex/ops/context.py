@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from msgspec import Struct
 
 from cortex.base import ids, times
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.request_base import Request
 from cortex.base.system import random_bytes
 from cortex.db.database import Database
@@ -110,7 +110,7 @@ class PrivateHandle:
         """Check whether facts of the project `user` are stored in the private database."""
         from cortex.memory import private_facts  # imported late: most stores do not need it
 
-        return self.exists() and await (await self.open()).database.read(private_facts.keeps_user)
+        return self.exists() and await (await self.open()).database.read(private_facts.has_private_user_project)
 
     def version(self) -> int | None:
         """Return a number that changes whenever the private database does, or None if it is not open."""
@@ -153,7 +153,7 @@ class Context:
     resource_guard: ResourceGuard | None = None
     # Receives findings. Without a webhook, they are only logged.
     alerts: Alerts = field(default_factory=Alerts)
-    progress: Progress = silent
+    progress: Progress = ignore_progress
     # Receives the lines that an operation streams. None if the interface cannot stream.
     emit: Callable[[bytes], None] | None = None
     # Maps the local path of an uploaded file to its name on the caller's machine.
@@ -190,8 +190,8 @@ class Context:
 
     def new_id(self) -> str:
         """Return a new UUIDv7."""
-        return ids.uuid7(times.micros(self.now()))
+        return ids.uuid7(times.to_micros(self.now()))
 
     def new_salt(self) -> bytes:
         """Return 16 random bytes, which prevent guessing a text from its digest."""
-        return random_bytes.random_block()
+        return random_bytes.take_random_block()

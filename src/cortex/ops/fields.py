@@ -12,9 +12,9 @@ from cortex.base import limits
 from cortex.base.request_base import Deadline, Instant, LastInstant
 from cortex.base.system import files
 from cortex.errors import Forbidden, Invalid, TooLarge
-from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
+from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.memory.lookup import Filters
-from cortex.memory.model import said_by
+from cortex.memory.model import get_fact_fields
 from cortex.memory.time_view import TimeView
 from cortex.ops.context import Context
 from cortex.settings import project_detection
@@ -101,7 +101,7 @@ KeyPath = Annotated[str, Meta(min_length=1, max_length=4096, extra={"file": "pri
 Cursor = Annotated[str, Meta(description="The `next` value of the previous page.", max_length=limits.CURSOR_CHARS_MAX)]
 
 
-def path_of(text: str) -> Path:
+def parse_path(text: str) -> Path:
     """Convert a string to a path. Raises Invalid if it is not valid Unicode, and Unavailable if it is inaccessible."""
     try:
         text.encode()
@@ -221,7 +221,7 @@ def check_bytes(name: str, text: str, max_bytes: int) -> None:
         raise TooLarge(f"{name} is too long: {size} bytes", f"at most {max_bytes} are accepted")
 
 
-def meta_text(meta: dict[str, Any] | None) -> str | None:
+def encode_meta(meta: dict[str, Any] | None) -> str | None:
     """Encode `meta` as JSON for storage. Raises Invalid for NaN, infinity or deep nesting."""
     if meta is None:
         return None
@@ -239,16 +239,16 @@ def encode_tags(tags: list[str]) -> str:
     return msgspec.json.encode(list(dict.fromkeys(tags))).decode() if tags else "[]"
 
 
-_TIMES = fields_with("time")
+_TIMES = list_fields_of_type("time")
 
 
 def as_stored(fact: Any) -> dict[str, Any]:
     """Return the FACT_FIELDS of a request or fact in their stored form."""
-    values = dict(zip(FACT_FIELDS, said_by(fact)))  # noqa: B905  # `said_by` returns one value per field
+    values = dict(zip(FACT_FIELDS, get_fact_fields(fact)))  # noqa: B905  # `get_fact_fields` returns one value per field
     for name in _TIMES:
         if (time := values[name]) is not None:
             values[name] = str(time)
-    values["tags"], values["meta"] = encode_tags(values["tags"]), meta_text(values["meta"])
+    values["tags"], values["meta"] = encode_tags(values["tags"]), encode_meta(values["meta"])
     return values
 
 

@@ -32,7 +32,7 @@ def file_fields(request: type[Request[Any]]) -> tuple[FileField, ...]:
     return tuple(FileField(name, use) for name, use in uses if use is not None)
 
 
-def paths_in(value: object) -> list[str]:
+def list_paths(value: object) -> list[str]:
     """Return the paths in a field's value."""
     if isinstance(value, str):
         return [value]

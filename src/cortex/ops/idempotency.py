@@ -19,7 +19,7 @@ from msgspec import Struct, structs
 
 from cortex.base import ids, times
 from cortex.base.request_base import encode_as_typed
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Invalid, KeyReused
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup
@@ -67,7 +67,7 @@ class KeyedFactsStored(Command[list[StoredFact]], frozen=True, kw_only=True):
         """Return the fact to store with its derived id, or the response if that fact already exists."""
         fact_id = ids.uuid8(f"{self.key} {number}")
         while (row := tx.execute("SELECT erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()) is not None:
-            since: Any = value(tx, "SELECT min(ts) FROM transactions WHERE subject = ?", (fact_id,))
+            since: Any = query_value(tx, "SELECT min(ts) FROM transactions WHERE subject = ?", (fact_id,))
             if since is not None and since <= self.expired_at:
                 fact_id = ids.uuid8(f"{self.key} {fact_id}")
                 continue
@@ -76,7 +76,7 @@ class KeyedFactsStored(Command[list[StoredFact]], frozen=True, kw_only=True):
                     "this request was already processed, and its fact has since been forgotten",
                     "use a new Idempotency-Key",
                 )
-            same = [fact for fact in lookup.history(tx, fact_id) if fact.content == new.content]
+            same = [fact for fact in lookup.read_history(tx, fact_id) if fact.content == new.content]
             if not same:
                 raise KeyReused("this Idempotency-Key was used for another request", "use a new one for each request")
             return StoredFact(**structs.asdict(same[-1]), duplicate=True)
@@ -284,7 +284,7 @@ def _find_earlier(tx: Tx, claim: RequestKey) -> _EarlierRequest | None:
 
 
 def _compute_cutoff(claim: RequestKey) -> str:
-    return times.canonical(times.parse(claim.at) - timedelta(seconds=REPEAT_SECONDS))
+    return times.to_stored(times.parse(claim.at) - timedelta(seconds=REPEAT_SECONDS))
 
 
 def _write_claim(tx: Tx, claim: RequestKey, answer: bytes | None) -> bool:
@@ -307,7 +307,7 @@ def _write_claim(tx: Tx, claim: RequestKey, answer: bytes | None) -> bool:
 
 def _make_room(tx: Tx, claim: RequestKey) -> int:
     """Delete up to two expired claims for each new one. Return the highest claim id."""
-    max_id = value(tx, "SELECT max(id) FROM repeat")
+    max_id = query_value(tx, "SELECT max(id) FROM repeat")
     newest = max_id if isinstance(max_id, int) else 0
     oldest: list[Any] = tx.execute("SELECT id, at FROM repeat ORDER BY id LIMIT 2").fetchall()
     expired = [number for number, at in oldest if at <= _compute_cutoff(claim) or number <= newest - REPEATS_MAX]

@@ -26,7 +26,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         permit(ctx.caller.grant, operation)
         if ctx.resource_guard is not None:
             ctx.resource_guard.check(heavy=operation.heavy, growing=operation.growing)
-        with tracing.span(operation.name):
+        with tracing.start_span(operation.name):
             checked = validate(operation, request, decoded=decoded)
             await consistency.catch_up_if_needed(ctx, operation, checked)
             answer = await _route(ctx, operation, checked)
@@ -77,7 +77,7 @@ def permit(grant: Permissions, operation: Operation) -> None:
         )
 
 
-def permitted(grant: Permissions, operation: Operation) -> bool:
+def is_permitted(grant: Permissions, operation: Operation) -> bool:
     try:
         permit(grant, operation)
     except Forbidden:

@@ -8,7 +8,7 @@ from typing import ClassVar, Generic, Literal, Protocol, TypeVar, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Order
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.ledger import attribution, chain, checkpoint_signing
@@ -139,7 +139,7 @@ class Journal(ClusterOrder, Protocol):
 
 
 def read_ordering(tx: Tx) -> Ordering:
-    return cast("Ordering", value(tx, _ORDERING) or "local")
+    return cast("Ordering", query_value(tx, _ORDERING) or "local")
 
 
 def list_unformed_members(tx: Tx) -> dict[str, bool]:
@@ -227,7 +227,7 @@ class LocalJournal:
             raise NeedsClusterOrder
         if proposal.command.events:
             clock_check.check_sane(proposal.command.at)
-        log, last = votes_log.get_log(tx), votes_signing.checkpoint_state(tx)
+        log, last = votes_log.get_log(tx), votes_signing.read_checkpoint_state(tx)
         if log is not None:
             check_log_is_ours(log, last, self._key, proposal.command.events)
         log, applied = proposal.command.apply(tx, log)
@@ -246,7 +246,7 @@ class LocalJournal:
     def _open_ledger_writer(self, tx: Tx) -> Iterator["_LedgerWriter"]:
         end = _LedgerWriter(tx, self._key, hub_state.read_limits(tx, self._settings))
         yield end
-        end.keep(leaves=self._settings.checkpoint_leaves, seconds=self._settings.checkpoint_seconds)
+        end.finish(leaves=self._settings.checkpoint_leaves, seconds=self._settings.checkpoint_seconds)
 
 
 class _LedgerWriter:
@@ -286,7 +286,7 @@ class _LedgerWriter:
                 (self._added if entry.kind == "fact" else self._altered).add(entry.project)
         return result
 
-    def keep(self, *, leaves: int, seconds: int) -> None:
+    def finish(self, *, leaves: int, seconds: int) -> None:
         """Flush the entries of all commands, update the change versions, and sign a checkpoint if one is due."""
         if self._log is None:
             return

@@ -45,7 +45,7 @@ def schema_custom(kind: type) -> dict[str, Any]:
     raise NotImplementedError(f"{kind} has no schema")
 
 
-def json_pattern(pattern: str) -> str:
+def to_json_pattern(pattern: str) -> str:
     """Convert a Python regular expression to JSON Schema's ECMAScript dialect, which has other string anchors."""
     return pattern.replace(r"\A", "^").replace(r"\Z", "$")
 

@@ -55,8 +55,8 @@ async def route_request(
 
 async def _read_keeps_user(private: Context) -> bool:
     """Read `keeps_user` without a thread switch if possible, because nearly every request needs it."""
-    keeps = private.database.try_read_now(private_facts.keeps_user)
-    return await private.database.read(private_facts.keeps_user) if keeps is None else keeps
+    keeps = private.database.try_read_now(private_facts.has_private_user_project)
+    return await private.database.read(private_facts.has_private_user_project) if keeps is None else keeps
 
 
 def _get_fact_id(request: Any) -> str | None:
@@ -200,12 +200,12 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("writing", "remove_many")),
     **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _wrap_forget(_defer("writing", "remove_many"))),
     **dict.fromkeys(("fact.show", "fact.history"), _defer("replacing", "show")),
-    **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _route_by_id),
+    **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.render_history", "ledger.prove"), _route_by_id),
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
     ),
     **dict.fromkeys(("transfer.documents", "transfer.end_documents"), _route_by_project),
-    **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),
+    **dict.fromkeys(("memory.relate", "graph.render_entities", "graph.show", "graph.render_path"), _route_by_project),
     **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _route_by_project),
     **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _route_by_project),
 }

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct
 
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.request_base import Request
 from cortex.errors import CortexError
 
@@ -61,7 +61,7 @@ class Syncing(Protocol):
         `ctx` is a Context and `operation` an Operation. Both types depend on this module, so it cannot import them.
         """
 
-    async def sync_now(self, progress: Progress = silent) -> dict[str, RoundResult | CortexError]:
+    async def sync_now(self, progress: Progress = ignore_progress) -> dict[str, RoundResult | CortexError]:
         """Run a round with every peer."""
 
     async def ask_peers(self, message: "SyncMessage") -> dict[str, "SyncMessage | CortexError"]:
@@ -70,7 +70,7 @@ class Syncing(Protocol):
     async def confirm_changes(self) -> Confirmations:
         """Send this node's changes now, waiting a few seconds at most."""
 
-    def peer_states(self) -> list[PeerState]:
+    def list_peer_states(self) -> list[PeerState]:
         """Return the outcome of the last round with each peer."""
 
     def wake(self, name: str | None = None) -> None:
@@ -129,7 +129,7 @@ class SyncHandle:
             await asyncio.sleep(IDLE_CHECK_SECONDS)
             self.current_loop()
 
-    async def sync_now(self, progress: Progress = silent) -> dict[str, RoundResult | CortexError]:
+    async def sync_now(self, progress: Progress = ignore_progress) -> dict[str, RoundResult | CortexError]:
         """Run a round with every peer, and return the outcomes by peer."""
         return {} if self._loop is None else await self._loop.sync_now(progress)
 
@@ -142,7 +142,7 @@ class SyncHandle:
         return Confirmations() if self._loop is None else await self._loop.confirm_changes()
 
     def peer_states(self) -> list[PeerState]:
-        return [] if self._loop is None else self._loop.peer_states()
+        return [] if self._loop is None else self._loop.list_peer_states()
 
     def close(self) -> None:
         """Stop the loop permanently."""

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import inspect
 
 from cortex.base import times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.ops.operation import Operation
 from cortex.settings import value_types
@@ -178,11 +178,11 @@ def _format_value(value: object) -> str:
         return "an object"
     if value is None or isinstance(value, bool):
         return msgspec.json.encode(value).decode()
-    return value_types.shown(value)
+    return value_types.describe_value(value)
 
 
 def _format_count(count: int, part: str) -> str:
-    return counted(count, part, "entries" if part == "entry" else None)
+    return format_count(count, part, "entries" if part == "entry" else None)
 
 
 # Patterns for msgspec's messages, without the trailing path.

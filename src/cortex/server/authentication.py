@@ -7,7 +7,7 @@ from functools import lru_cache
 from pathlib import Path
 from urllib.parse import unquote
 
-from cortex.app import App, actor_name
+from cortex.app import App, sanitize_actor_name
 from cortex.errors import Invalid, Unauthenticated
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
@@ -42,13 +42,13 @@ class Authenticator:
         secret = _read_bearer_token(headers)
         return _OWNER if self._is_owner_secret(secret) else self._keys.admit(secret, allow_stale=allow_stale)
 
-    def known(self, headers: Headers) -> ApiKeyAccess | None:
+    def recheck(self, headers: Headers) -> ApiKeyAccess | None:
         """Return the key's current caller, or None if the key is no longer valid. The rate limit is not charged.
 
         Raises Unauthenticated if the request has no key, and Unavailable if the key cannot be checked.
         """
         secret = _read_bearer_token(headers)
-        return _OWNER if self._is_owner_secret(secret) else self._keys.known(secret)
+        return _OWNER if self._is_owner_secret(secret) else self._keys.find_access(secret)
 
     def readmit(self, hashed: bytes) -> ApiKeyAccess:
         """Authenticate a dashboard session by its API key's digest. Raises Unauthenticated or RateLimited."""
@@ -56,9 +56,9 @@ class Authenticator:
 
     async def close(self) -> None:
         """Finish recording the last use of API keys."""
-        await self._keys.settle()
+        await self._keys.flush_usage()
 
-    def context(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Context:
+    def build_context(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Context:
         """Build the operation context for this caller. Raises Invalid or Forbidden for unacceptable headers."""
         if (project := self._app.current_context().caller.project) != self._own_project:
             self._own_project = project
@@ -73,9 +73,9 @@ class Authenticator:
                 return replace(context, caller=replace(context.caller, folder=folder))
         return context
 
-    def caller(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Caller:
+    def build_caller(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Caller:
         """Build the caller from an API key and headers. Raises Invalid or Forbidden for unacceptable headers."""
-        return self.context(admitted, headers, face).caller
+        return self.build_context(admitted, headers, face).caller
 
     def _is_owner_secret(self, secret: str) -> bool:
         return secrets.compare_digest(secret.encode(), self.own_secret.encode())
@@ -85,9 +85,9 @@ class Authenticator:
 
     def _create_caller(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Caller:
         grant = admitted.grant
-        if agent and actor_name(agent) != agent:
+        if agent and sanitize_actor_name(agent) != agent:
             raise Invalid(f"invalid agent name {agent[:60]!r}", "use only letters, digits, dots, dashes, '_' and '@'")
-        default_actor = self._app.context.caller.actor if admitted is _OWNER else actor_name(admitted.name)
+        default_actor = self._app.context.caller.actor if admitted is _OWNER else sanitize_actor_name(admitted.name)
         grant.check_agent(agent or grant.agent or default_actor)
         return Caller(
             actor=grant.agent or agent or default_actor,

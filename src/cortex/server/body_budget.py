@@ -25,7 +25,7 @@ class BodyBudget:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self.forget()
+        self.release()
 
     def add(self, part: bytes) -> None:
         """Buffer one more chunk. Raises Unavailable if the body is large and the budget is used up."""
@@ -47,7 +47,7 @@ class BodyBudget:
         self._parts.clear()
         return body
 
-    def forget(self) -> None:
+    def release(self) -> None:
         BodyBudget._all_bytes -= self.size
         self.size = 0
 

@@ -45,7 +45,7 @@ async def warm_cache(app: App) -> int:
 
 async def save_top_questions(app: App) -> None:
     """Save the most frequent queries for the next start, unless a fact has been forgotten since they were collected."""
-    secret, often = app.context.answers.most_asked(ASKED_OFTEN_MAX)
+    secret, often = app.context.answers.list_top_requests(ASKED_OFTEN_MAX)
     texts = [text for text in map(_encode_request, often) if len(text) <= ASKED_BYTES_MAX]
     if not texts or not app.context.database.writable:
         return

@@ -38,7 +38,7 @@ async def become_member(settings: Settings, listening: socket.socket) -> None:
         return
     gc.enable()  # it was disabled for start-up speed, but this wait is unbounded
     with closing(await asyncio.to_thread(open_app, settings, face="cli", create=True)) as app:
-        async with serve_in_background(_refuse_client, listening.dup(), tls.ssl_context(settings)):
+        async with serve_in_background(_refuse_client, listening.dup(), tls.load_ssl_context(settings)):
             await _FormingNode(app.context, peers).run()
 
 
@@ -93,11 +93,11 @@ class _FormingNode:
         try:
             question = await read_body(Request(scope, receive).stream(), JOIN_BYTES_MAX, "the request")
             votes = await self._ctx.database.read(tables.count_vote_entries)
-            response = Response(self._peers.answer_question(question, self._id, votes, None))
+            response = Response(self._peers.answer_challenge(question, self._id, votes, None))
         except ClientDisconnect:
             return
         except CortexError as error:
-            response = problems.response(scope, error)
+            response = problems.build_response(scope, error)
         await response(scope, receive, send)
 
     def _log_once(self, error: CortexError) -> None:
@@ -108,5 +108,7 @@ class _FormingNode:
 
 async def _refuse_client(scope: Scope, receive: Receive, send: Send) -> None:
     waiting = Unavailable("this node is waiting to join its cluster", "see its log for the reason", 1_000)
-    response = JSONResponse({"status": "ok"}) if scope["path"] == "/health/live" else problems.response(scope, waiting)
+    response = (
+        JSONResponse({"status": "ok"}) if scope["path"] == "/health/live" else problems.build_response(scope, waiting)
+    )
     await response(scope, receive, send)

@@ -21,7 +21,7 @@ FOR_MODEL = "cortex-for-model"
 _FORWARDED = {"forwarded", "x-forwarded-for", "x-real-ip", "via"}
 
 
-def headers_of(raw: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
+def decode_headers(raw: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
     """Convert ASGI headers to a dict. If a header is repeated, the last value wins."""
     return {name.decode("latin-1"): value.decode("latin-1") for name, value in raw}
 

@@ -107,7 +107,7 @@ async def _refuse(scope: Scope, receive: Receive, send: Send, error: Invalid | F
     if scope["type"] == "websocket":
         await send({"type": "websocket.close", "code": 1008, "reason": error.message[:100]})
         return
-    await problems.response(scope, error)(scope, receive, send)
+    await problems.build_response(scope, error)(scope, receive, send)
 
 
 async def _answer_preflight(headers: dict[bytes, bytes], send: Send) -> None:

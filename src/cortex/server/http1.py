@@ -64,7 +64,7 @@ class Connection(HttpToolsProtocol):
             if len(self.headers) > 2 * limits.HTTP_HEADERS_MAX:
                 self._refuse()
 
-    def overdue(self, now: float, *, crowded: bool) -> bool:
+    def is_overdue(self, now: float, *, crowded: bool) -> bool:
         """Check whether the client is too slow to send its request or to read the response.
 
         If the server is `crowded`, idle clients time out sooner to make room for others.
@@ -137,7 +137,7 @@ def _make_overloaded_app(site: Any) -> Any:
             await site(scope, receive, send)
             return
         full = Unavailable("too many clients are connected", "try again", retry_after_ms=1_000)
-        refusal = problems.response(scope, full)
+        refusal = problems.build_response(scope, full)
         refusal.headers["connection"] = "close"
         # This bypasses the observing middleware, so count the 503 here.
         metrics.REQUESTS.labels("none", request_info(scope).method, "503").inc()

@@ -134,7 +134,7 @@ class _MemberSite:
         except ClientDisconnect:
             return
         except CortexError as error:
-            await problems.response(scope, error)(scope, receive, send)
+            await problems.build_response(scope, error)(scope, receive, send)
             return
         if isinstance(answer, bytes):
             headers = {"content-encoding": "deflate"} if scope["path"] == "/v1/sync" else {}

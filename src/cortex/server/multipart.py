@@ -108,7 +108,9 @@ class MultipartWriter:
         self._boundary = secrets.token_hex(16)
         self.content_type = f"multipart/{kind}; boundary={self._boundary}"
 
-    def head(self, name: str, filename: str | None = None, *, kind: str = "application/octet-stream") -> bytes:
+    def build_part_header(
+        self, name: str, filename: str | None = None, *, kind: str = "application/octet-stream"
+    ) -> bytes:
         """Return the boundary and headers that precede a part's content."""
         file = "" if filename is None else f'; filename="{quote(filename, safe="")}"'
         about = f'Content-Disposition: form-data; name="{quote(name, safe="/")}"{file}\r\nContent-Type: {kind}'

@@ -45,7 +45,7 @@ def digest_behaviour(settings: Settings) -> str:
     return hashlib.sha256(msgspec.json.encode(deciding)).hexdigest()
 
 
-def local_url(url: str) -> str:
+def to_local_url(url: str) -> str:
     return url.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:")
 
 

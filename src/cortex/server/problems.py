@@ -39,7 +39,7 @@ class CorruptUpload(Corrupt):
     status = 422
 
 
-def status_of(error: CortexError) -> int:
+def get_http_status(error: CortexError) -> int:
     if isinstance(error, HttpError | CorruptUpload):
         return error.status
     return by_kind(STATUSES, type(error))
@@ -49,7 +49,7 @@ def encode_problem(error: CortexError, status: int | None = None) -> bytes:
     problem: dict[str, object] = {
         "type": f"urn:cortex:error:{error.kind}",
         "title": error.kind.replace("_", " "),
-        "status": status or status_of(error),
+        "status": status or get_http_status(error),
         "detail": error.message,
         "kind": error.kind,
         "hint": error.hint,
@@ -59,7 +59,7 @@ def encode_problem(error: CortexError, status: int | None = None) -> bytes:
     return msgspec.json.encode(problem)
 
 
-def advice_headers(error: CortexError) -> dict[str, str]:
+def build_error_headers(error: CortexError) -> dict[str, str]:
     headers = {}
     if isinstance(error, Unauthenticated):
         headers["www-authenticate"] = 'Bearer realm="cortex"'
@@ -71,10 +71,10 @@ def advice_headers(error: CortexError) -> dict[str, str]:
     return headers
 
 
-def response(scope: Scope, error: CortexError, status: int | None = None) -> Response:
+def build_response(scope: Scope, error: CortexError, status: int | None = None) -> Response:
     """Build the error response, and record the error kind for the log. `status` overrides the usual one."""
     request_info(scope).error = error.kind
-    headers = {"cache-control": "no-store", "x-content-type-options": "nosniff", **advice_headers(error)}
+    headers = {"cache-control": "no-store", "x-content-type-options": "nosniff", **build_error_headers(error)}
     if isinstance(error, HttpError):
         headers |= {name.replace("_", "-"): value for name, value in error.headers.items()}
-    return Response(encode_problem(error, status), status or status_of(error), headers, MEDIA_TYPE)
+    return Response(encode_problem(error, status), status or get_http_status(error), headers, MEDIA_TYPE)

@@ -45,7 +45,7 @@ def listen(host: str, port: int, *, dual_stack: bool = False) -> socket.socket:
         raise Unavailable(f"cannot listen on {host}:{port} ({error})", "pass another host or port") from None
 
 
-def url_of(listening: socket.socket, *, tls: bool) -> str:
+def get_socket_url(listening: socket.socket, *, tls: bool) -> str:
     host, port = listening.getsockname()[:2]
     shown = f"[{host}]" if ":" in host else host
     return f"{'https' if tls else 'http'}://{shown}:{port}"
@@ -64,7 +64,7 @@ async def serve(
     `ending` is called first at shutdown, to close streams that would never finish. `more` sockets share the connection
     limit.
     """
-    secure = tls.ssl_context(settings)
+    secure = tls.load_ssl_context(settings)
     _raise_file_limit(settings.serve_connections + OTHER_FILES)
     config = make_config(
         site,
@@ -106,7 +106,7 @@ class BoundedServer(uvicorn.Server):
             connections, limit = list(self.server_state.connections), self.config.limit_concurrency
             crowded = limit is not None and len(connections) >= limit
             for connection in connections:
-                if isinstance(connection, Connection | Socket) and connection.overdue(now, crowded=crowded):
+                if isinstance(connection, Connection | Socket) and connection.is_overdue(now, crowded=crowded):
                     connection.transport.abort()
         return await super().on_tick(counter)
 

@@ -10,7 +10,7 @@ from cortex.errors import Invalid
 from cortex.settings import Settings
 
 
-def ssl_context(settings: Settings) -> ssl.SSLContext | None:
+def load_ssl_context(settings: Settings) -> ssl.SSLContext | None:
     """Build a TLS context from the configured certificate and key, or return None if neither is set.
 
     Raises Invalid if a file is missing or malformed, the key is accessible to all users, or the two do not match.

@@ -28,25 +28,25 @@ class Socket(WebSocketsSansIOProtocol):
         try:
             self._arriving.count(len(data))
         except Unavailable as error:
-            self._arriving.forget()
+            self._arriving.release()
             self.conn.fail(_LATER, str(error))
             self.transport.write(b"".join(self.conn.data_to_send()))
             self.transport.close()
             return
         super().data_received(data)
         if not self.frames and not self.conn.reader.buffer:
-            self._arriving.forget()  # no partial message is buffered, for example after a ping
+            self._arriving.release()  # no partial message is buffered, for example after a ping
 
     def send_receive_event_to_app(self) -> None:
         """Deliver a complete message and release its budget, since the application reads it immediately."""
         super().send_receive_event_to_app()
-        self._arriving.forget()
+        self._arriving.release()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._arriving.forget()
+        self._arriving.release()
         super().connection_lost(exc)
 
-    def overdue(self, now: float, *, crowded: bool) -> bool:
+    def is_overdue(self, now: float, *, crowded: bool) -> bool:
         """Check whether a large incoming message has stalled for too long."""
         progress = self._arriving.size // limits.HTTP_PACE_BYTES
         if progress != self._progress:

@@ -56,7 +56,7 @@ def serve(
             timeout_graceful_shutdown=limits.HTTP_STOP_SECONDS,
         )
         with server.listen(host, port, dual_stack=True) as listening:
-            target = f"{server.url_of(listening, tls=False)} {signer.vkey}"
+            target = f"{server.get_socket_url(listening, tls=False)} {signer.vkey}"
             # `asyncio.run` waits for its threads, so a write in progress finishes before the state is closed.
             asyncio.run(server.MainServer(config, lambda: ready(target)).serve([listening]))
 
@@ -75,7 +75,7 @@ class _WitnessConnection(Connection):
         self._waiting_since = time.monotonic()
         super().on_response_complete()
 
-    def overdue(self, now: float, *, crowded: bool) -> bool:
+    def is_overdue(self, now: float, *, crowded: bool) -> bool:
         is_late = not self._is_answering() and now - self._waiting_since > WITNESS_REQUEST_SECONDS
         return is_late or now - self._opened_at > WITNESS_CONNECTION_SECONDS
 
@@ -112,7 +112,9 @@ class _WitnessSite:
 
     async def _answer(self, request: Request) -> Reply:
         if request.method == "POST":
-            return await asyncio.to_thread(protocol.answer, await request.body(), self.state, self.logs, self.signer)
+            return await asyncio.to_thread(
+                protocol.handle_add_checkpoint, await request.body(), self.state, self.logs, self.signer
+            )
         if request.scope["path"] in {"/", "/vkey"}:
             return Reply(HTTPStatus.OK, f"{self.signer.vkey}\n")
         if match := _MONITOR_PATH.fullmatch(request.scope["path"]):

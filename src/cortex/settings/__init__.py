@@ -1,6 +1,6 @@
 """The frozen `Settings`, read from files, environment and flags, and detection of a folder's project."""
 
-from cortex.settings.settings import CONFIG_FILE, REPOSITORY_FILE, Loaded, default_project, home, load, resolve
+from cortex.settings.settings import CONFIG_FILE, REPOSITORY_FILE, Loaded, get_default_project, home, load, resolve
 from cortex.settings.table import ENVIRONMENT_PREFIX, SETTINGS, Setting, Settings
 
 __all__ = [
@@ -11,7 +11,7 @@ __all__ = [
     "Loaded",
     "Setting",
     "Settings",
-    "default_project",
+    "get_default_project",
     "home",
     "load",
     "resolve",

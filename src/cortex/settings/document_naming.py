@@ -32,14 +32,14 @@ class NamingContext(Struct, frozen=True, kw_only=True):
     whose: str
 
 
-def naming_context(folder: Path, project: str, *, shared: bool) -> NamingContext:
+def build_naming_context(folder: Path, project: str, *, shared: bool) -> NamingContext:
     """Return the context for `project` in `folder`. In a `shared` memory, home paths get an owner prefix."""
     home, folder = (
-        project_detection.resolve_path(project_detection.user_home() or Path("/")),
+        project_detection.resolve_path(project_detection.find_user_home() or Path("/")),
         project_detection.resolve_path(folder),
     )
-    root = project_detection.repository_root(folder, home=home) or folder
-    person = "@".join(_NOT_PLAIN.sub("-", name) for name in (machine.user_name(), machine.machine_name()))
+    root = project_detection.find_repository_root(folder, home=home) or folder
+    person = "@".join(_NOT_PLAIN.sub("-", name) for name in (machine.get_user_name(), machine.get_machine_name()))
     return NamingContext(
         folder=folder,
         root=None if root in (home, Path(root.anchor)) else root,
@@ -50,27 +50,27 @@ def naming_context(folder: Path, project: str, *, shared: bool) -> NamingContext
     )
 
 
-def document_name(path: Path, context: NamingContext) -> str:
+def name_document(path: Path, context: NamingContext) -> str:
     """Return a file's document name, which is the same from any working directory. Two READMEs get two names."""
     path = project_detection.resolve_path(path)
-    return folder_prefixes(path.parent, context)[0] + escape_name(path.name)
+    return list_folder_prefixes(path.parent, context)[0] + escape_name(path.name)
 
 
-def folder_prefixes(folder: Path, here: NamingContext) -> list[str]:
+def list_folder_prefixes(folder: Path, context: NamingContext) -> list[str]:
     """Return the name prefix for the files in a resolved folder, followed by the prefixes of earlier versions.
 
     Earlier versions named a file outside repositories after the folder from which it was imported.
     """
-    root = project_detection.repository_root(folder, home=here.home)
+    root = project_detection.find_repository_root(folder, home=context.home)
     if root is not None:
-        return [project_prefix(root, here) + _format_relative_path(root, folder)]
-    if here.home.parent != here.home and folder.is_relative_to(here.home):
-        prefixes = [f"{here.whose}~/{_format_relative_path(here.home, folder)}"]
+        return [get_project_prefix(root, context) + _format_relative_path(root, folder)]
+    if context.home.parent != context.home and folder.is_relative_to(context.home):
+        prefixes = [f"{context.whose}~/{_format_relative_path(context.home, folder)}"]
     else:
-        prefixes = [f"{here.whose}{escape_name(folder.as_posix()).rstrip('/')}/"]
+        prefixes = [f"{context.whose}{escape_name(folder.as_posix()).rstrip('/')}/"]
     for above in (folder, *folder.parents):
-        if above not in (here.home, above.parent) and here.project != project_detection.USER:
-            project = project_prefix(above, here)
+        if above not in (context.home, above.parent) and context.project != project_detection.USER:
+            project = get_project_prefix(above, context)
             prefixes.insert(len(prefixes) if project else 0, project + _format_relative_path(above, folder))
     return prefixes
 
@@ -91,6 +91,6 @@ def _format_relative_path(root: Path, folder: Path) -> str:
     return "".join(f"{escape_name(part)}/" for part in folder.relative_to(root).parts)
 
 
-def project_prefix(root: Path, context: NamingContext) -> str:
+def get_project_prefix(root: Path, context: NamingContext) -> str:
     root_project = context.own if root == context.root else project_detection.detect(root, home=context.home)
     return "" if root_project == context.project else f"{root_project}:"

@@ -43,13 +43,13 @@ class KnownFolder(Struct, frozen=True):
 
 def find_checkout(folder: Path) -> Checkout | None:
     """Return the checkout that contains a folder, or None for the home folder and the file system's root."""
-    return project_detection.find_checkout(folder, home=project_detection.user_home() or Path("/"))
+    return project_detection.find_checkout(folder, home=project_detection.find_user_home() or Path("/"))
 
 
 def list_folders(settings: Settings) -> list[KnownFolder]:
     """Return the recorded folders. A missing or damaged file gives none, and fills again as folders are used."""
     try:
-        return _decode(files.read_start(record_path(settings), KNOWN_FOLDERS_BYTES_MAX))
+        return _decode(files.read_start(locate_record(settings), KNOWN_FOLDERS_BYTES_MAX))
     except OSError:
         return []
 
@@ -61,7 +61,7 @@ def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | Non
         return None
     known = {entry.identity: entry for entry in list_folders(settings)}
     before = known.get(identity)
-    if before is None and (plain := identify_folder(checkout.root)) in known and checkout.cloned_from() is None:
+    if before is None and (plain := identify_folder(checkout.root)) in known and checkout.read_clone_url() is None:
         before = known[plain]  # `git init` in a folder that was used before
     names = () if before is None else (before.project, *before.former)
     former = tuple(name for name in names if name != checkout.project)[:FORMER_NAMES_MAX]
@@ -98,7 +98,7 @@ def describe_former_names(project: str, former: Sequence[str]) -> str | None:
     )
 
 
-def record_path(settings: Settings) -> Path:
+def locate_record(settings: Settings) -> Path:
     if settings.url is not None:
         return settings.home / "remote.folders"
     return settings.db.with_name(f"{settings.db.name}.folders")
@@ -113,14 +113,14 @@ def _decode(data: bytes) -> list[KnownFolder]:
 
 def _save(settings: Settings, entry: KnownFolder, *, replaces: KnownFolder) -> None:
     """Write an entry. A read-only or busy file must not fail the command: the next use writes it."""
-    path = record_path(settings)
+    path = locate_record(settings)
     with suppress(OSError, Unavailable):
         path.parent.mkdir(mode=0o700, exist_ok=True)
         lock = os.open(path.with_name(f"{path.name}.lock"), os.O_RDWR | os.O_CREAT, 0o600)
-        with os.fdopen(lock, "rb"), file_lock.locked(lock, path, seconds=RECORD_LOCK_SECONDS):
+        with os.fdopen(lock, "rb"), file_lock.hold_lock(lock, path, seconds=RECORD_LOCK_SECONDS):
             replaced = {entry.identity, replaces.identity}
             others = [other for other in list_folders(settings) if other.identity not in replaced]
             if len(others) >= KNOWN_FOLDERS_MAX:
                 # Drop the oldest entry, preferring one whose folder was deleted.
                 others.remove(next((other for other in others if not os.path.lexists(other.path)), others[0]))
-            files.replace_whole(path, msgspec.json.encode([*others, entry]))
+            files.replace_atomically(path, msgspec.json.encode([*others, entry]))

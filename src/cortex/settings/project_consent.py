@@ -123,7 +123,7 @@ def _query(settings: Settings, sql: str, *values: str) -> bool:
 
 
 def _locate_record(settings: Settings) -> Path:
-    return known_folders.record_path(settings).with_suffix(".consents")
+    return known_folders.locate_record(settings).with_suffix(".consents")
 
 
 def _list_consents(settings: Settings) -> list[ProjectConsent]:
@@ -152,5 +152,5 @@ def _update(settings: Settings, change: Callable[[list[ProjectConsent]], list[Pr
     path = _locate_record(settings)
     path.parent.mkdir(mode=0o700, exist_ok=True)
     lock = os.open(path.with_name(f"{path.name}.lock"), os.O_RDWR | os.O_CREAT, 0o600)
-    with os.fdopen(lock, "rb"), file_lock.locked(lock, path, seconds=CONSENT_LOCK_SECONDS):
-        files.replace_whole(path, msgspec.json.encode(change(_list_consents(settings))[-CONSENTS_MAX:]))
+    with os.fdopen(lock, "rb"), file_lock.hold_lock(lock, path, seconds=CONSENT_LOCK_SECONDS):
+        files.replace_atomically(path, msgspec.json.encode(change(_list_consents(settings))[-CONSENTS_MAX:]))

@@ -48,7 +48,7 @@ class Checkout(Struct, frozen=True):
     def name_without_remote(self) -> str:
         return _name_after_folder(self.root)
 
-    def cloned_from(self) -> str | None:
+    def read_clone_url(self) -> str | None:
         try:
             log = files.read_start(self.git_dir / "logs" / "HEAD", GIT_POINTER_BYTES_MAX) if self.git_dir else b""
         except OSError:
@@ -57,7 +57,7 @@ class Checkout(Struct, frozen=True):
         return cloned[1].decode("utf-8", "replace") if cloned else None
 
 
-def user_home(environ: Mapping[str, str] = ENVIRON) -> Path | None:
+def find_user_home(environ: Mapping[str, str] = ENVIRON) -> Path | None:
     value = environ.get("USERPROFILE" if os.name == "nt" else "HOME", "")
     if value and Path(value).is_absolute():
         return Path(value)
@@ -113,7 +113,7 @@ def find_checkout(cwd: Path, *, home: Path) -> Checkout | None:
     )
 
 
-def remote_owner(root: Path) -> str | None:
+def read_remote_owner(root: Path) -> str | None:
     """Return the lowercase owner in the remote of the repository at `root`, or None without a remote."""
     _, common = _find_repository(root, root.parent)
     name = None if common is None else _name_after_remote(common)
@@ -127,7 +127,7 @@ def locate_remote(checkout: Checkout) -> str | None:
         if checkout.git_dir
         else None
     )
-    if url is None or (name := remote_name(url, checkout.root)) is None:
+    if url is None or (name := parse_remote_name(url, checkout.root)) is None:
         return None
     if _is_local(url):
         return str(_find_naming_folder(resolve_path(checkout.root / url.removeprefix("file://"))))
@@ -135,7 +135,7 @@ def locate_remote(checkout: Checkout) -> str | None:
     return f"{authority.rpartition('@')[2].partition(':')[0].lower()}/{name}"
 
 
-def earlier_names(cwd: Path, *, home: Path) -> list[str]:
+def list_earlier_names(cwd: Path, *, home: Path) -> list[str]:
     """Return the names that `detect` may have given a folder before its repository got its current remote.
 
     These are the name from the URL that it was cloned from, and the name without a remote.
@@ -143,12 +143,12 @@ def earlier_names(cwd: Path, *, home: Path) -> list[str]:
     checkout = find_checkout(cwd, home=home)
     if checkout is None or checkout.git_dir is None:
         return []
-    url = checkout.cloned_from()
-    name = remote_name(url, checkout.root) if url else None
+    url = checkout.read_clone_url()
+    name = parse_remote_name(url, checkout.root) if url else None
     return [*([name] if name else []), checkout.name_without_remote]
 
 
-def repository_root(folder: Path, *, home: Path) -> Path | None:
+def find_repository_root(folder: Path, *, home: Path) -> Path | None:
     """Return the nearest folder upward that contains `.git`.
 
     The home folder and the file system's root never count. A repository there, such as for dotfiles, is not the project
@@ -160,7 +160,7 @@ def repository_root(folder: Path, *, home: Path) -> Path | None:
     return None
 
 
-def worktrees(root: Path) -> list[Path]:
+def list_worktrees(root: Path) -> list[Path]:
     _, common = _find_repository(root, root.parent)
     if common is None:
         return []
@@ -170,7 +170,7 @@ def worktrees(root: Path) -> list[Path]:
     return [tree for marker in (*first, *others) if (tree := resolve_path(marker.parent)) != root and _is_folder(tree)]
 
 
-def remote_name(url: str, base: Path) -> str | None:
+def parse_remote_name(url: str, base: Path) -> str | None:
     """Return `owner/repo` (with any groups between) from a git remote's URL, or None if it has only one level.
 
     Relative paths start at `base`. The result never contains part of a user name or password: everything up to the last
@@ -295,7 +295,7 @@ def _follow_pointer(file: Path, prefix: str) -> Path | None:
 
 def _name_after_remote(common: Path) -> str | None:
     url = _find_remote_url(_read_text(common / "config", GIT_CONFIG_BYTES_MAX) or "")
-    return remote_name(url, _find_naming_folder(common)) if url else None
+    return parse_remote_name(url, _find_naming_folder(common)) if url else None
 
 
 def _find_remote_url(config: str) -> str | None:

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from msgspec import Struct
 
-from cortex.base.system.invocation import ENVIRON, current_folder, make_absolute
+from cortex.base.system.invocation import ENVIRON, get_current_folder, make_absolute
 from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.settings import placeholders, project_detection, toml_file, value_types
 from cortex.settings.table import ENVIRONMENT_PREFIX, SETTINGS, Setting, Settings
@@ -61,7 +61,7 @@ def resolve(
     overrides it. Raises Forbidden if a repository's file names another folder's project, unless the user `consents` now
     or has done so before.
     """
-    folder, user_home = _resolve_working_folder(cwd), project_detection.user_home(environ)
+    folder, user_home = _resolve_working_folder(cwd), project_detection.find_user_home(environ)
     from_environment = _from_environment(environ, folder, user_home, _list_set_variables(environ))
     from_flags = _from_flags(flags, environ, folder, user_home, written)
     home, home_origin = (from_environment | from_flags).get("home") or (_get_default_home(user_home), "default")
@@ -113,15 +113,15 @@ def _check_consent(settings: Settings, folder: Path, named_by: tuple[Path, Path]
     project_consent.require_consent(settings, *named_by)
 
 
-def default_project(settings: Settings, cwd: Path | None) -> str:
+def get_default_project(settings: Settings, cwd: Path | None) -> str:
     return settings.project or project_detection.detect(
-        cwd or current_folder(), home=project_detection.user_home() or Path("/")
+        cwd or get_current_folder(), home=project_detection.find_user_home() or Path("/")
     )
 
 
 def home(environ: Mapping[str, str] = ENVIRON) -> Path:
     """Return the Cortex home from the environment alone, so that it is known even if other settings are invalid."""
-    folder, user_home = _resolve_working_folder(None), project_detection.user_home(environ)
+    folder, user_home = _resolve_working_folder(None), project_detection.find_user_home(environ)
     values = _from_environment(environ, folder, user_home, [_BY_NAME["home"]])
     path = values["home"][0] if values else _get_default_home(user_home)
     assert isinstance(path, Path), "the home setting is a path"
@@ -149,7 +149,7 @@ def _parse_value(setting: Setting, raw: RawSetting) -> tuple[Value, str]:
     except (Invalid, TooLarge) as error:
         raise type(error)(f"{raw.origin}: {setting.name}: {error.message}", error.hint) from None
     if value is None:
-        shown = "not valid" if setting.secret and raw.value else value_types.shown(raw.value)
+        shown = "not valid" if setting.secret and raw.value else value_types.describe_value(raw.value)
         raise Invalid(f"{raw.origin}: {setting.name} is {shown}", f"use {setting.kind.accepts}")
     return value, raw.origin
 
@@ -170,7 +170,7 @@ def _find_cache_folder(environ: Mapping[str, str], user_home: Path | None) -> Pa
 
 def _resolve_working_folder(cwd: Path | None) -> Path:
     try:
-        return current_folder() if cwd is None else make_absolute(cwd)
+        return get_current_folder() if cwd is None else make_absolute(cwd)
     except OSError:
         raise Unavailable("the working directory no longer exists", "change to a folder that exists") from None
 
@@ -263,7 +263,7 @@ def _find_repository_file(start: Path, user_home: Path | None) -> tuple[Path, Pa
     Without a repository, only the working directory itself is searched.
     """
     start = project_detection.resolve_path(start)
-    root = project_detection.repository_root(start, home=user_home or Path(start.anchor)) or start
+    root = project_detection.find_repository_root(start, home=user_home or Path(start.anchor)) or start
     folders = (folder for folder in (start, *start.parents) if folder.is_relative_to(root))
     return next(((f / REPOSITORY_FILE, root) for f in folders if os.path.lexists(f / REPOSITORY_FILE)), None)
 
@@ -274,8 +274,8 @@ def _from_file(
     max_bytes = SETTINGS_FILE_BYTES_MAX if within is None else REPOSITORY_SETTINGS_BYTES_MAX
     text = toml_file.read(file, max_bytes)
     values: ResolvedValues = {}
-    for key, value in toml_file.flat(toml_file.parsed(text, file), _TABLES):
-        origin = f"{file}{toml_file.line_of(key, text)}"
+    for key, value in toml_file.flatten(toml_file.parse(text, file), _TABLES):
+        origin = f"{file}{toml_file.describe_line(key, text)}"
         setting = _BY_KEY.get(key)
         if key == "home":
             raise Invalid(f"{origin}: 'home' cannot be set in a file", "set CORTEX_HOME")

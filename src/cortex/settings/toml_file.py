@@ -33,7 +33,7 @@ def read(file: Path, max_bytes: int) -> str:
         raise Invalid(f"{file}, line {line}: not UTF-8", "save the file as UTF-8") from None
 
 
-def parsed(text: str, file: Path) -> dict[str, object]:
+def parse(text: str, file: Path) -> dict[str, object]:
     """Parse a text. Raises Invalid with the line number if it is not TOML."""
     if not text:
         return {}
@@ -50,7 +50,7 @@ def parsed(text: str, file: Path) -> dict[str, object]:
         raise Invalid(f"{file}{line}: invalid TOML: {reason}", "fix that line") from None
 
 
-def flat(document: dict[str, object], tables: Container[str]) -> list[tuple[str, object]]:
+def flatten(document: dict[str, object], tables: Container[str]) -> list[tuple[str, object]]:
     """Return the document's dotted keys and their values. Only the tables in `tables` are expanded."""
     pairs: list[tuple[str, object]] = []
     for key, value in document.items():
@@ -59,7 +59,7 @@ def flat(document: dict[str, object], tables: Container[str]) -> list[tuple[str,
     return pairs
 
 
-def line_of(key: str, text: str) -> str:
+def describe_line(key: str, text: str) -> str:
     """Return `, line N` for a key, or "" if the text has multi-line strings, whose lines may look like keys."""
     if '"""' in text or "'''" in text:
         return ""

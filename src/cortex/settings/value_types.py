@@ -85,7 +85,7 @@ class SettingType(Struct, frozen=True):
     read: Callable[[RawSetting], Value]
 
 
-def shown(value: object) -> str:
+def describe_value(value: object) -> str:
     """Describe a value briefly for an error message. `repr` fails on deep tables and huge numbers."""
     if isinstance(value, dict | list | tuple):
         return "a table" if isinstance(value, dict) else "a list"
@@ -146,7 +146,7 @@ def _read_project(raw: RawSetting) -> Value:
             f"a repository cannot use the project {project_detection.USER!r}", "give the repository its own name"
         )
     owner, _, rest = name.partition("/")
-    if raw.within is not None and rest and owner.lower() != project_detection.remote_owner(raw.within):
+    if raw.within is not None and rest and owner.lower() != project_detection.read_remote_owner(raw.within):
         # Otherwise cloned code could expose another project's facts to any agent that works in it.
         raise Invalid(
             f"the owner {owner!r} in {name!r} does not match the repository's remote",

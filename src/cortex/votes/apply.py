@@ -52,7 +52,7 @@ class Applied:
 def start(tx: Tx, signed: Signed, at: str, *, append: Append = logs.append) -> Applied:
     event = signed.event
     assert isinstance(event, Genesis), "a log begins with its genesis"
-    if logs.state(tx) is not None:
+    if logs.read_state(tx) is not None:
         raise Conflict("this database already has a votes log", "a database can have only one")
     admin = bytes.fromhex(event.key)
     log = logs.create_log(tx, event.log, event.vkey, admin, policy.encode(event.policy))
@@ -98,7 +98,7 @@ def _find_existing(tx: Tx, log: Log, signed: Signed, exact: bool) -> Applied | N
     ts, prev, hashed = row[13], row[16], row[17]
     data = logs.encode_row(row, log.origin)
     if exact:
-        reencoded = logs.leaf_bytes(
+        reencoded = logs.encode_leaf(
             events.encode(event), number - 1, signed.kind, prev, b"".join(signed.sigs), ts, weight
         )
         same = reencoded == data
@@ -114,16 +114,16 @@ def _find_existing(tx: Tx, log: Log, signed: Signed, exact: bool) -> Applied | N
 
 def _check_time(log: Log, ts: str) -> None:
     if logs.is_clock_jump(log, ts):
-        raise logs.clock_jump_error(
+        raise logs.make_clock_jump_error(
             log, ts, "confirm it with `cortex vote-ledger confirm-clock`, which needs the admin key"
         )
 
 
 def _apply_vote(tx: Tx, log: Log, signed: Signed, event: Ballot, rules: Policy, ts: str, append: Append) -> Applied:
     _check_key(tx, event.key, event.agent)
-    agent = verdicts.agent(tx, event.agent)
-    day = verdicts.day_of(ts)
-    weight = vote_weights.weight_e6(rules, agent.level, *verdicts.evidence_left(agent, rules, day))
+    agent = verdicts.require_agent(tx, event.agent)
+    day = verdicts.to_day(ts)
+    weight = vote_weights.compute_weight_e6(rules, agent.level, *verdicts.decay_evidence(agent, rules, day))
     leaf = append(tx, log, signed, ts, weight)
     verdicts.apply_vote(tx, rules, event, weight, vouched=agent.vouched, leaf=leaf.idx, ts=ts)
     return Applied(leaf.idx, leaf.ts, leaf.hash, leaf.data, weight, level=agent.level)
@@ -139,13 +139,13 @@ def _register(tx: Tx, log: Log, event: AgentRegistered, rules: Policy, ts: str) 
         raise Forbidden(f"the trust level {event.trust} requires the admin key", "register the agent as untrusted")
     tx.execute(
         "INSERT INTO vote_agent (name, level, for_e6, against_e6, day, since) VALUES (?, ?, 0, 0, ?, ?)",
-        (event.agent, event.trust, verdicts.day_of(ts), ts),
+        (event.agent, event.trust, verdicts.to_day(ts), ts),
     )
     _add_key(tx, log, bytes.fromhex(event.key), event.agent, event.custody, event.projects)
 
 
 def _change_key(tx: Tx, log: Log, event: KeyChanged, rules: Policy, ts: str) -> None:
-    agent = verdicts.agent(tx, event.agent)
+    agent = verdicts.require_agent(tx, event.agent)
     if event.op == "revoke":
         _check_admin(log, event.by)
         _check_key(tx, event.key, event.agent)
@@ -162,7 +162,7 @@ def _change_key(tx: Tx, log: Log, event: KeyChanged, rules: Policy, ts: str) -> 
 
 def _set_trust(tx: Tx, log: Log, event: TrustSet, rules: Policy, ts: str) -> None:
     _check_admin(log, event.key)
-    before = verdicts.agent(tx, event.agent)
+    before = verdicts.require_agent(tx, event.agent)
     tx.execute("UPDATE vote_agent SET level = ? WHERE name = ?", (event.trust, event.agent))
     if event.trust == "revoked":
         tx.execute(

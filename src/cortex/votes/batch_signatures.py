@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from cortex.base import limits
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import checkpoint as notes
 from cortex.ledger.node_key import NodeKey
@@ -15,14 +15,14 @@ def sign_new(tx: Tx, log: Log, key: NodeKey) -> None:
     """Sign the unsigned batches. Skip those from before the last restore, when another key may have been in force."""
     if log.votes < limits.VOTE_BATCH_LEAVES:
         return
-    if not value(tx, "SELECT signature IS NULL FROM vote_merkle_roots ORDER BY id DESC LIMIT 1"):
+    if not query_value(tx, "SELECT signature IS NULL FROM vote_merkle_roots ORDER BY id DESC LIMIT 1"):
         return
     rows: list[Any] = tx.execute(
         "SELECT id, vote_start_id, vote_end_id, root_hash FROM vote_merkle_roots WHERE signature IS NULL AND"
         " vote_end_id > (SELECT coalesce(max(id), 0) FROM vote_ledger WHERE kind <> 'vote' AND kind = 'restored')"
     ).fetchall()
     if rows and key.vkey(log.origin) == log.vkey:
-        signer = key.signer(log.origin)
+        signer = key.load_signer(log.origin)
         signed = [(notes.sign_text(_format_body(log.origin, *batch), signer), number) for number, *batch in rows]
         tx.executemany("UPDATE vote_merkle_roots SET signature = ? WHERE id = ?", signed)
 

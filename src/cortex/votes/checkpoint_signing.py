@@ -22,7 +22,7 @@ class CheckpointState:
     restored: bool
 
 
-def checkpoint_state(tx: Tx) -> CheckpointState:
+def read_checkpoint_state(tx: Tx) -> CheckpointState:
     row: Any = tx.execute("SELECT sealed_size, sealed_at, restored FROM vote_seal").fetchone()
     return CheckpointState(0, None, restored=False) if row is None else CheckpointState(row[0], row[1], bool(row[2]))
 
@@ -41,7 +41,7 @@ def seal(tx: Tx, log: Log, key: NodeKey) -> str:
     Raises KeyNotValid if the log names a different key than the node's, because the signature would not verify. Raises
     Corrupt if signed entries were lost or changed, because a new checkpoint would contradict the old one.
     """
-    if (note := find_current_note(logs.open_log(tx), log.size, checkpoint_state(tx).size)) is not None:
+    if (note := find_current_note(logs.open_log(tx), log.size, read_checkpoint_state(tx).size)) is not None:
         return note
     if key.vkey(log.origin) != log.vkey:
         raise KeyNotValid(
@@ -51,7 +51,7 @@ def seal(tx: Tx, log: Log, key: NodeKey) -> str:
     _ensure_row(tx)
     batch_signatures.sign_new(tx, log, key)
     root = log.root
-    note = sign(Checkpoint(log.origin, log.size, root), key.signer(log.origin))
+    note = sign(Checkpoint(log.origin, log.size, root), key.load_signer(log.origin))
     tx.execute("UPDATE vote_seal SET checkpoints = checkpoints + 1, sealed_size = ?, sealed_at = ?", (log.size, log.ts))
     tx.execute(
         "INSERT INTO vote_checkpoints (id, tree_size, tree_root, note, created_at)"
@@ -71,7 +71,7 @@ def _ensure_row(tx: Tx) -> None:
     tx.execute("INSERT OR IGNORE INTO vote_seal (id, checkpoints, sealed_size, restored) VALUES (1, 0, 0, 0)")
 
 
-def shown_checkpoint(tx: Tx, log: Log, key: NodeKey) -> str:
+def seal_for_export(tx: Tx, log: Log, key: NodeKey) -> str:
     """Return the checkpoint up to which the log is exported.
 
     If the log no longer extends its last checkpoint, return that checkpoint. The verifier then shows the damage.

@@ -179,7 +179,7 @@ class Signed(Struct, frozen=True):
         return _KIND_OF[type(self.event)]
 
 
-def kind_of(event: Event) -> Kind:
+def get_kind(event: Event) -> Kind:
     return _KIND_OF[type(event)]
 
 
@@ -225,19 +225,19 @@ def _check_text(event: Event) -> None:
         raise Invalid("the event contains a lone surrogate", "pass valid Unicode text")
 
 
-def reason_digest(salt: bytes, reason: str) -> bytes:
+def compute_reason_digest(salt: bytes, reason: str) -> bytes:
     """Return the HMAC-SHA-256 that ties a reason to its event. The salt prevents guessing the text from it."""
     return hmac.digest(salt, REASON_PREFIX + reason.encode(), "sha256")
 
 
-def message(event: Event, encoded: bytes | None = None) -> bytes:
+def build_message(event: Event, encoded: bytes | None = None) -> bytes:
     encoded = encode(event) if encoded is None else encoded
     if isinstance(event, Ballot):
         return BALLOT_PREFIX + encoded
-    return EVENT_PREFIX + kind_of(event).encode() + b"\n" + encoded
+    return EVENT_PREFIX + get_kind(event).encode() + b"\n" + encoded
 
 
-def signers(event: Event) -> tuple[str, ...]:
+def list_signers(event: Event) -> tuple[str, ...]:
     """Return the public keys (hex) that must sign an event, in the order of its signatures."""
     match event:
         case AgentRegistered(admin=str() as admin):
@@ -254,19 +254,19 @@ def signers(event: Event) -> tuple[str, ...]:
 
 def verify(signed: Signed, encoded: bytes | None = None) -> None:
     """Raise BadSignature unless every signature is valid. The log decides whether those keys may sign."""
-    expected_keys = signers(signed.event)
+    expected_keys = list_signers(signed.event)
     if len(expected_keys) != len(signed.sigs):
         raise BadSignature(f"expected {len(expected_keys)} signatures, got {len(signed.sigs)}", _SIGN)
-    payload = message(signed.event, encoded)
+    payload = build_message(signed.event, encoded)
     for public, signature in zip(expected_keys, signed.sigs, strict=True):
-        if not signature_holds(bytes.fromhex(public), payload, signature):
+        if not is_valid_signature(bytes.fromhex(public), payload, signature):
             raise BadSignature(f"invalid signature by {public[:16]}…", _SIGN)
 
 
 _SIGN = "sign the prefix and the canonical bytes, as described in docs/votes.md"
 
 
-def signature_holds(public: bytes, payload: bytes, signature: bytes) -> bool:
+def is_valid_signature(public: bytes, payload: bytes, signature: bytes) -> bool:
     if len(signature) != SIGNATURE_BYTES:
         return False
     try:

@@ -1,7 +1,7 @@
 """The export bundle of the votes log. `ledger/export.py` writes it."""
 
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger import merkle
 from cortex.ledger.export import Bundle
 from cortex.votes import log as logs
@@ -19,13 +19,13 @@ def build_bundle(tx: Tx, log: Log, progress: Progress) -> Bundle:
     """Return the bundle of the votes log. It does not contain the text of any reason."""
     stored = logs.open_log(tx)
     notes = stored.list_notes()
-    if value(tx, "SELECT cluster FROM member") is not None:
+    if query_value(tx, "SELECT cluster FROM member") is not None:
         # Cluster members sign at different times, so they export only the last checkpoint and the cosigned ones.
         notes = [note for note in notes[:-1] if note.count("\n— ") > 1] + notes[-1:]
     return Bundle(stored, notes, logs.LEAF_COLUMNS, lambda row: logs.encode_row(row, log.origin), _COLUMNS, progress)
 
 
-def trust_lines(tx: Tx, log: Log) -> list[str]:
+def build_trust_lines(tx: Tx, log: Log) -> list[str]:
     """Return the lines for a verifier's trust file: all signing keys that the log has had, and its genesis hash."""
-    genesis = merkle.leaf_hash(logs.leaf_at(tx, log.origin, 0))
-    return [*(f"log {vkey}" for vkey in comparison.signing_vkeys(tx, log)), f"genesis {genesis.hex()}"]
+    genesis = merkle.hash_leaf(logs.read_leaf_bytes(tx, log.origin, 0))
+    return [*(f"log {vkey}" for vkey in comparison.list_signing_vkeys(tx, log)), f"genesis {genesis.hex()}"]

@@ -53,7 +53,7 @@ class Log:
 
     @property
     def root(self) -> bytes:
-        return merkle.range_root(merkle.range_decode(self.range, self.size), self.size)
+        return merkle.compute_range_root(merkle.decode_range(self.range, self.size), self.size)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,15 +67,15 @@ class Appended:
     weight_e6: int | None
 
 
-def new_origin(node: str | None = None) -> str:
-    return f"{origin_prefix(node or secrets.token_hex(8))}{secrets.token_hex(8)}"
+def generate_origin(node: str | None = None) -> str:
+    return f"{get_origin_prefix(node or secrets.token_hex(8))}{secrets.token_hex(8)}"
 
 
-def origin_prefix(node: str) -> str:
+def get_origin_prefix(node: str) -> str:
     return f"cortex/{LOG}/{node}/"
 
 
-def state(tx: Tx) -> Log | None:
+def read_state(tx: Tx) -> Log | None:
     """Return the log's state row without validating it, or None if there is no log."""
     row: Any = tx.execute(_STATE).fetchone()
     return None if row is None else Log(*row)
@@ -83,7 +83,7 @@ def state(tx: Tx) -> Log | None:
 
 def get_log(tx: Tx) -> Log | None:
     """Return the log's validated state, or None if there is no log. Raises Corrupt if the row is invalid."""
-    log = state(tx)
+    log = read_state(tx)
     if log is not None:
         policy.decode(log.policy)
         has_valid_time = times.is_stored(log.ts) if log.size else log.ts == ""
@@ -93,10 +93,10 @@ def get_log(tx: Tx) -> Log | None:
 
 
 def is_clock_jump(log: Log, at: str) -> bool:
-    return times.micros(at) - times.micros(log.ts) > limits.CLOCK_JUMP_DAYS * times.DAY_MICROS
+    return times.to_micros(at) - times.to_micros(log.ts) > limits.CLOCK_JUMP_DAYS * times.DAY_MICROS
 
 
-def clock_jump_error(log: Log, at: str, hint: str) -> ClockAhead:
+def make_clock_jump_error(log: Log, at: str, hint: str) -> ClockAhead:
     message = f"the system time {at} is more than {limits.CLOCK_JUMP_DAYS} days after the last event ({log.ts})"
     return ClockAhead(message, f"if the clock is right, {hint}")
 
@@ -110,7 +110,7 @@ def require_log(tx: Tx) -> Log:
 
 def create_log(tx: Tx, origin: str, vkey: str, admin: bytes, policy: str) -> Log:
     """Create an empty log. Its genesis must be appended in the same transaction."""
-    first = bytes.fromhex(encoding.origin_link(origin))
+    first = bytes.fromhex(encoding.hash_origin(origin))
     tx.execute("INSERT INTO vote_log VALUES (1, ?, ?, ?, ?, 0, ?, x'', '', 0)", (origin, vkey, admin, policy, first))
     return require_log(tx)
 
@@ -127,10 +127,10 @@ def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> 
     event = signed.event
     encoded = events.encode(event)
     signature = b"".join(signed.sigs)
-    data = leaf_bytes(encoded, log.size, signed.kind, log.head, signature, ts, weight_e6)
+    data = encode_leaf(encoded, log.size, signed.kind, log.head, signature, ts, weight_e6)
     if len(data) > limits.BUNDLE_LINE_BYTES_MAX:
         raise Invalid(f"the event is too large: {len(data)} bytes", f"the limit is {limits.BUNDLE_LINE_BYTES_MAX}")
-    hashed = merkle.leaf_hash(data)
+    hashed = merkle.hash_leaf(data)
     log.size += 1
     if isinstance(event, Ballot):
         row: tuple[object, ...] = (
@@ -145,8 +145,8 @@ def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> 
             encoded.decode(), ts, signature, events.VERSION, log.head, hashed,
         )  # fmt: skip
     tx.execute(_INSERT, row)
-    range_ = merkle.range_decode(log.range, log.size - 1)
-    for level, index, node in merkle.range_append(range_, log.size - 1, hashed)[limits.NODE_LEVEL_MIN :]:
+    range_ = merkle.decode_range(log.range, log.size - 1)
+    for level, index, node in merkle.append_to_range(range_, log.size - 1, hashed)[limits.NODE_LEVEL_MIN :]:
         tx.execute("INSERT INTO vote_tree (level, idx, hash) VALUES (?, ?, ?)", (level, index, node))
     log.range, log.head, log.ts = b"".join(range_), hashed, ts
     if isinstance(event, Ballot):
@@ -160,7 +160,7 @@ def _store_batch_root(tx: Tx, log: Log) -> None:
     rows: list[Any] = tx.execute(
         "SELECT id, hash FROM vote_ledger WHERE kind = 'vote' ORDER BY id DESC LIMIT ?", (limits.VOTE_BATCH_LEAVES,)
     ).fetchall()
-    root = merkle.root(row[1] for row in reversed(rows))
+    root = merkle.compute_root(row[1] for row in reversed(rows))
     tx.execute(
         "INSERT INTO vote_merkle_roots (id, root_hash, vote_start_id, vote_end_id, vote_count, created_at)"
         " VALUES (?, ?, ?, ?, ?, ?)",
@@ -168,7 +168,7 @@ def _store_batch_root(tx: Tx, log: Log) -> None:
     )
 
 
-def leaf_bytes(
+def encode_leaf(
     event: bytes, idx: int, kind: str, prev: bytes, signature: bytes, ts: str, weight_e6: int | None, v: int = 1
 ) -> bytes:
     hexed = signature.hex()
@@ -181,7 +181,7 @@ def leaf_bytes(
     )  # fmt: skip
 
 
-def event_bytes(row: tuple[Any, ...], origin: str) -> bytes:
+def encode_row_event(row: tuple[Any, ...], origin: str) -> bytes:
     number, kind, fact, agent, vote, weight, event_id, key, author, digest, reason, at, event, *_ = row
     try:
         if kind == "vote" and event is None:
@@ -204,9 +204,9 @@ def encode_row(row: tuple[Any, ...], origin: str) -> bytes:
     Any edited column changes the bytes. Raises Corrupt if a value has the wrong type for its column.
     """
     number, kind, weight, ts, signature, v, prev = row[0], row[1], row[5], *row[13:17]
-    event = event_bytes(row, origin)
+    event = encode_row_event(row, origin)
     try:
-        return leaf_bytes(event, number - 1, kind, prev, signature, ts, weight, v)
+        return encode_leaf(event, number - 1, kind, prev, signature, ts, weight, v)
     except (TypeError, AttributeError):
         raise _make_type_error(number) from None
 
@@ -218,7 +218,7 @@ def _make_type_error(number: int) -> Corrupt:
 _RESTORE = "restore a backup with `cortex restore FROM`"
 
 
-def leaf_at(tx: Tx, origin: str, idx: int) -> bytes:
+def read_leaf_bytes(tx: Tx, origin: str, idx: int) -> bytes:
     row: Any = tx.execute(f"SELECT {LEAF_COLUMNS} FROM vote_ledger WHERE id = ?", (idx + 1,)).fetchone()
     if row is None:
         raise Invalid(f"the votes log has no leaf {idx}", "pass an index below the size of the log")

@@ -50,7 +50,7 @@ WEIGHTED = Policy()
 LINEAR = Policy(rule="linear")
 
 
-def prior(policy: Policy, level: str) -> tuple[int, int]:
+def get_prior(policy: Policy, level: str) -> tuple[int, int]:
     """Return a trust level's initial evidence. Revoked agents have no weight, so they need no prior."""
     return {"standard": policy.prior.standard, "trusted": policy.prior.trusted}.get(level, policy.prior.untrusted)
 

@@ -11,7 +11,7 @@ from cortex.db.connect import Tx
 from cortex.votes import policy, vote_weights
 from cortex.votes.log import Log
 from cortex.votes.policy import Policy
-from cortex.votes.verdicts import day_of
+from cortex.votes.verdicts import to_day
 from cortex.votes.vote_weights import UNIT
 
 # The maximum number of days with changes to read, and the number of extra points that show decay.
@@ -40,7 +40,7 @@ class _DailyEvidence(Struct, frozen=True):
     disagreed: int
 
 
-def reputation_history(tx: Tx, log: Log, name: str, now: str) -> list[Milestone]:
+def build_reputation_history(tx: Tx, log: Log, name: str, now: str) -> list[Milestone]:
     """Return the days on which something changed and some days in between, oldest first, ending now.
 
     The history uses the current policy and the current judgements. A judgement that was reversed does not appear.
@@ -52,7 +52,7 @@ def reputation_history(tx: Tx, log: Log, name: str, now: str) -> list[Milestone]
     rows: list[Any] = tx.execute(_EARNED, (name,)).fetchall()
     earned = {row[0]: _DailyEvidence(*row) for row in rows[-CAREER_DAYS_MAX:]}
     last = max(now, log.ts)
-    days = {day_of(at) for at, _ in levels[-CAREER_DAYS_MAX:]} | set(earned) | {day_of(last)}
+    days = {to_day(at) for at, _ in levels[-CAREER_DAYS_MAX:]} | set(earned) | {to_day(last)}
     return _build_milestones(rules, levels, earned, sorted(days | _sample_days(min(days), max(days))), last)
 
 
@@ -74,14 +74,14 @@ def _build_milestones(
         if day in earned:
             # Decay is rounded, so restart it only on the days on which the log does.
             pro, con, since = *standing, day
-        at = last if day == day_of(last) else times.canonical(_EPOCH + timedelta(days=day + 1, microseconds=-1))
+        at = last if day == to_day(last) else times.to_stored(_EPOCH + timedelta(days=day + 1, microseconds=-1))
         level = levels[max(0, bisect.bisect_right(starts, at) - 1)][1]
         milestones.append(
             Milestone(
                 at=at,
                 level=level,
-                reputation=vote_weights.reputation_e6(rules, level, *standing) / UNIT,
-                weight=vote_weights.weight_e6(rules, level, *standing) / UNIT,
+                reputation=vote_weights.compute_reputation_e6(rules, level, *standing) / UNIT,
+                weight=vote_weights.compute_weight_e6(rules, level, *standing) / UNIT,
                 agreed=gained.agreed,
                 disagreed=gained.disagreed,
             )

@@ -45,14 +45,14 @@ class HeldVote:
     event_id: str
 
 
-def standing_of_text(tx: Tx, log: Log | None, fact: str, digest: bytes) -> Standing:
+def read_standing(tx: Tx, log: Log | None, fact: str, digest: bytes) -> Standing:
     rules = policy.decode(log.policy) if log is not None else policy.WEIGHTED
     row: Any = tx.execute(_STANDING, (fact, digest)).fetchone()
     if row is None:
         sums = Sums()
         sigma, tenths, verdict = tally.judge(sums, rules)
-        score = tally.consensus_score(sigma, tenths)
-        missing = tally.what_is_missing(sums, rules)
+        score = tally.compute_consensus_score(sigma, tenths)
+        missing = tally.list_missing_conditions(sums, rules)
         return Standing(
             verdict,
             resolved=False,
@@ -67,19 +67,21 @@ def standing_of_text(tx: Tx, log: Log | None, fact: str, digest: bytes) -> Stand
     sums = Sums(*row[:8])
     sigma, tenths, verdict, since, due, resolved = row[8:]
     return Standing(
-        verdict=tally.shown_verdict(verdict, resolved),
+        verdict=tally.get_effective_verdict(verdict, resolved),
         resolved=resolved != 0,
-        consensus_score=tally.consensus_score(sigma, tenths, resolved),
+        consensus_score=tally.compute_consensus_score(sigma, tenths, resolved),
         sigma=sigma / UNIT,
         rule=rules.rule,
         since=since,
         due=due,
-        missing=[] if resolved else tally.what_is_missing(sums, rules),
+        missing=[] if resolved else tally.list_missing_conditions(sums, rules),
         sums=sums,
     )
 
 
-def vote_contribution(log: Log, vote: int, weight_e6: int, level: str, sums: Sums) -> tuple[float, float, str | None]:
+def compute_contribution(
+    log: Log, vote: int, weight_e6: int, level: str, sums: Sums
+) -> tuple[float, float, str | None]:
     """Return the weight, the contribution and any reason for zero weight of a vote just counted in `sums`."""
     rules = policy.decode(log.policy)
     return _compute_weighting(
@@ -87,16 +89,18 @@ def vote_contribution(log: Log, vote: int, weight_e6: int, level: str, sums: Sum
     )
 
 
-def current_votes(tx: Tx, log: Log, fact: str, digest: bytes, limit: int) -> list[HeldVote]:
+def list_current_votes(tx: Tx, log: Log, fact: str, digest: bytes, limit: int) -> list[HeldVote]:
     rules = policy.decode(log.policy)
-    sums = verdicts.vote_sums(tx, fact, digest)
+    sums = verdicts.read_vote_sums(tx, fact, digest)
     rows: list[Any] = tx.execute(_CURRENT_VOTES, (fact, digest, limit)).fetchall()
     return [_decode_vote(row, rules, sums) for row in rows]
 
 
-def vote_of_agent(tx: Tx, log: Log, fact: str, digest: bytes, agent: str) -> HeldVote | None:
+def find_agent_vote(tx: Tx, log: Log, fact: str, digest: bytes, agent: str) -> HeldVote | None:
     row: Any = tx.execute(_AGENT_VOTE, (fact, digest, agent)).fetchone()
-    return None if row is None else _decode_vote(row, policy.decode(log.policy), verdicts.vote_sums(tx, fact, digest))
+    return (
+        None if row is None else _decode_vote(row, policy.decode(log.policy), verdicts.read_vote_sums(tx, fact, digest))
+    )
 
 
 def _decode_vote(row: Any, rules: Policy, sums: Sums) -> HeldVote:
@@ -114,7 +118,7 @@ def _compute_weighting(
         part, weight = vote * counted * UNIT // 10, counted * UNIT // 10
         why = None if weight else "the agent was revoked"
     else:
-        part = vote * weight if vouched else tally.capped(vote * weight, sums, rules)
+        part = vote * weight if vouched else tally.apply_cap(vote * weight, sums, rules)
         why = _explain_zero_weight(level, weight, recorded_weight, vouched)
     return weight / UNIT, part / UNIT, "the vote was withdrawn" if vote == 0 else why
 
@@ -146,15 +150,15 @@ class AgentStanding:
     since: str
 
 
-def agent(tx: Tx, log: Log, name: str, now: str) -> AgentStanding:
+def read_agent_standing(tx: Tx, log: Log, name: str, now: str) -> AgentStanding:
     rules = policy.decode(log.policy)
-    stored = verdicts.agent(tx, name)
-    pro, con = verdicts.evidence_left(stored, rules, verdicts.day_of(max(now, log.ts)))
+    stored = verdicts.require_agent(tx, name)
+    pro, con = verdicts.decay_evidence(stored, rules, verdicts.to_day(max(now, log.ts)))
     since: Any = tx.execute("SELECT since FROM vote_agent WHERE name = ?", (name,)).fetchone()
     return AgentStanding(
         name=name,
         level=stored.level,
-        reputation=vote_weights.reputation_e6(rules, stored.level, pro, con) / UNIT,
+        reputation=vote_weights.compute_reputation_e6(rules, stored.level, pro, con) / UNIT,
         weight=_compute_next_weight(rules, stored.level, pro, con) / UNIT,
         evidence_for=pro / UNIT,
         evidence_against=con / UNIT,
@@ -165,7 +169,7 @@ def agent(tx: Tx, log: Log, name: str, now: str) -> AgentStanding:
 def _compute_next_weight(rules: Policy, level: str, pro: int, con: int) -> int:
     if rules.rule == "linear":
         return 0 if level == "revoked" else UNIT // 10
-    return vote_weights.weight_e6(rules, level, pro, con)
+    return vote_weights.compute_weight_e6(rules, level, pro, con)
 
 
 _STANDING = (

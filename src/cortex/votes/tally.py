@@ -5,7 +5,7 @@ from typing import Literal, cast
 
 from msgspec import Struct
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.votes.policy import Policy
 from cortex.votes.vote_weights import UNIT
 
@@ -56,12 +56,12 @@ class Sums(Struct):
         return LINEAR_START + self.counted_pro - self.counted_con
 
 
-def sigma_e6(sums: Sums, policy: Policy) -> int:
+def compute_sigma_e6(sums: Sums, policy: Policy) -> int:
     """Return the weighted sum, with the untrusted agents' part capped at a share of the vouched agents' weight."""
-    return sums.vouched_sum + capped(sums.others_sum, sums, policy)
+    return sums.vouched_sum + apply_cap(sums.others_sum, sums, policy)
 
 
-def capped(part_e6: int, sums: Sums, policy: Policy) -> int:
+def apply_cap(part_e6: int, sums: Sums, policy: Policy) -> int:
     """Scale part of the untrusted agents' sum down to their cap, rounding toward zero."""
     cap = policy.cap_e6 * sums.vouched_abs
     if sums.others_abs * UNIT <= cap:
@@ -72,7 +72,7 @@ def capped(part_e6: int, sums: Sums, policy: Policy) -> int:
 
 def judge(sums: Sums, policy: Policy) -> tuple[int, int | None, Verdict]:
     """Return the weighted sum, the score in tenths (under the linear rule only), and the verdict."""
-    sigma = sigma_e6(sums, policy)
+    sigma = compute_sigma_e6(sums, policy)
     if policy.rule == "linear":
         return sigma, sums.tenths, _judge_linear(sums, policy)
     has_quorum = sums.vouched_pro + sums.vouched_con >= policy.quorum
@@ -92,7 +92,7 @@ def _judge_linear(sums: Sums, policy: Policy) -> Verdict:
     return "contested" if min(sums.counted_pro, sums.counted_con) >= policy.contested else "none"
 
 
-def consensus_score(sigma: int, tenths: int | None, resolved: int = 0) -> float:
+def compute_consensus_score(sigma: int, tenths: int | None, resolved: int = 0) -> float:
     """Return the score from 0 to 2, with 1 as neutral: 2 / (1 + exp(-sum)).
 
     The linear rule has its own, unbounded score. A fact that the admin resolved scores 2 or 0.
@@ -109,30 +109,30 @@ def parse_tally(text: str) -> tuple[Verdict, bool, float]:
     """Parse "verdict resolution sum tenths" into the verdict to show, whether it is resolved, and the score."""
     verdict, resolved, sigma, tenths = text.split(" ")
     truth = int(resolved)
-    score = consensus_score(int(sigma), int(tenths) if tenths else None, truth)
-    return shown_verdict(cast("Verdict", verdict), truth), truth != 0, score
+    score = compute_consensus_score(int(sigma), int(tenths) if tenths else None, truth)
+    return get_effective_verdict(cast("Verdict", verdict), truth), truth != 0, score
 
 
-def shown_verdict(verdict: Verdict, resolved: int) -> Verdict:
+def get_effective_verdict(verdict: Verdict, resolved: int) -> Verdict:
     """Return the verdict that readers see. An admin's resolution overrides the votes."""
     if resolved:
         return "verified" if resolved > 0 else "disputed"
     return verdict
 
 
-def what_is_missing(sums: Sums, policy: Policy) -> list[str]:
+def list_missing_conditions(sums: Sums, policy: Policy) -> list[str]:
     sigma, tenths, verdict = judge(sums, policy)
     if verdict in {"verified", "disputed"}:
         return []
     if tenths is not None:
         return [
-            f"{counted(LINEAR_VERIFIED - tenths, 'more vote')} for it, or {tenths - LINEAR_DISPUTED} more against it"
+            f"{format_count(LINEAR_VERIFIED - tenths, 'more vote')} for it, or {tenths - LINEAR_DISPUTED} more against it"
         ]
     missing = []
     voters = sums.vouched_pro + sums.vouched_con
     if voters < policy.quorum:
         missing.append(
-            f"{counted(policy.quorum - voters, 'more vouched agent')} of positive weight ({policy.quorum} needed)"
+            f"{format_count(policy.quorum - voters, 'more vouched agent')} of positive weight ({policy.quorum} needed)"
         )
     if abs(sigma) < policy.threshold_e6:
         lacking = (policy.threshold_e6 - abs(sigma)) / UNIT

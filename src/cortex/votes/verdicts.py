@@ -5,7 +5,7 @@ from datetime import timedelta
 from typing import Any
 
 from cortex.base import times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import NotFound
 from cortex.votes import tally, vote_weights
 from cortex.votes.events import Ballot
@@ -49,12 +49,12 @@ class _Tally:
     there: bool = True
 
 
-def day_of(ts: str) -> int:
+def to_day(ts: str) -> int:
     """Return the whole days since 1970-01-01 UTC."""
-    return times.micros(ts) // times.DAY_MICROS
+    return times.to_micros(ts) // times.DAY_MICROS
 
 
-def agent(tx: Tx, name: str) -> Agent:
+def require_agent(tx: Tx, name: str) -> Agent:
     row: Any = tx.execute(
         "SELECT name, level, for_e6, against_e6, day FROM vote_agent WHERE name = ?", (name,)
     ).fetchone()
@@ -65,11 +65,11 @@ def agent(tx: Tx, name: str) -> Agent:
 
 def find_agent_like(tx: Tx, name: str) -> str | None:
     """Return the registered name that equals `name`, ignoring case, or None."""
-    registered = value(tx, "SELECT name FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,))
+    registered = query_value(tx, "SELECT name FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,))
     return None if registered is None else str(registered)
 
 
-def evidence_left(stored: Agent, rules: Policy, day: int) -> tuple[int, int]:
+def decay_evidence(stored: Agent, rules: Policy, day: int) -> tuple[int, int]:
     days = day - stored.day
     return (
         vote_weights.fade(stored.for_e6, days, rules.half_life_days),
@@ -102,7 +102,7 @@ def lower_trust(tx: Tx, rules: Policy, name: str, level: str, ts: str) -> None:
     """Cap the weight of an agent's current votes at the initial weight of its new trust level."""
     revoked = level == "revoked"
     vouched = level in VOUCHED
-    max_weight = vote_weights.weight_e6(rules, level, 0, 0) if vouched else 0
+    max_weight = vote_weights.compute_weight_e6(rules, level, 0, 0) if vouched else 0
     rows: list[Any] = tx.execute(
         "SELECT fact, digest, vote, weight_e6, vouched, counted FROM vote_current WHERE agent = ?"
         " ORDER BY fact, digest",
@@ -135,7 +135,7 @@ def settle_due(tx: Tx, rules: Policy, ts: str) -> None:
     for fact, digest, due in rows:
         row = _read_tally(tx, fact, digest)
         decided = _DECIDED[row.verdict]
-        day = day_of(due)
+        day = to_day(due)
         if row.settled == 0:
             _judge_voters(tx, rules, row, None, UNIT, day)
         elif row.settled != decided:
@@ -150,7 +150,7 @@ def resolve(tx: Tx, rules: Policy, fact: str, digest: bytes, truth: int, ts: str
     row = _read_tally(tx, fact, digest)
     if truth == row.resolved:
         return
-    day = day_of(ts)
+    day = to_day(ts)
     _reverse_evidence(tx, rules, fact, digest, day)
     row.resolved = truth
     if truth:
@@ -192,7 +192,7 @@ def _reverse_evidence(tx: Tx, rules: Policy, fact: str, digest: bytes, day: int)
 
 
 def _add_evidence(tx: Tx, rules: Policy, name: str, agreed: int, amount: int, day: int) -> None:
-    pro, con = evidence_left(agent(tx, name), rules, day)
+    pro, con = decay_evidence(require_agent(tx, name), rules, day)
     if agreed > 0:
         pro = max(0, pro + amount)
     else:
@@ -233,10 +233,10 @@ def _compute_due_time(rules: Policy, row: _Tally, verdict: str, ts: str) -> str 
         return row.due
     start = times.parse(ts)
     # Another node's log may contain any time, so clamp to the latest time that can be stored.
-    return times.canonical(start + min(timedelta(seconds=rules.settle_s), _LAST - start))
+    return times.to_stored(start + min(timedelta(seconds=rules.settle_s), _LAST - start))
 
 
-def vote_sums(tx: Tx, fact: str, digest: bytes) -> Sums:
+def read_vote_sums(tx: Tx, fact: str, digest: bytes) -> Sums:
     return _read_tally(tx, fact, digest).sums
 
 

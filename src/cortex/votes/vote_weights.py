@@ -34,13 +34,13 @@ def fade(evidence_e6: int, days: int, half_life_days: int) -> int:
     return evidence_e6 * _compute_decay_factor(days, half_life_days) // _FADING
 
 
-def reputation_e6(policy: Policy, level: str, for_e6: int, against_e6: int) -> int:
+def compute_reputation_e6(policy: Policy, level: str, for_e6: int, against_e6: int) -> int:
     """Return the reputation in millionths, rounded toward zero. This is for display: weights use the exact value."""
     return int(_context.multiply(_compute_reputation(policy, level, for_e6, against_e6), Decimal(UNIT)))
 
 
 @lru_cache(maxsize=65_536)
-def weight_e6(policy: Policy, level: str, for_e6: int, against_e6: int) -> int:
+def compute_weight_e6(policy: Policy, level: str, for_e6: int, against_e6: int) -> int:
     if level == "revoked":
         return 0
     r = _compute_reputation(policy, level, for_e6, against_e6)
@@ -50,7 +50,7 @@ def weight_e6(policy: Policy, level: str, for_e6: int, against_e6: int) -> int:
 
 @lru_cache(maxsize=65_536)
 def _compute_reputation(policy: Policy, level: str, for_e6: int, against_e6: int) -> Decimal:
-    start_for, start_against = policies.prior(policy, level)
+    start_for, start_against = policies.get_prior(policy, level)
     a = _context.divide(Decimal(start_for * UNIT + for_e6), Decimal(UNIT))
     b = _context.divide(Decimal(start_against * UNIT + against_e6), Decimal(UNIT))
     both = _context.add(a, b)

@@ -60,7 +60,7 @@ class Member:
 
     def start(self) -> None:
         cluster = self.cluster
-        ctx = replace(self.beside.context, clock=lambda: times.later(times.now(), seconds=self.clock_offset))
+        ctx = replace(self.beside.context, clock=lambda: times.add_seconds(times.now(), seconds=self.clock_offset))
         self.journal = ClusterJournal(ctx, cluster.id, self.name)
         self.app, self.is_running = App(replace(ctx, journal=self.journal)), True
 

@@ -22,7 +22,7 @@ from ordering_members import Members
 
 from cortex import backup as maintenance
 from cortex import requests as r
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.cli.node import build_site
 from cortex.cluster.consensus import etcd_log, housekeeping, journal, reports
 from cortex.cluster.consensus.batches import CommandBatch
@@ -286,10 +286,10 @@ def test_restored_member_catches_up_by_snapshot_after_a_trim(cluster: Members, m
     monkeypatch.setattr(housekeeping, "TRIM_SECONDS", 0)
     cluster.wait_until(lambda: "kvs" not in cluster.call_etcd("range", "l/"))
     with pytest.raises(Conflict, match="belongs to member n1"):
-        maintenance.restore(n1.settings, backup, silent)
+        maintenance.restore(n1.settings, backup, ignore_progress)
     n3.stop()
 
-    maintenance.restore(n3.settings, backup, silent)
+    maintenance.restore(n3.settings, backup, ignore_progress)
     n3.start()
     n3.vote("after")
 

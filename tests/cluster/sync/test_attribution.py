@@ -60,7 +60,7 @@ def test_history_names_the_key_next_to_the_claimed_name(hub: Site) -> None:
     assert [("fact", 1, "alice", "first"), ("revise", 2, "hub", None), ("retract", None, "alice", "second")] == changes
     assert (
         "alice, with API key second"
-        in list(facts.history(history, Screen(None, color=False, now=datetime.now(UTC))))[-1]
+        in list(facts.render_history(history, Screen(None, color=False, now=datetime.now(UTC))))[-1]
     )
 
 

@@ -10,7 +10,7 @@ from sites import Site, Sites
 from cortex.errors import Forbidden
 from cortex.ops.catalog import BY_NAME, OPERATIONS
 from cortex.ops.facts import selection
-from cortex.ops.invoke import permitted
+from cortex.ops.invoke import is_permitted
 from cortex.ops.operation import Request
 from cortex.ops.permissions import SCOPES, Permissions
 from cortex.requests import DeleteProject, ForgetFacts, ForgetTagged, RenameProject, RetractFacts, SetHub
@@ -55,7 +55,7 @@ def test_every_change_is_classified() -> None:
 
 def test_shared_scope_check_follows_the_table() -> None:
     for name, needed in NEEDED.items():
-        allowed = [scope for scope in SCOPES if permitted(Permissions(scope=scope), BY_NAME[name])]
+        allowed = [scope for scope in SCOPES if is_permitted(Permissions(scope=scope), BY_NAME[name])]
         assert list(SCOPES[SCOPES.index(needed) :]) == allowed, name
 
 

@@ -13,7 +13,7 @@ from cortex import requests as ask
 from cortex.backup import back_up_all
 from cortex.backup.full_restore import restore_all
 from cortex.backup.restore_database import restore
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
 from cortex.integrations.hooks import events, recall
 from cortex.ops.catalog import OPERATIONS
@@ -262,11 +262,11 @@ def test_a_backup_holds_both_files(sites: Sites, laptop: Site, tmp_path: Path, e
     laptop.store(SHARED)
     other, target = sites("other"), tmp_path / "backup"
     if encrypted:
-        back_up_all(laptop.settings, str(target), "a long passphrase", silent)
-        restore_all(other.settings, target, "a long passphrase", silent)
+        back_up_all(laptop.settings, str(target), "a long passphrase", ignore_progress)
+        restore_all(other.settings, target, "a long passphrase", ignore_progress)
     else:
         laptop.call(ask.Backup(target=str(target)))
-        restore(other.settings, target, silent)
+        restore(other.settings, target, ignore_progress)
 
     assert {MINE, SHARED} == search(other)
     assert b"quokka" not in raw(other)
@@ -279,11 +279,11 @@ def test_a_damaged_private_file_is_left_out_of_a_backup(sites: Sites, tmp_path: 
     laptop.settings.private_db.write_bytes(b"damaged" * 1_000)
 
     if encrypted:
-        result = back_up_all(laptop.settings, str(target), "a long passphrase", silent)
-        restore_all(other.settings, target, "a long passphrase", silent)
+        result = back_up_all(laptop.settings, str(target), "a long passphrase", ignore_progress)
+        restore_all(other.settings, target, "a long passphrase", ignore_progress)
     else:
         result = laptop.call(ask.Backup(target=str(target)))
-        restore(other.settings, target, silent)
+        restore(other.settings, target, ignore_progress)
 
     assert 1 == result.exit_code
     assert "memory.db.private" in str(result.private_error)
@@ -296,7 +296,7 @@ def test_a_restore_keeps_user_private_and_forgotten_facts_gone(sites: Sites, hub
     laptop.call(ask.Backup(target=str(tmp_path / "backup")))
     laptop.join(hub).call(ask.ForgetFact(id=fact.id))
 
-    restore(laptop.settings, tmp_path / "backup", silent)
+    restore(laptop.settings, tmp_path / "backup", ignore_progress)
     laptop = sites("laptop")
     laptop.store(MINE, project="user")
 
@@ -311,7 +311,7 @@ def test_a_backup_of_a_node_holds_the_private_file_of_the_client(sites: Sites, h
         client.backup(str(tmp_path / "backup"))
     other = sites("other")
 
-    restore(other.settings, tmp_path / "backup", silent)
+    restore(other.settings, tmp_path / "backup", ignore_progress)
 
     assert {MINE, SHARED} == search(other)
 

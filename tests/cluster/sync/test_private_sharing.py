@@ -61,7 +61,7 @@ def test_private_file_does_not_affect_user_facts_or_stores(sites: Sites) -> None
 
     assert {"I prefer tea", "The port is 80"} == set(laptop.texts())
     assert laptop.call(ask.Diagnose()).ok
-    assert local_node.request_for_node(laptop.settings, ask.StoreFact(content="Lunch is at noon")) is not None
+    assert local_node.prepare_forwarded_request(laptop.settings, ask.StoreFact(content="Lunch is at noon")) is not None
 
 
 def test_hook_reads_past_a_private_file_that_is_being_created(sites: Sites) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from cortex import backup as maintenance
 from cortex import requests as ask
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.ops.facts.write import ForgetFact, RetractFact
 from cortex.ops.node.api_keys import RevokeKey
 from cortex.ops.node.database_file import Backup
@@ -19,7 +19,7 @@ def back_up(site):
 
 
 def restore(site):
-    return maintenance.restore(site.settings, site.folder / "b.db", silent)
+    return maintenance.restore(site.settings, site.folder / "b.db", ignore_progress)
 
 
 def test_restore_counts_unsynced_facts(laptop):
@@ -53,7 +53,7 @@ def test_an_erasure_that_was_never_synced_survives_a_restore(hub, laptop, restor
     assert ([], []) == (hub.texts(), laptop.texts())
     back_up_again = site.folder / "after.db"
     site.call(Backup(target=str(back_up_again)))
-    assert 0 == maintenance.restore(site.settings, back_up_again, silent).exit_code  # verifies the ledger
+    assert 0 == maintenance.restore(site.settings, back_up_again, ignore_progress).exit_code  # verifies the ledger
 
 
 def test_a_revoked_api_key_stays_revoked_on_a_device(laptop):
@@ -78,13 +78,13 @@ def test_import_does_not_undo_an_erasure_from_the_hub(hub, laptop):
 
 @pytest.mark.parametrize("is_unset", [True, False])
 def test_encrypted_backup_restores_a_lost_hub_but_not_an_unset_one(laptop, is_unset):
-    backup = maintenance.back_up_all(laptop.settings, laptop.folder / "all.backup", PASSPHRASE, silent)
+    backup = maintenance.back_up_all(laptop.settings, laptop.folder / "all.backup", PASSPHRASE, ignore_progress)
     if is_unset:
         laptop.call(UnsetHub())
     else:
         laptop.settings.hub_file.unlink()
 
-    restored = maintenance.restore_all(laptop.settings, backup.path, PASSPHRASE, silent)
+    restored = maintenance.restore_all(laptop.settings, backup.path, PASSPHRASE, ignore_progress)
 
     assert ["hub"] * is_unset == [change.kind for change in restored.carried_over]
     assert is_unset != laptop.settings.hub_file.exists()

@@ -11,7 +11,7 @@ from sites import Site, Sites
 from cortex import backup as maintenance
 from cortex import requests as ask
 from cortex.base import limits
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.errors import Invalid
 from cortex.ops.permissions import Permissions
 
@@ -90,7 +90,7 @@ def test_a_backup_has_the_decisions(sites: Sites, tmp_path: Path) -> None:
     empty = sites("new")
     empty.close()
 
-    maintenance.restore(empty.settings, tmp_path / "copy.db", silent)
+    maintenance.restore(empty.settings, tmp_path / "copy.db", ignore_progress)
 
     restored = sites("new")
     assert (site.texts(), [], []) == (restored.texts(), kinds(restored), later(restored))

@@ -15,7 +15,7 @@ from cortex.base import times
 from cortex.cluster.sync import loop
 from cortex.errors import Invalid, NotFound, Unauthenticated, Unavailable
 from cortex.integrations.hooks import background, hub_sync
-from cortex.memory.activity.events import RecordedEvent, refer_to
+from cortex.memory.activity.events import RecordedEvent, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.replication import intake, outgoing
 from cortex.ops.facts import erase
@@ -132,7 +132,7 @@ def test_long_running_process_syncs_and_embeds_automatically(sites: Sites, hub: 
 
 def test_the_pause_after_failures_doubles_up_to_its_limit() -> None:
     for failures, middle in ((1, 1), (4, 8), (10_000, 300)):
-        assert middle / 2 <= loop.backoff_seconds(failures, 300) <= middle * 1.5
+        assert middle / 2 <= loop.choose_backoff_seconds(failures, 300) <= middle * 1.5
 
 
 def test_unknown_full_id_is_pulled_from_the_hub(hub: Site, laptop: Site) -> None:
@@ -201,7 +201,7 @@ def test_an_erasure_from_the_hub_reaches_the_activity_record(hub: Site, laptop: 
     fact = hub.store("The Zanzibarite account is closed")
     laptop.sync()
     record = ActivityRecord.locate(laptop.app.context.settings)
-    shown = (refer_to(fact),)
+    shown = (make_fact_ref(fact),)
     record.append(RecordedEvent(at=times.now(), kind="prompt", client="codex", agent="a", project="p", shown=shown))
     assert 1 == len(record.read_events())
 
@@ -300,7 +300,7 @@ def test_a_fork_is_reported_once_and_rejoin_heals_it(sites: Sites, caplog: pytes
 
 
 def test_clock_far_ahead_is_accepted_and_reported(hub: Site, laptop: Site, caplog: pytest.LogCaptureFixture) -> None:
-    ahead = replace(hub.app.context, clock=lambda: times.later(times.now(), seconds=86_400))
+    ahead = replace(hub.app.context, clock=lambda: times.add_seconds(times.now(), seconds=86_400))
     asyncio.run(hub.app.call(StoreFact(content="from tomorrow"), context=ahead))
 
     assert 1 == len(laptop.sync().clock_ahead)

@@ -154,7 +154,7 @@ def test_replacement_key_retains_the_projects_of_its_device(hub: Site, laptop: S
 
 def test_response_matches_the_openapi_document(hub: Site) -> None:
     hub.store("a fact")
-    document = openapi.document(())
+    document = openapi.build_document(())
     schema = document["paths"]["/v1/sync"]["post"]["responses"]["200"]["content"]["application/json"]["schema"]
 
     _, answer = post(hub, hub.make_key(), HELLO)

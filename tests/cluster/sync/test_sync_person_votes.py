@@ -10,7 +10,7 @@ from sites import Site
 
 from cortex.client.client import Client
 from cortex.client.private_app import NodeApp
-from cortex.integrations.clients import agent_name
+from cortex.integrations.clients import get_agent_name
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.review.model import DecideReview, ListReview, UndoReview
 from cortex.ops.votes.ballots import CastVote, CountedVote
@@ -36,7 +36,7 @@ def test_device_sends_a_persons_votes_to_the_hub(hub: Site, laptop: Site) -> Non
 
 
 def test_device_sends_automatic_votes_to_the_hub(hub: Site, laptop: Site) -> None:
-    own, agents = laptop.app.context, [agent_name("claude-code"), agent_name("codex")]
+    own, agents = laptop.app.context, [get_agent_name("claude-code"), get_agent_name("codex")]
     for agent in agents:
         context = replace(own, caller=replace(own.caller, face="mcp", actor=agent))
         fact = asyncio.run(laptop.app.call(StoreFact(content="Backups run at night"), context=context))

@@ -13,7 +13,7 @@ from cortex.errors import Forbidden
 
 
 def call_next_year(site: Site, request: Any) -> Any:
-    context = replace(site.app.context, clock=lambda: times.later(times.now(), seconds=365 * 86_400))
+    context = replace(site.app.context, clock=lambda: times.add_seconds(times.now(), seconds=365 * 86_400))
     return asyncio.run(site.app.call(request, context=context))
 
 

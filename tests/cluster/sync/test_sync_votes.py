@@ -121,17 +121,17 @@ def test_a_vote_cast_during_a_round_waits_for_its_fact(hub: Site, laptop: Site) 
     hub.online = False
     laptop.call(CastVote(id=laptop.store("early").id, vote=1))
     hub.online = True
-    next_batches = ballot_queue.next_batches
+    next_batches = ballot_queue.load_next_batches
 
     async def vote_once_the_queue_is_empty(ctx: Context, *arguments: Any) -> Any:
-        if not await ctx.database.read(ballot_queue.last_waiting):
+        if not await ctx.database.read(ballot_queue.find_last_queued_row):
             patch.undo()
             late = await laptop.app.call(StoreFact(content="late"))
             await ballot_queue.queue_votes(ctx, [CastVote(id=late.id, vote=1)], None, None)
         return await next_batches(ctx, *arguments)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ballot_queue, "next_batches", vote_once_the_queue_is_empty)
+        patch.setattr(ballot_queue, "load_next_batches", vote_once_the_queue_is_empty)
         assert laptop.sync().ok
 
     assert laptop.sync().ok
@@ -148,7 +148,7 @@ def test_an_objection_that_arrives_before_its_fact_is_fetched_again(hub: Site, l
         return []
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ballot_queue, "next_batches", object_after_the_exchange)
+        patch.setattr(ballot_queue, "load_next_batches", object_after_the_exchange)
         laptop.sync()
     laptop.sync()
 

@@ -79,7 +79,7 @@ def shop(tmp_path: Path) -> Iterator[Repository]:
 @pytest.fixture
 def embedder(monkeypatch: pytest.MonkeyPatch) -> RecordingEmbedder:
     embedder = RecordingEmbedder()
-    monkeypatch.setattr(choose, "why_unavailable", lambda _settings: None)
+    monkeypatch.setattr(choose, "explain_unavailable", lambda _settings: None)
     monkeypatch.setattr(choose, "open_embedder", lambda _settings: embedder)
     return embedder
 

@@ -73,7 +73,7 @@ def test_an_expired_session_keeps_its_work_and_can_be_extended(
 ) -> None:
     start_virtual(shop, "task", {"a.txt": "a"})
     start_virtual(shop, "idle", {"b.txt": "b"})
-    monkeypatch.setattr(times, "now", partial(times.later, times.now(), seconds=jobs.TTL_SECONDS_DEFAULT))
+    monkeypatch.setattr(times, "now", partial(times.add_seconds, times.now(), seconds=jobs.TTL_SECONDS_DEFAULT))
 
     for refused in (WriteFile(tree="task", path="a.txt", content=""), jobs.MergeSession(session="task")):
         with pytest.raises(errors.SessionExpired):

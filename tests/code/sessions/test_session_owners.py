@@ -49,7 +49,7 @@ def test_a_write_key_does_not_own_the_local_users_work(served: Repository) -> No
 
 
 def test_clean_skips_the_sessions_of_other_keys(served: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
-    next_week, clean = times.later(times.now(), seconds=7 * 86_400), requests.CleanSessions
+    next_week, clean = times.add_seconds(times.now(), seconds=7 * 86_400), requests.CleanSessions
     monkeypatch.setattr(times, "now", lambda: next_week)
 
     expiry = served.ask(clean(expired=True), **OTHER)

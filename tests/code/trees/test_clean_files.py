@@ -202,7 +202,7 @@ def test_oversized_file_keeps_its_placeholder_id(repository, monkeypatch):
     with Observer(repository.root, repository.root.parent / "code") as observer:
         blob = observer.ask(lambda view: view.files["large"].blob, "task")
 
-    assert blobs.stand_in_blob((task.root / "large").stat(), "sha1") == blob
+    assert blobs.make_placeholder_blob((task.root / "large").stat(), "sha1") == blob
 
 
 def test_files_are_read_if_git_prints_its_index_differently(repository, scan, monkeypatch):

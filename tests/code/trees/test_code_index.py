@@ -89,7 +89,7 @@ def test_past_its_deadline_a_view_is_partial_and_finished_later(repository: Repo
     while workspace.work():
         pass
 
-    assert (0, ["one"]) == (view.info.pending, view.unit_names())
+    assert (0, ["one"]) == (view.info.pending, view.list_unit_names())
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces both limits")
@@ -139,7 +139,7 @@ def test_index_corrupted_while_open_is_rebuilt(repository: Repository, observer:
 
     with closing(apsw.Connection(str(observer.workspace.index.path))) as db:
         db.execute(sql)
-        assert 1 == len(observer.ask(lambda view: view.units_named("one")))
+        assert 1 == len(observer.ask(lambda view: view.find_units_by_name("one")))
 
 
 def test_an_index_that_is_deleted_while_open_is_rebuilt(repository: Repository) -> None:
@@ -224,7 +224,7 @@ def test_a_new_view_takes_nothing_outdated_from_its_sibling(repository: Reposito
         (worktree.root / "gone.py").unlink()
     observer.workspace.refresh(observer.workspace.tree())
 
-    found = observer.ask(lambda view: (view.unit_names(), list(view.syntax_errors), view.language("tool")), "fix")
+    found = observer.ask(lambda view: (view.list_unit_names(), list(view.syntax_errors), view.language("tool")), "fix")
 
     assert (["new", "same"], ["broken.py"], "shell") == found
 

@@ -86,7 +86,7 @@ def test_a_file_that_changes_during_a_question_is_read_again(repository: Reposit
 
     def edit_and_read(view: IndexedTree) -> tuple[list[str], bytes]:
         repository.write({"a.py": define("new")})
-        return view.unit_names(), view.read("a.py")
+        return view.list_unit_names(), view.read("a.py")
 
     assert (["new"], define("new").encode()) == observer.ask(edit_and_read)
 
@@ -165,9 +165,15 @@ def ask_everything(view: IndexedTree, chance: random.Random) -> dict[object, obj
     chance.shuffle(questions)
     return {
         **{(kind, unit): getattr(view.resolver, kind)(unit) for kind, unit in questions},
-        **{name: (view.units_named(name), view.files_mentioning(name)) for name in NAMES},
+        **{name: (view.find_units_by_name(name), view.files_mentioning(name)) for name in NAMES},
         **{folder: (view.has_folder(folder), view.files_in(folder)) for folder in FOLDERS},
-        "tree": (view.info, dict(view.files), dict(view.syntax_errors), view.unit_names(), view.most_mentioned(2)),
+        "tree": (
+            view.info,
+            dict(view.files),
+            dict(view.syntax_errors),
+            view.list_unit_names(),
+            view.list_most_mentioned(2),
+        ),
     }
 
 

@@ -18,7 +18,7 @@ def open_with_backlog(opening, count):
 def test_batches_grow_while_they_are_fast(opening, monkeypatch):
     memory, sizes, store = open_with_backlog(opening, 1_000), [], backlog.store_vectors
     monkeypatch.setattr(semantic_index, "ROUND_SECONDS", 3_600)
-    monkeypatch.setattr(backlog, "_SHARE", 0)
+    monkeypatch.setattr(backlog, "_RANDOM_START_RATE", 0)
     monkeypatch.setattr(backlog, "store_vectors", lambda *given: sizes.append(store(*given)))
 
     assert 0 == memory.call(EmbedFacts()).pending

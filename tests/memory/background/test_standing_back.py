@@ -39,7 +39,7 @@ def rounds(asked: Callable[[], int]) -> list[bool]:
 
 
 def test_batches_shrink_under_load_on_few_cores(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(machine, "cores", lambda: 1)
+    monkeypatch.setattr(machine, "count_cores", lambda: 1)
     many = itertools.count(step=background_worker.WORKER_CROWD + 1)
 
     assert [False, True, True] == rounds(lambda: next(many))
@@ -47,11 +47,11 @@ def test_batches_shrink_under_load_on_few_cores(monkeypatch: pytest.MonkeyPatch)
 
 def test_no_throttling_when_idle_or_with_spare_cores(monkeypatch: pytest.MonkeyPatch) -> None:
     many = itertools.count(step=background_worker.WORKER_CROWD + 1)
-    monkeypatch.setattr(machine, "cores", lambda: 16)
+    monkeypatch.setattr(machine, "count_cores", lambda: 16)
 
     assert [False, False, False] == rounds(lambda: next(many))
 
-    monkeypatch.setattr(machine, "cores", lambda: 1)
+    monkeypatch.setattr(machine, "count_cores", lambda: 1)
 
     assert [False, False, False] == rounds(lambda: 0)
 
@@ -80,7 +80,7 @@ class Counted(WordEmbedder):
 def test_local_model_uses_small_batches_when_sharing_a_core(
     opening: Opening, monkeypatch: pytest.MonkeyPatch, name: str, cores: int, most: int
 ) -> None:
-    monkeypatch.setattr(machine, "cores", lambda: cores)
+    monkeypatch.setattr(machine, "count_cores", lambda: cores)
     counted = Counted(name)
     memory = opening(embedder=counted)
     memory.call(StoreFacts(facts=[NewFact(content=f"fact {n}") for n in range(2 * limits.EMBED_BATCH)]))

@@ -6,14 +6,14 @@ from typing import Any
 from tests.memory.replication.replicas import Replica
 
 from cortex.base import times
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.ledger.findings import Findings
 from cortex.memory import lookup, pages, slots
 from cortex.memory.changes import derived_data
 from cortex.memory.checks import fact_texts
 from cortex.memory.graph import tables
 from cortex.memory.runtime import answer_cache
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.retrieval.index import vector_store
 
 EVERYTHING = lookup.Filters(projects=None)
@@ -56,16 +56,16 @@ def _expect_revisions(entries: list[Any], renames: list[Any]) -> list[Any]:
 
 def check_texts(node: Replica) -> None:
     findings = Findings()
-    fact_texts.check(node.tx, findings, since={}, progress=silent)
+    fact_texts.check(node.tx, findings, since={}, progress=ignore_progress)
     assert [] == findings.list, "false alarm"
 
 
 def check_kept_answers(node: Replica, *, good_clocks: bool) -> None:
     wall = node.now()
-    now = effective_now(node.tx, wall)
+    now = compute_effective_now(node.tx, wall)
     [(next_visible,)] = node.rows("SELECT min(valid_from) FROM revision WHERE valid_from > ?", now)
     assert next_visible is None or not good_clocks, "a received fact is hidden"
-    until = answer_cache.holds_until(node.tx, None, now, wall)
+    until = answer_cache.compute_expiry(node.tx, None, now, wall)
     assert until <= (next_visible or times.LAST), "an answer is kept too long"
     assert next_visible or until > wall, "answers are not kept"
 
@@ -77,13 +77,13 @@ def list_facts(node: Replica, view: TimeView) -> list[Any]:
 def read_answers(node: Replica, moments: list[str]) -> dict[str, Any]:
     """What readers see, in the order in which they see it."""
     tx, believed = node.tx, TimeView(None)
-    latest = lookup.ranked_facts(tx, EVERYTHING, believed, ranks={"decision": 0}, other=1, limit=50, chars=100)
+    latest = lookup.list_ranked_facts(tx, EVERYTHING, believed, ranks={"decision": 0}, other=1, limit=50, chars=100)
     fact_ids = node.rows("SELECT id, erased_at FROM fact ORDER BY id")
     answers = {
         "latest": latest,
-        "export": list(lookup.all_facts(tx, EVERYTHING, believed)),
-        "history": [(row, lookup.history(tx, row[0])) for row in fact_ids],
-        "slots": [slots.values(tx, project, "k") for project in "abc"],
+        "export": list(lookup.iter_facts(tx, EVERYTHING, believed)),
+        "history": [(row, lookup.read_history(tx, row[0])) for row in fact_ids],
+        "slots": [slots.list_values(tx, project, "k") for project in "abc"],
         "neighbours": [lookup.find_neighbours(tx, fact, believed, 2) for fact in latest],
         "conflicts": node.rows("SELECT * FROM conflict_log"),
         "windows": node.rows("SELECT r.rev, w.content FROM window_text AS w JOIN revision AS r USING (id) ORDER BY 1"),
@@ -104,7 +104,7 @@ def work_off_backlog(node: Replica) -> None:
         derived_data.store_extracted(tx, extracted, tables.find_entities(tx, extracted))
         for kind, row_ids in pending.items():
             parts = {row_id: [(0, 1, 0.005, bytes(8))] for row_id in row_ids}
-            vector_store.insert(tx, vector_store.embedder_id(tx, "constant", 8), kind, parts)
+            vector_store.insert(tx, vector_store.ensure_embedder(tx, "constant", 8), kind, parts)
 
 
 _DERIVED = (

@@ -11,7 +11,7 @@ import apsw
 import msgspec
 
 from cortex.base import ids, times
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.db import migrate
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.exchange import heads
@@ -43,7 +43,7 @@ class Clock:
 
     def read(self, skew: float = 0) -> str:
         self.seconds += 1e-6
-        return times.later(START, seconds=self.seconds + skew)
+        return times.add_seconds(START, seconds=self.seconds + skew)
 
 
 class Replica:
@@ -72,7 +72,7 @@ class Replica:
             return function(self.tx, *arguments, self.key, at=self.now(), actor=self.name, **options)
 
     def restart(self) -> None:
-        self.write(checkpoint_signing.begin_origin, chain.active_log(self.tx))
+        self.write(checkpoint_signing.begin_origin, chain.find_active_log(self.tx))
 
     async def write_in_scope(self, scope: Any, run: Any) -> Any:
         """All that the journal needs of a Database."""
@@ -89,7 +89,7 @@ class Replica:
 
     def draft(self, content: str, **fields: Any) -> RevisionContent:
         defaults = dict.fromkeys(("key", "source", "meta", "thread", "seq", "valid_until")) | {
-            "id": ids.dashed(self.random.randbytes(16).hex()), "project": "a", "type": "note", "tags": "[]",
+            "id": ids.add_dashes(self.random.randbytes(16).hex()), "project": "a", "type": "note", "tags": "[]",
             "confidence": "stated", "valid_from": self.now(), "salt": self.random.randbytes(16), "dated": False,
         }  # fmt: skip
         return RevisionContent(content=content, **defaults | fields)
@@ -137,7 +137,9 @@ class Replica:
         return gained + self.write(erasures.adopt_orphans)
 
     def verify(self) -> list[str]:
-        report, _ = facts_log.examine(self.tx, self.key, runner.NOTHING, text=True, incremental=False, progress=silent)
+        report, _ = facts_log.examine(
+            self.tx, self.key, runner.NOTHING, text=True, incremental=False, progress=ignore_progress
+        )
         return [f"{finding.code} {finding.what}" for finding in report.findings]
 
 

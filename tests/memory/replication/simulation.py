@@ -24,7 +24,7 @@ from cortex.ops.facts.commands import ImportAdvanced
 from cortex.ops.facts.erase import FactsErased
 
 STEPS = 45
-LONG_AGO = times.later(START, seconds=-2 * YEAR)
+LONG_AGO = times.add_seconds(START, seconds=-2 * YEAR)
 # The weight of each method of World as a step.
 EVENTS = {
     "store": 12, "revise": 22, "retract": 5, "forget": 4, "rename": 4, "import_file": 1, "settle": 3, "exchange": 32,
@@ -73,7 +73,7 @@ class World:
         return self.counts
 
     def compare_nodes(self) -> None:
-        moments = [times.later(START, seconds=self.random.uniform(0, self.clock.seconds)) for _ in range(2)]
+        moments = [times.add_seconds(START, seconds=self.random.uniform(0, self.clock.seconds)) for _ in range(2)]
         one, *others = self.random.sample(self.nodes, len(self.nodes))
         expected = invariants.read_answers(one, moments)
         for node in others:
@@ -114,7 +114,7 @@ class World:
         return fields | choice(({}, {}, {"dated": True, "valid_from": LONG_AGO}))
 
     def store(self, node: Replica) -> str:
-        fields, shared_id = self.pick_fields(), ids.dashed(f"{self.random.randrange(4):032x}")
+        fields, shared_id = self.pick_fields(), ids.add_dashes(f"{self.random.randrange(4):032x}")
         if self.random.random() < 0.3 and not node.rows("SELECT 1 FROM fact WHERE id = ?", shared_id):
             fields["id"] = shared_id
         return node.store(**fields)
@@ -123,13 +123,13 @@ class World:
         fact_id, fields = self.pick_fact(node), self.pick_fields() | {"valid_from": LONG_AGO}
         [(newest,)] = node.rows("SELECT max(ts) FROM ledger_log")
         node.revise(fact_id, **fields)
-        held = lookup.current(node.tx, fact_id)
+        held = lookup.get_current(node.tx, fact_id)
         assert (fields["content"], node.name, None) == (held.content, held.actor, held.retired_at), "own revision lost"
         assert held.recorded_at >= newest or not self.good_clocks, "a change is older than what its node had seen"
 
     def retract(self, node: Replica) -> None:
         node.retract(fact_id := self.pick_fact(node))
-        assert lookup.current(node.tx, fact_id).retired_at, "own retraction lost"
+        assert lookup.get_current(node.tx, fact_id).retired_at, "own retraction lost"
 
     def forget(self, node: Replica) -> None:
         if self.random.random() < 0.7:
@@ -187,7 +187,7 @@ class World:
         unchanged = {row[:3] for row in before} & {row[:3] for row in after}
         assert not any(row[:3] in unchanged for row in before ^ after), "a project changed, its version did not"
         if {row[3] for row in before} - {row[3] for row in after}:
-            assert erasure.unscrubbed(node.tx), "no scrub after an erasure"
+            assert erasure.list_unscrubbed(node.tx), "no scrub after an erasure"
             assert secret != node.rows("SELECT secret FROM answer_lock"), "kept answers outlive an erasure"
 
     def partition(self, _: Replica) -> None:
@@ -219,7 +219,7 @@ class World:
         """A copy becomes another node. Sometimes it has the key too, is written to first, and must rejoin."""
         if len(self.nodes) == 4:
             return
-        copy, shared = self.add_node(), chain.active_log(node.tx)
+        copy, shared = self.add_node(), chain.find_active_log(node.tx)
         copy.load(node.dump())
         self.counts["copied"] += 1
         if self.random.random() < 0.5:

@@ -30,7 +30,7 @@ def with_leaf(**fields: Any) -> Damage:
         leaves, head = [*sent.leaves[:-1], sent.leaves[-1]._replace(**fields)], sent.before
         for idx, leaf in enumerate(leaves, sent.start):
             row: Any = [value for _, value in sorted((leaf._asdict() | {"idx": idx, "prev": head}).items())]
-            head = merkle.leaf_hash(encoding.encode(row)).hex()
+            head = merkle.hash_leaf(encoding.encode(row)).hex()
         return replace(sent, leaves=leaves, head=head, note=None)
 
     return damage
@@ -39,7 +39,7 @@ def with_leaf(**fields: Any) -> Damage:
 def with_text(**fields: Any) -> Damage:
     def damage(sent: LogRange) -> LogRange:
         text = sent.texts[1]._replace(**fields)
-        digest = encoding.fact_digest(bytes.fromhex(text.salt), text[:-1]).hex()
+        digest = encoding.compute_fact_digest(bytes.fromhex(text.salt), text[:-1]).hex()
         return with_leaf(digest=digest)(replace(sent, texts={1: text}))
 
     return damage
@@ -157,8 +157,8 @@ def test_future_timestamp_is_accepted_without_advancing_the_clock(trio: Trio) ->
     result = ben.take(cai.offer(ben) + ana.offer(ben))
 
     assert list(heads.read_heads(ana.tx)) == result.clocks_ahead == list(heads.find_clocks_ahead(ben.tx, ben.now()))
-    recorded_at = lookup.current(ben.tx, ben.store("today")).recorded_at
-    assert times.later(chain.logs(cai.tx)[0].ts, seconds=1e-6) == recorded_at
+    recorded_at = lookup.get_current(ben.tx, ben.store("today")).recorded_at
+    assert times.add_seconds(chain.list_logs(cai.tx)[0].ts, seconds=1e-6) == recorded_at
 
 
 def test_revision_is_current_again_when_a_future_dated_parent_arrives(trio: Trio) -> None:
@@ -174,11 +174,11 @@ def test_revision_is_current_again_when_a_future_dated_parent_arrives(trio: Trio
     parent, child = ben.offer(cai)
     cai.take([child])
     invariants.work_off_backlog(cai)
-    assert "rival" == lookup.current(cai.tx, fact_id).content
+    assert "rival" == lookup.get_current(cai.tx, fact_id).content
 
     cai.take([parent])
 
-    assert "Redis is the child" == lookup.current(cai.tx, fact_id).content
+    assert "Redis is the child" == lookup.get_current(cai.tx, fact_id).content
     invariants.check_derived(cai)
 
 
@@ -208,7 +208,7 @@ def test_older_copy_recovers_its_own_signed_entries(trio: Trio) -> None:
     sync(ana, ben)
 
     assert compute_digests(ben.tx) == compute_digests(ana.tx)
-    assert ([False, True], []) == ([log.active for log in chain.logs(ana.tx)], ana.verify())
+    assert ([False, True], []) == ([log.active for log in chain.list_logs(ana.tx)], ana.verify())
 
 
 def test_fork_is_refused_and_rejoining_loses_nothing(trio: Trio) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from cortex import backup as maintenance
 from cortex import requests as r
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.errors import Conflict, KeyReused, NotFound, RevisionConflict
 from cortex.ledger.exchange.messages import WireReason
 from cortex.memory import change_order
@@ -195,7 +195,7 @@ def test_a_merged_file_proves_exports_and_restores(pair: Pair, tmp_path: Path) -
     assert ana.call(r.VerifyLedger(incremental=True)).ok
     ana.store("after the backup")
     sync(ana, ben)
-    assert 1 == maintenance.restore(ana.app.context.settings, tmp_path / "backup.db", silent).facts
+    assert 1 == maintenance.restore(ana.app.context.settings, tmp_path / "backup.db", ignore_progress).facts
     sync(ana, ben)
     assert 2 == ana.call(r.ReadStatus()).facts
     assert [[], []] == [memory.call(r.VerifyLedger()).findings for memory in pair]
@@ -244,7 +244,7 @@ def test_reasons_must_match_the_log_and_an_unforgotten_fact(memory: Memory) -> N
         tx.execute("DELETE FROM vote_reason")
         missing = reasons.MissingReasons()
 
-        assert 2 == len(missing.next_ids(tx)) == len(missing.next_ids(tx))
+        assert 2 == len(missing.take_next_ids(tx)) == len(missing.take_next_ids(tx))
         assert 0 == reasons.take_reasons(tx, {name: WireReason("forged", one.salt) for name, one in held.items()})
-        assert (2, []) == (reasons.take_reasons(tx, held), missing.next_ids(tx))
+        assert (2, []) == (reasons.take_reasons(tx, held), missing.take_next_ids(tx))
     assert memory.call(r.VerifyVotes()).ok

@@ -56,7 +56,7 @@ def test_model_is_installed_from_a_source(target: Path) -> None:
     origin = download.pull(target, source=has(FOLDER))
 
     assert "a good one" == origin
-    assert "whole" == model_files.state(target)
+    assert "whole" == model_files.read_state(target)
     assert [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)] == left(target)
 
 
@@ -75,7 +75,7 @@ def test_damaged_file_is_repaired(target: Path, name: str) -> None:
 
     download.pull(target, source=has(FOLDER))
 
-    assert "whole" == model_files.state(target)
+    assert "whole" == model_files.read_state(target)
 
 
 def test_source_without_the_model_reports_the_cause(target: Path) -> None:
@@ -183,7 +183,7 @@ def test_concurrent_pulls_both_succeed(target: Path) -> None:
         thread.join()
 
     assert {"a good one", "there already"} >= set(map(str, found))
-    assert "whole" == model_files.state(target)
+    assert "whole" == model_files.read_state(target)
     assert [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)] == left(target)
 
 
@@ -202,7 +202,7 @@ def test_killed_pull_leaves_no_partial_model_and_the_next_cleans_up(target: Path
     child.wait()
     child.stdout.close()
 
-    assert "missing" == model_files.state(target)
+    assert "missing" == model_files.read_state(target)
     (work,) = target.parent.glob(".pull-*")
     long_ago = time.time() - download.MODEL_LEFTOVER_SECONDS - 60
     os.utime(work, (long_ago, long_ago))
@@ -255,7 +255,7 @@ def test_converted_model_is_accepted_as_a_source(target: Path, form: str) -> Non
     given = FOLDER if form == "folder" else FOLDER / model_files.ENGLISH.weights.name
 
     assert str(given) == download.pull(target, given=given)
-    assert "whole" == model_files.state(target)
+    assert "whole" == model_files.read_state(target)
 
 
 def test_missing_source_file_is_reported(target: Path, tmp_path: Path) -> None:

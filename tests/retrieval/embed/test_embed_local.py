@@ -20,7 +20,7 @@ from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.embed.embedder import Embedder, embed_texts
 from cortex.retrieval.embed.local import LocalEmbedder
-from cortex.retrieval.embed.quantize import layout
+from cortex.retrieval.embed.quantize import compute_layout
 from opened import Memory
 
 TEXTS = [
@@ -123,10 +123,10 @@ def test_incomplete_model_is_refused_with_a_hint(tmp_path: Path, name: str, harm
 
 @pytest.mark.parametrize("model", model_files.MODELS.values(), ids=model_files.MODELS)
 def test_graph_matches_its_pin_and_references_every_tensor(model: model_files.LocalModel) -> None:
-    model_files.check_file(model_files.graph_file(model), model.graph)
-    graph = model_files.graph_file(model).read_bytes()
+    model_files.check_file(model_files.locate_graph(model), model.graph)
+    graph = model_files.locate_graph(model).read_bytes()
 
-    assert [] == [tensor.name for tensor in layout(model) if tensor.name.encode() not in graph]
+    assert [] == [tensor.name for tensor in compute_layout(model) if tensor.name.encode() not in graph]
     assert model.weights.name.encode() in graph
 
 

@@ -76,7 +76,7 @@ def test_database_switches_models_by_following_the_pull_hint(tmp_path: Path, mon
 def test_a_model_that_is_missing_or_too_big_is_explained(edge: str, reason: str) -> None:
     chosen = settings.load(flags={"embedder_local_model": "multilingual", "edge_mode": edge})
 
-    assert reason in (choose.why_unavailable(chosen) or "")
+    assert reason in (choose.explain_unavailable(chosen) or "")
 
 
 def test_a_local_embedder_is_found_by_the_name_of_its_vectors() -> None:

@@ -60,7 +60,7 @@ def tensors(path: Path) -> dict[str, Any]:
         tensor.name: np.frombuffer(content[tensor.offset : tensor.offset + tensor.bytes], tensor.dtype).reshape(
             tensor.shape
         )
-        for tensor in quantize.layout()
+        for tensor in quantize.compute_layout()
     }
 
 
@@ -72,7 +72,7 @@ def original(path: Path, name: str) -> Any:
 
 
 def test_the_weights_file_has_the_pinned_size() -> None:
-    last = quantize.layout()[-1]
+    last = quantize.compute_layout()[-1]
 
     assert model_files.ENGLISH.weights.bytes == last.offset + last.bytes
 

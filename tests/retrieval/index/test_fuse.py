@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex.retrieval.index.fuse import WORDS_FIRST, ListName, ListPosition, Ranked, fuse, positions_in
+from cortex.retrieval.index.fuse import WORDS_FIRST, ListName, ListPosition, Ranked, find_positions, fuse
 
 NAMES: tuple[ListName, ...] = ("text", "text-window", "vector", "vector-window")
 
@@ -29,7 +29,7 @@ def test_score_is_the_normalized_sum_of_reciprocal_ranks() -> None:
     assert {
         7: [ListPosition("text", 1, 3.5), ListPosition("vector", 2, 0.8)],
         6: [ListPosition("vector", 3, 0.1)],
-    } == positions_in(given_, [7, 6])
+    } == find_positions(given_, [7, 6])
 
 
 def test_scores_are_normalized_per_list_and_weighted() -> None:
@@ -81,7 +81,7 @@ def test_each_result_appears_once_with_its_positions(given_: Mapping[ListName, R
     standing = {
         (name, rank, row_id, score) for name, list_ in given_.items() for rank, (row_id, score) in enumerate(list_, 1)
     }
-    found = positions_in(given_, [one.id for one in fused])
+    found = find_positions(given_, [one.id for one in fused])
     assert standing == {(place.list, place.rank, row_id, place.score) for row_id in found for place in found[row_id]}
 
 

@@ -77,14 +77,16 @@ def segments(memory: Memory) -> list[tuple[int, int]]:
 def are_whole(memory: Memory) -> bool:
     """Whether segments hold every vector but the last few, each segment as it was written and not too long."""
     held = rows(memory, "SELECT first_id, last_id, packed, digest FROM vector_segment ORDER BY first_id")
-    records = [np.frombuffer(packed, dtype=vector_segments.record_type(64))["id"].tolist() for _, _, packed, _ in held]
+    records = [
+        np.frombuffer(packed, dtype=vector_segments.make_record_dtype(64))["id"].tolist() for _, _, packed, _ in held
+    ]
     there = [row_id for (row_id,) in rows(memory, "SELECT id FROM vector ORDER BY id")]
     packed = [row_id for record in records for row_id in record]
     return (
         packed == there[: len(packed)]
         and len(there) - len(packed) < SIZE
         and max(map(len, records)) <= SIZE
-        and all(vector_store.digest(packed) == digest for _, _, packed, digest in held)
+        and all(vector_store.compute_digest(packed) == digest for _, _, packed, digest in held)
     )
 
 
@@ -98,13 +100,13 @@ def started(memory: Memory) -> tuple[Memory, list[Any]]:
 def read_rows(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
     """A list that will hold what is read from rows, not from segments."""
     read: list[tuple[int, int]] = []
-    real = vector_segments.records_between
+    real = vector_segments.read_records
 
     def noted(tx: Any, number: Any, dimension: int, first: int, last: int) -> Any:
         read.append((first, last))
         return real(tx, number, dimension, first, last)
 
-    monkeypatch.setattr(vector_segments, "records_between", noted)
+    monkeypatch.setattr(vector_segments, "read_records", noted)
     return read
 
 

@@ -15,7 +15,7 @@ from test_vectors import Searching
 
 from cortex import backup as maintenance
 from cortex.base import limits
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.db.connect import Tx
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, StoreFacts
 from cortex.ops.node.database_file import Backup, Reindex
@@ -89,7 +89,7 @@ def fill(memory: Memory, count: int, start: int = 0, **fields: object) -> list[s
 
 def graph(memory: Memory, kind: int = PASSAGE) -> Path:
     """Where the graph of a memory lies."""
-    return hnsw.graph_path(memory.path, kind)
+    return hnsw.get_graph_path(memory.path, kind)
 
 
 def index(memory: Memory) -> VectorIndex:
@@ -134,7 +134,7 @@ def built(memory: Memory, kind: int = PASSAGE) -> hnsw.GraphBuild:
     """A graph of what the memory holds now, complete, but not published."""
 
     def source(tx: Tx) -> hnsw.GraphInput | None:
-        return opened.sidecar_source(tx, kind)
+        return opened.prepare_graph_input(tx, kind)
 
     opened = VectorIndex("words-1/64", hnsw.Sidecars(memory.path, 1))
     found = memory._runner.run(memory.app.context.database.read(source))
@@ -393,7 +393,7 @@ def test_cancelled_build_leaves_no_files(memory: Memory) -> None:
     embed(memory)
     memory.call(Reindex())
 
-    made = memory._runner.run(memory.app.context.semantic_index._building.run(lambda: True, silent))
+    made = memory._runner.run(memory.app.context.semantic_index._building.run(lambda: True, ignore_progress))
 
     assert (0, []) == (made, beside(memory))
 
@@ -497,7 +497,7 @@ def test_backup_has_no_graph_and_restore_removes_it(memory: Memory, tmp_path: Pa
     embed(memory)
     assert [target] == list(target.parent.iterdir())
 
-    maintenance.restore(memory.app.context.settings, target, silent)
+    maintenance.restore(memory.app.context.settings, target, ignore_progress)
 
     assert ([], None) == (beside(memory), used(memory))
     embed(memory)

@@ -20,6 +20,6 @@ def test_nearest_vectors_match_a_naive_bit_count(words, misleading, step):
     held.add(ids, ids, np.ones(count, dtype=np.int32), signs)
     differences = np.bitwise_count(signs ^ query).sum(axis=1)[::step]
 
-    found = held.closest(query, most, None if step is None else ids[::step])
+    found = held.find_closest(query, most, None if step is None else ids[::step])
 
     assert ids[::step][differences <= np.sort(differences)[most - 1]].tolist() == found.tolist()

@@ -12,7 +12,7 @@ from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact,
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_store
-from cortex.retrieval.index.vector_store import sign_words
+from cortex.retrieval.index.vector_store import count_sign_words
 from embedders import Blocked, Opening, contents, embed, forget, meant
 from opened import Clock, Memory
 from sampling import examples
@@ -64,7 +64,7 @@ class Traces:
 def signs(codes: bytes) -> bytes:
     """The sign bits of a vector as a segment holds them."""
     packed = np.packbits(np.frombuffer(codes, dtype=np.int8) > 0).tobytes()
-    return packed.ljust(8 * sign_words(len(codes)), b"\0")
+    return packed.ljust(8 * count_sign_words(len(codes)), b"\0")
 
 
 def in_memory(memory: Memory) -> bytes:

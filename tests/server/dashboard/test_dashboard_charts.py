@@ -6,13 +6,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cortex.base import metrics, times
-from cortex.server.dashboard.agent_pages import course
-from cortex.server.dashboard.charts import TimeScale, line
+from cortex.server.dashboard.agent_pages import build_curve
+from cortex.server.dashboard.charts import TimeScale, build_line_path
 from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.votes.reputation_history import Milestone
 from opened import Memory
 
-MOMENTS = st.datetimes(timezones=st.just(times.parse(times.LAST).tzinfo)).map(times.canonical)
+MOMENTS = st.datetimes(timezones=st.just(times.parse(times.LAST).tzinfo)).map(times.to_stored)
 
 
 @given(st.lists(MOMENTS, min_size=1, max_size=5), st.sampled_from([0.0, 0.02]))
@@ -32,15 +32,15 @@ def test_single_day_series_is_flat() -> None:
     day = Milestone(
         at="2026-03-01T09:00:00.000000Z", level="untrusted", reputation=0.25, weight=0.0, agreed=0, disagreed=0
     )
-    drawn = course([day])
+    drawn = build_curve([day])
 
     assert drawn is not None
     assert "M0 75.0L50.0 75.0L100 75.0" == drawn.path
 
 
 def test_line_needs_two_values_and_has_a_zero_baseline() -> None:
-    assert "" == line([3.0])
-    assert "M0.00 100.00L100.00 4.00" == line([0.0, 3.0])
+    assert "" == build_line_path([3.0])
+    assert "M0.00 100.00L100.00 4.00" == build_line_path([0.0, 3.0])
 
 
 def test_samples_record_latency_and_writes(memory: Memory) -> None:

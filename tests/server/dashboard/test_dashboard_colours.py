@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from cortex.server.dashboard.rendering import asset
+from cortex.server.dashboard.rendering import read_asset
 
 # Text, the grounds that it stands on, and the contrast that it needs.
 READ = [
@@ -20,7 +20,9 @@ READ = [
 
 def palettes() -> dict[str, dict[str, str]]:
     """The colours of light and of dark."""
-    named = re.findall(r"--([\w-]+): light-dark\((#[0-9a-f]{6}), (#[0-9a-f]{6})\)", asset("dashboard.css").decode())
+    named = re.findall(
+        r"--([\w-]+): light-dark\((#[0-9a-f]{6}), (#[0-9a-f]{6})\)", read_asset("dashboard.css").decode()
+    )
     return {
         "light": {name: light for name, light, _ in named},
         "dark": {name: dark for name, _, dark in named},

@@ -16,7 +16,7 @@ from visiting import Elements, Visitor
 
 from cortex import requests as r
 from cortex.base import times
-from cortex.memory.activity.shown import can_tell
+from cortex.memory.activity.shown import has_complete_record
 from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ListReview
 from cortex.server.dashboard import slow_query_cache
@@ -38,7 +38,7 @@ def test_the_next_briefing_is_the_start_hooks_text_and_is_not_recorded(tmp_path:
     home = Home(tmp_path)
     with home.open() as memory:
         # A briefing shows ages, which must not change during the test.
-        store = partial(memory.store, valid_from=times.canonical(times.parse(times.now()) - timedelta(days=3.5)))
+        store = partial(memory.store, valid_from=times.to_stored(times.parse(times.now()) - timedelta(days=3.5)))
         store("Invoices go out on the 3rd & are <b>final</b>", type="decision")
         store("My test account is ana-dev", private=True)
         store("I prefer short answers", type="preference", project="user")
@@ -107,11 +107,11 @@ def test_a_preview_does_not_stop_the_automatic_votes_of_the_keys_agent(memory: M
     page = Visitor(memory).enter(scopes=["write"], agent="scout").get("/").text
 
     assert "Parcels" in read_panel(page, "briefing")
-    assert can_tell(memory.app.context.settings, "scout")
+    assert has_complete_record(memory.app.context.settings, "scout")
 
 
 def test_fact_forgotten_elsewhere_leaves_the_overview_cache(visitor: Visitor, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slow_query_cache, "LATELY_TIMES", 10**9)
+    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 10**9)
     fact = visitor.memory.store("Salaries are paid on the 25th")
     assert "Salaries" in read_panel(visitor.get("/").text, "briefing")
 
@@ -136,7 +136,7 @@ def test_overview_counts_pending_review_items(visitor: Visitor) -> None:
 def test_the_queue_is_counted_again_only_after_a_change_or_a_minute(
     visitor: Visitor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(slow_query_cache, "LATELY_TIMES", 0)
+    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 0)
     memory = visitor.memory
     memory.store("Salaries are paid on the 25th")
     memory.call(r.Reindex())

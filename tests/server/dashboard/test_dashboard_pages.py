@@ -124,20 +124,20 @@ def hostile_memory(memory: Memory) -> list[StoredFact]:
 
 def pages(memory: Memory, facts: list[StoredFact]) -> list[str]:
     """Every page there is, those that name something with everything there is."""
-    from cortex.server.dashboard.rendering import link
+    from cortex.server.dashboard.rendering import build_link
 
     return [
         "/", "/search", "/graph", "/agents", "/agents/auditor", "/ledger", "/server", "/cluster", "/conflicts", "/keys", "/login", "/nowhere",
-        *(link("facts", fact.id) for fact in facts),
-        *(link("graph", project=fact.project, entity=f"A {fact.project[1:]}") for fact in facts),
-        *(link(name, **{field: text}) for text in HOSTILE for name, field in
+        *(build_link("facts", fact.id) for fact in facts),
+        *(build_link("graph", project=fact.project, entity=f"A {fact.project[1:]}") for fact in facts),
+        *(build_link(name, **{field: text}) for text in HOSTILE for name, field in
           (("", "project"), ("search", "q"), ("search", "project"), ("search", "as_of"), ("search", "type"), ("graph", "entity"),
            ("login", "next"))),
-        *(link("facts", text) for text in HOSTILE),
-        "/facts", "/review", "/review?kind=changed", *(link("review", project=fact.project) for fact in facts),
-        *(link("facts", **{field: text}) for text in HOSTILE for field in ("project", "agent", "type", "since", "done")),
-        *(link("agents", text) for text in HOSTILE),
-        *(link(text) for text in HOSTILE),
+        *(build_link("facts", text) for text in HOSTILE),
+        "/facts", "/review", "/review?kind=changed", *(build_link("review", project=fact.project) for fact in facts),
+        *(build_link("facts", **{field: text}) for text in HOSTILE for field in ("project", "agent", "type", "since", "done")),
+        *(build_link("agents", text) for text in HOSTILE),
+        *(build_link(text) for text in HOSTILE),
     ]  # fmt: skip
 
 

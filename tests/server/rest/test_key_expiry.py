@@ -3,7 +3,7 @@
 import pytest
 
 from cortex.errors import Conflict, Invalid, Unauthenticated
-from cortex.ops.node.api_keys import digest
+from cortex.ops.node.api_keys import hash_secret
 from cortex.requests import Diagnose, ListKeys
 from cortex.server.authentication import Authenticator
 from opened import Clock, Memory
@@ -33,7 +33,7 @@ def test_open_connections_and_sessions_lose_an_expired_key(web: Web, memory: Mem
 
     assert authenticator.known(headers) is None
     with pytest.raises(Unauthenticated, match="expired"):
-        authenticator.readmit(digest(secret))
+        authenticator.readmit(hash_secret(secret))
 
 
 @pytest.mark.parametrize("expires", ["", "90", "0d", "-1d", "soon", "2001-01-01", "2999-02-30"])

@@ -16,14 +16,14 @@ from schemathesis.specs.openapi.checks import (
 
 from cortex.ops.catalog import OPERATIONS
 from cortex.server.rest import openapi
-from cortex.server.rest.routes import declared_routes
+from cortex.server.rest.routes import build_routes
 from nodes import Node, running
 from repositories import Repository
 
 CHECKS = [content_type_conformance, response_schema_conformance, status_code_conformance]
 DESCRIBED = [
     found.ok()
-    for found in schemathesis.openapi.from_dict(openapi.document(declared_routes(OPERATIONS))).get_all_operations()
+    for found in schemathesis.openapi.from_dict(openapi.build_document(build_routes(OPERATIONS))).get_all_operations()
 ]
 _CODE_ROUTES = {route for operation in OPERATIONS if operation.order == "home" for route in operation.http}
 _MEMORY = [pytest.param(found, id=found.label) for found in DESCRIBED if found.label not in _CODE_ROUTES]

@@ -15,10 +15,10 @@ from cortex.ops.invoke import decode
 from cortex.ops.operation import Operation
 from cortex.server.rest import openapi
 from cortex.server.rest.docs_pages import DocsApp
-from cortex.server.rest.routes import declared_routes
+from cortex.server.rest.routes import build_routes
 
-ROUTES = declared_routes(OPERATIONS)
-DOCUMENT = openapi.document(ROUTES)
+ROUTES = build_routes(OPERATIONS)
+DOCUMENT = openapi.build_document(ROUTES)
 ENDPOINTS = [*((route.method, route.path) for route in ROUTES), ("POST", "/v1/sync")]
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from cortex.base import limits
 from cortex.code.jobs import Job, TreeJob
-from cortex.mcp.output.json_schema import of_request
+from cortex.mcp.output.json_schema import build_request_schema
 from cortex.ops import file_fields
 from cortex.ops.catalog import OPERATIONS
 from cortex.ops.file_fields import FileField
@@ -75,7 +75,7 @@ def test_every_field_described_as_a_file_is_declared_as_one() -> None:
         (operation.name, name)
         for operation in OPERATIONS
         if not issubclass(operation.request, Job)  # their paths lie in a workspace, and nothing travels
-        for name, schema in of_request(operation.request)["properties"].items()
+        for name, schema in build_request_schema(operation.request)["properties"].items()
         if name not in TreeJob.__struct_fields__
         if schema.get("maxLength") == 4096 or schema.get("description", "").startswith(("File", "Folder", "Write"))
     }
@@ -296,7 +296,7 @@ def test_only_abandoned_upload_folders_are_removed(web: Web, temporary: Path) ->
         (folder / "notes.md").write_bytes(NOTES)
     link.symlink_to(elsewhere)
 
-    with temp_folders.private_folder() as used:
+    with temp_folders.create_private_folder() as used:
         for folder in (left, used):
             os.utime(folder, (0, 0))
         web.ask("POST", "/v1/import", files=[("paths", ("a.md", NOTES))])

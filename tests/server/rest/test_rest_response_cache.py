@@ -17,7 +17,7 @@ from cortex.ops.search.search import SearchFacts
 from cortex.server.rest import response_cache
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
-from cortex.server.rest.routes import declared_routes
+from cortex.server.rest.routes import build_routes
 from nodes import Node
 from opened import Clock, Memory
 
@@ -128,7 +128,7 @@ def test_cached_responses_count_against_the_rate_limit(client: httpx2.Client) ->
 
 def test_query_size_counts_against_the_cache_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(response_cache, "REPLIES_BYTES_MAX", 10_000)
-    route = next(route for route in declared_routes(OPERATIONS) if route.path == "/v1/search" and route.method == "GET")
+    route = next(route for route in build_routes(OPERATIONS) if route.path == "/v1/search" and route.method == "GET")
     caller = ApiKeyAccess("guest", EVERYTHING, None)
     asked = SearchFacts(query="heron", mode="text")
 

@@ -7,10 +7,10 @@ import pytest
 from cortex.ops.catalog import OPERATIONS
 from cortex.ops.node import api_key_cache
 from cortex.ops.permissions import SCOPES
-from cortex.server.rest.routes import HttpRoute, declared_routes
+from cortex.server.rest.routes import HttpRoute, build_routes
 from web import Web
 
-ROUTES = [route for route in declared_routes(OPERATIONS) if route.path.startswith("/v1/")]
+ROUTES = [route for route in build_routes(OPERATIONS) if route.path.startswith("/v1/")]
 
 
 def path_of(route: HttpRoute) -> str:
@@ -45,8 +45,8 @@ def test_no_route_does_more_than_the_keys_scope(web: Web, scope: str) -> None:
 def test_a_key_is_looked_up_by_its_digest_alone(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
     """Timing can reveal at most a prefix of the digest, from which no key can be derived."""
     looked_up = []
-    read = api_key_cache._read
-    monkeypatch.setattr(api_key_cache, "_read", lambda tx, hashed: looked_up.append(hashed) or read(tx, hashed))
+    read = api_key_cache._read_access
+    monkeypatch.setattr(api_key_cache, "_read_access", lambda tx, hashed: looked_up.append(hashed) or read(tx, hashed))
 
     web.ask("GET", "/v1/projects", key="ctx_guess")
 

@@ -13,7 +13,7 @@ from cortex.app import open_app
 from cortex.backup.mirror.embedded import ENGINE_FOLDER
 from cortex.backup.mirror.lock import hold_mirror
 from cortex.backup.mirror.session import is_embedded, lock_session, make_connection
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.errors import NotFound
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.settings import Settings
@@ -27,7 +27,7 @@ class MirrorSynced(Struct, frozen=True):
     notes: list[str]
 
 
-def sync_mirror(settings: Settings, progress: Progress = silent, *, rebuild: bool = False) -> MirrorSynced:
+def sync_mirror(settings: Settings, progress: Progress = ignore_progress, *, rebuild: bool = False) -> MirrorSynced:
     """Send all changes to the mirror. With `rebuild`, empty it first and send everything."""
     with lock_session(settings) as session:
         if rebuild:
@@ -38,15 +38,15 @@ def sync_mirror(settings: Settings, progress: Progress = silent, *, rebuild: boo
 
 
 @contextmanager
-def open_deriver(settings: Settings, progress: Progress = silent) -> Iterator[Callable[[], None]]:
+def open_deriver(settings: Settings, progress: Progress = ignore_progress) -> Iterator[Callable[[], None]]:
     """Yield a function that computes pending entities and vectors, which `cortex store` defers to the next search."""
     with closing(open_app(settings, face="cli", create=False)) as app:
-        yield lambda: asyncio.run(app.context.semantic_index.settle_if_possible(progress))
+        yield lambda: asyncio.run(app.context.semantic_index.try_embed_pending(progress))
 
 
 def embed_parameters(settings: Settings, texts: Mapping[str, str]) -> dict[str, list[float]]:
     embedder = EmbedderHandle(settings)
-    return {name: embedder.vectors([text])[0].tolist() for name, text in texts.items()}
+    return {name: embedder.embed_texts([text])[0].tolist() for name, text in texts.items()}
 
 
 def query_mirror(settings: Settings, text: str, parameters: Mapping[str, Any]) -> Any:

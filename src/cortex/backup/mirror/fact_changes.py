@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from cortex.backup.mirror.fact_records import SUPERSEDED_AT
 from cortex.backup.mirror.manifest import MirrorManifest
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory.changes.derived_data import EXTRACT
 
 FACTS = "facts"
@@ -62,7 +62,7 @@ def read_marks(tx: Tx, fact_id: str) -> list[tuple[str, str]]:
 def is_continuation(tx: Tx, before: MemoryPosition, now: MemoryPosition) -> bool:
     """Check that the database has been neither restored nor reindexed since `before`."""
     read_hash = "SELECT hash FROM transactions WHERE log = ? AND idx = ?"
-    has_history = all(head == value(tx, read_hash, (log, size - 1)) for log, (size, head) in before.logs.items())
+    has_history = all(head == query_value(tx, read_hash, (log, size - 1)) for log, (size, head) in before.logs.items())
     return has_history and before.epoch == now.epoch and before.commits <= now.commits
 
 

@@ -44,7 +44,7 @@ def read_fact(tx: Tx, fact_id: str) -> list[MirrorRecord]:
     if row is None:
         return []
     revision_id, superseded_at, votes_for, votes_against = row[:4]
-    fact = lookup.fact_of_row(row[4:])
+    fact = lookup.decode_fact(row[4:])
     instants = {
         "recorded_at": fact.recorded_at,
         "valid_from": fact.valid_from,

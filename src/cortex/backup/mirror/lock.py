@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from cortex.base.system import private_files
-from cortex.base.system.file_lock import locked, try_lock
+from cortex.base.system.file_lock import hold_lock, try_lock
 
 WAIT_SECONDS = 120
 
@@ -16,8 +16,8 @@ def hold_mirror(folder: Path) -> Iterator[None]:
     """Hold the mirror's lock. Raises Unavailable if it is not free within WAIT_SECONDS."""
     with ExitStack() as stack:
         handle = stack.enter_context(_open_lock(folder / "using.lock"))
-        with _open_lock(folder / "waiting.lock") as waiting, locked(waiting, folder, seconds=WAIT_SECONDS):
-            stack.enter_context(locked(handle, folder, seconds=WAIT_SECONDS))
+        with _open_lock(folder / "waiting.lock") as waiting, hold_lock(waiting, folder, seconds=WAIT_SECONDS):
+            stack.enter_context(hold_lock(handle, folder, seconds=WAIT_SECONDS))
         yield
 
 

@@ -7,7 +7,7 @@ from typing import TypeVar
 import msgspec
 
 from cortex.backup.mirror.records import MirrorRecord, RecordKey, decode_key
-from cortex.db.connect import connect, create_file, enable_wal, value
+from cortex.db.connect import connect, create_file, enable_wal, query_value
 from cortex.errors import Corrupt, Invalid
 
 T = TypeVar("T")
@@ -50,7 +50,7 @@ class MirrorManifest:
         self.db.execute(f"PRAGMA synchronous = NORMAL; {_SCHEMA}")
 
     def read_state(self, name: str, kind: type[T]) -> T | None:
-        stored = value(self.db, "SELECT value FROM state WHERE name = ?", (name,))
+        stored = query_value(self.db, "SELECT value FROM state WHERE name = ?", (name,))
         return msgspec.json.decode(stored, type=kind) if isinstance(stored, bytes) else None
 
     def write_state(self, name: str, state: object) -> None:
@@ -90,18 +90,18 @@ class MirrorManifest:
         return {decode_key(target) for key in keys for (target,) in self.db.execute(sql, (key,))}
 
     def has_record(self, key: RecordKey, digest: bytes) -> bool:
-        return digest == value(self.db, "SELECT digest FROM record WHERE key = ?", (key.encode(),))
+        return digest == query_value(self.db, "SELECT digest FROM record WHERE key = ?", (key.encode(),))
 
     def has_unconfirmed(self, scope: str) -> bool:
         sql = "SELECT 1 FROM record INDEXED BY record_unconfirmed WHERE scope = ? AND digest IS NULL LIMIT 1"
-        return value(self.db, sql, (scope,)) is not None
+        return query_value(self.db, sql, (scope,)) is not None
 
     def count_records(self, table: str) -> int:
         prefix = f'["{table}"'
         [(count,)] = self.db.execute("SELECT count(*) FROM record WHERE key > ?1 AND key < ?1 || '~'", (prefix,))
         return int(count)
 
-    def announce(self, scope: str, records: Iterable[MirrorRecord], deleted: Sequence[str]) -> None:
+    def mark_unconfirmed(self, scope: str, records: Iterable[MirrorRecord], deleted: Sequence[str]) -> None:
         """Mark the records that a batch will change as unconfirmed.
 
         This includes the edges of deleted records, because SurrealDB deletes those too.

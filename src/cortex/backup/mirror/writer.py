@@ -91,7 +91,7 @@ class MirrorWriter:
         state.attempted += 1
         with manifest.db:
             manifest.write_state(_STATE, state)
-            manifest.announce(scope, (record for record, _ in batch), deleted_keys)
+            manifest.mark_unconfirmed(scope, (record for record, _ in batch), deleted_keys)
         rows = [{**record.fields, "id": record.key} for record, _ in batch]
         edges = [row for row in rows if row["id"].table in EDGE_TABLES]
         parameters = {

@@ -27,7 +27,7 @@ class FolderStorage:
         return {name: stat.st_size for name, stat in entries if stat is not None}
 
     def write(self, name: str, chunks: Iterable[bytes]) -> None:
-        with files.new_file(self.path / name) as file:
+        with files.create_file(self.path / name) as file:
             file.writelines(chunks)
 
     def read(self, name: str) -> Generator[bytes]:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from cortex.backup.storage.folder import FolderStorage
-from cortex.base.system.files import is_url, names_folder
+from cortex.base.system.files import is_folder_path, is_url
 from cortex.errors import Corrupt, Invalid, Unavailable
 from cortex.settings import Settings
 
@@ -38,7 +38,7 @@ def open_location(settings: Settings, location: str) -> tuple[Storage, str | Non
     if is_url(location):
         return _open_bucket(settings, location)
     path = Path(location).absolute()
-    return (FolderStorage(path), None) if names_folder(location) else (FolderStorage(path.parent), path.name)
+    return (FolderStorage(path), None) if is_folder_path(location) else (FolderStorage(path.parent), path.name)
 
 
 def _open_bucket(settings: Settings, url: str) -> tuple[Storage, str | None]:

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 
 from cortex.base.sensitive import connection_strings, password_sentences, secret_values
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.base.sensitive.match import Match, without_overlaps
+from cortex.base.sensitive.match import Match, remove_overlaps
 from cortex.base.sensitive.password_words import TOPIC_WORDS
-from cortex.base.sensitive.token_formats import kind_of, pattern
+from cortex.base.sensitive.token_formats import get_token_pattern, identify_token
 
 _WORD_CHARS_MIN = 20
 # Longer runs of characters are data, such as an image.
@@ -134,7 +134,7 @@ def find(text: str) -> tuple[Match, ...]:
         matches += password_sentences.find_passwords(text, lowered)
     if _contains_any(text, _COMMAND_WORDS):
         matches += _find_in_commands(text)
-    return without_overlaps(matches) if matches else ()
+    return remove_overlaps(matches) if matches else ()
 
 
 def _contains_any(text: str, parts: tuple[str, ...]) -> bool:
@@ -145,10 +145,10 @@ def _contains_any(text: str, parts: tuple[str, ...]) -> bool:
 
 
 def _find_in_word(text: str, start: int, end: int) -> Iterator[Match]:
-    for token in pattern().finditer(text, start, end):
+    for token in get_token_pattern().finditer(text, start, end):
         # Skip placeholders such as `ghp_xxxxxxxx`, and the example keys in the AWS documentation.
         if len(set(token[0])) >= _DISTINCT_CHARS_MIN and "EXAMPLE" not in token[0]:
-            yield Match(kind_of(text, token.start()), *token.span())
+            yield Match(identify_token(text, token.start()), *token.span())
     for candidate in _RUN().finditer(text, start, end):
         run = candidate["run"]
         if run and len(run) <= _RANDOM_CHARS_MAX and _is_random(run) and not _has_public_label(text, candidate.start()):

@@ -11,7 +11,7 @@ class Match(NamedTuple):
     end: int
 
 
-def without_overlaps(matches: list[Match]) -> tuple[Match, ...]:
+def remove_overlaps(matches: list[Match]) -> tuple[Match, ...]:
     disjoint: list[Match] = []
     for match in sorted(matches, key=lambda match: (match.start, -match.end)):
         if not disjoint or match.start >= disjoint[-1].end:

@@ -2,7 +2,7 @@
 
 import re
 
-from cortex.base.sensitive.match import Match, without_overlaps
+from cortex.base.sensitive.match import Match, remove_overlaps
 
 _MAIL = re.compile(
     r"(?<![\w.%+-])(?P<name>[\w.%+-]{1,64}+)@(?P<host>(?:[A-Za-z0-9-]{1,63}+\.){1,8}[A-Za-z]{2,24})(?![\w-])", re.ASCII
@@ -34,7 +34,7 @@ def find(text: str) -> tuple[Match, ...]:
         matches += [Match("bank account", *m.span()) for m in _ACCOUNT.finditer(text) if _is_account(m[0])]
         matches += [Match("card number", *m.span()) for m in _DIGITS.finditer(text) if _is_card(m[0])]
         matches += [Match("phone number", *m.span()) for m in _PHONE.finditer(text) if _is_phone(m[0])]
-    return without_overlaps(matches) if matches else ()
+    return remove_overlaps(matches) if matches else ()
 
 
 def _is_account(text: str) -> bool:

@@ -64,12 +64,12 @@ _FORMS: tuple[tuple[str, str], ...] = (
 
 
 @functools.cache
-def pattern() -> re.Pattern[str]:
+def get_token_pattern() -> re.Pattern[str]:
     """Return the pattern for all formats. It is compiled on first use, since that takes milliseconds."""
     # The regex engine quickly skips branches that begin with a literal. Capturing groups would prevent that, so
     # `identify_token` finds the kind in a second pass. A letter after a backslash is an escape, not part of the token.
     return re.compile(rf"(?<!(?<!\\)[\w-])(?:{'|'.join(form for _, form in _FORMS)})(?![\w-])", re.ASCII)
 
 
-def kind_of(text: str, start: int) -> str:
+def identify_token(text: str, start: int) -> str:
     return next(kind for kind, form in _FORMS if re.compile(rf"(?:{form})(?![\w-])", re.ASCII).match(text, start))

@@ -58,7 +58,7 @@ class Breaker:
     def left_ms(self) -> int:
         return max(0, int(1000 * (self._open_until - self._clock()))) if self.state == "open" else 0
 
-    def allows(self) -> bool:
+    def allow_request(self) -> bool:
         """Check whether to send a request now. If so, call `record_success` or `record_failure` afterwards."""
         with self._lock:
             state = self.state
@@ -70,11 +70,11 @@ class Breaker:
             self._trial_until = now + BREAKER_TRIAL_SECONDS
             return True
 
-    def succeeded(self) -> None:
+    def record_success(self) -> None:
         with self._lock:
             self._failures, self._trial_until = 0, None
 
-    def failed(self) -> None:
+    def record_failure(self) -> None:
         with self._lock:
             self._failures += 1
             self._trial_until = None

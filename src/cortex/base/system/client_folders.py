@@ -12,7 +12,7 @@ from cortex.base.system.invocation import ENVIRON
 _SLUG_CHARS_MAX = 200
 
 
-def client_folders(
+def locate_client_folders(
     home: Path, environ: Mapping[str, str] = ENVIRON, system: str = sys.platform
 ) -> dict[str, Path | None]:
     """Return the folders by short name, with None for one that this machine lacks. `system` is a `sys.platform`."""

@@ -22,7 +22,7 @@ _LOCKED_BYTE = 1 << 62
 
 
 @contextmanager
-def locked(handle: int, name: object, *, seconds: float | None = None) -> Iterator[None]:
+def hold_lock(handle: int, name: object, *, seconds: float | None = None) -> Iterator[None]:
     """Hold the lock of an open file. Raises Unavailable if it cannot be acquired within `seconds`."""
     deadline = time.monotonic() + (LOCK_SECONDS if seconds is None else seconds)
     while not _try_acquire(handle):

@@ -41,7 +41,7 @@ def is_url(location: str) -> bool:
     return bool(separator) and len(scheme) > 1 and scheme.isalnum()
 
 
-def names_folder(location: str) -> bool:
+def is_folder_path(location: str) -> bool:
     return location.endswith(("/", os.sep)) or os.path.isdir(location)  # noqa: PTH112 - Path.is_dir may raise
 
 
@@ -55,7 +55,7 @@ def read_start(path: Path, max_bytes: int) -> bytes:
 
 
 @contextmanager
-def new_file_at(target: Path) -> Iterator[Path]:
+def create_file_at(target: Path) -> Iterator[Path]:
     """Yield the path of an empty temporary file (mode 0600), then sync it and rename it to `target`.
 
     If the block fails, nothing is left behind. Raises Conflict if `target` exists, and Unavailable if it cannot be
@@ -81,14 +81,14 @@ def new_file_at(target: Path) -> Iterator[Path]:
 
 
 @contextmanager
-def new_file(target: Path) -> Iterator[BinaryIO]:
+def create_file(target: Path) -> Iterator[BinaryIO]:
     """Like `create_file_at`, but yield the file open for writing."""
-    with new_file_at(target) as temporary, temporary.open("wb") as file:
+    with create_file_at(target) as temporary, temporary.open("wb") as file:
         yield file
 
 
 @contextmanager
-def new_folder(target: Path) -> Iterator[Path]:
+def create_folder(target: Path) -> Iterator[Path]:
     """Yield an empty temporary folder, then rename it to `target`.
 
     If the block fails, nothing is left behind. Raises the same errors as `create_file_at`.
@@ -108,12 +108,12 @@ def new_folder(target: Path) -> Iterator[Path]:
         raise Unavailable(f"cannot write {target} ({error.strerror})", "choose another path") from None
 
 
-def write_whole(target: Path, content: bytes) -> None:
-    with new_file(target) as file:
+def write_atomically(target: Path, content: bytes) -> None:
+    with create_file(target) as file:
         file.write(content)
 
 
-def replace_whole(target: Path, content: bytes) -> None:
+def replace_atomically(target: Path, content: bytes) -> None:
     """Replace `target` with a file (mode 0600) that contains `content`. Raises OSError."""
     with replace_file(target) as file:
         file.write(content)

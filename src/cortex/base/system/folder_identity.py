@@ -28,10 +28,10 @@ def identify_folder(folder: Path) -> FolderIdentity | None:
         status = folder.stat()
     except (OSError, ValueError):
         return None
-    return FolderIdentity(status.st_ino, _creation_time_ns(folder, status))
+    return FolderIdentity(status.st_ino, _read_creation_time_ns(folder, status))
 
 
-def _creation_time_ns(folder: Path, status: os.stat_result) -> int:
+def _read_creation_time_ns(folder: Path, status: os.stat_result) -> int:
     if (seconds := getattr(status, "st_birthtime", None)) is not None:
         return max(0, int(seconds * 1e9))
     return status.st_ctime_ns if os.name == "nt" else _ask_statx(folder)

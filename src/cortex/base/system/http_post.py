@@ -34,7 +34,7 @@ JSON = "application/json"
 _VISIBLE = re.compile(r"[!-~]+")
 _SECONDS = re.compile(r"[0-9]+(\.[0-9]+)?")
 _PART_BYTES = 1 << 16
-_room = threading.BoundedSemaphore(POSTS_MAX)
+_free_slots = threading.BoundedSemaphore(POSTS_MAX)
 
 
 class HttpReply(Struct, frozen=True):
@@ -45,7 +45,7 @@ class HttpReply(Struct, frozen=True):
     # The value of the Retry-After header, or None if it is missing or invalid.
     retry_after_seconds: float | None = None
 
-    def said(self) -> str:
+    def format_body_excerpt(self) -> str:
         text = self.body[: 4 * limits.WITNESS_SAID_CHARS].decode(errors="replace")
         return ascii(" ".join(text.split())[: limits.WITNESS_SAID_CHARS])
 
@@ -57,7 +57,7 @@ class HttpFailure(Struct, frozen=True):
     why: str = ""
 
 
-def host_of(url: str) -> str | None:
+def parse_host(url: str) -> str | None:
     """Return a URL's host and port for display, or None if the URL is invalid or contains credentials."""
     try:
         parts = urlsplit(url)
@@ -75,7 +75,7 @@ def post(
     body: bytes,
     *,
     kind: str,
-    most: int,
+    max_bytes: int,
     seconds: float,
     headers: Mapping[str, str] | None = None,
     trust: ssl.SSLContext | None = None,
@@ -87,9 +87,9 @@ def post(
     Socket timeouts apply to each step separately, so a thread sends the request and its connection is aborted at the
     deadline. A DNS lookup cannot be aborted and may take longer, so at most POSTS_MAX threads run at once.
     """
-    assert host_of(url) is not None, "callers validate the URL"
+    assert parse_host(url) is not None, "callers validate the URL"
     deadline = time.monotonic() + seconds
-    if not _room.acquire(timeout=max(0.0, seconds)):
+    if not _free_slots.acquire(timeout=max(0.0, seconds)):
         return HttpFailure("slow")
     handler = _AbortableHandler(trust)
     all_headers = {"Content-Type": kind, "User-Agent": f"cortex/{__version__}", **(headers or {})}
@@ -97,16 +97,16 @@ def post(
 
     def send_request() -> None:
         try:
-            outcomes.append(_send(handler, urllib.request.Request(url, body, all_headers), most, deadline))  # noqa: S310 - HTTP only
+            outcomes.append(_send(handler, urllib.request.Request(url, body, all_headers), max_bytes, deadline))  # noqa: S310 - HTTP only
         finally:
             handler.abort()
-            _room.release()
+            _free_slots.release()
 
     thread = threading.Thread(target=send_request, name="cortex-post", daemon=True)
     try:
         thread.start()
     except RuntimeError:
-        _room.release()
+        _free_slots.release()
         return HttpFailure("unreachable", "no thread could be started")
     try:
         thread.join(max(0.0, deadline - time.monotonic()))
@@ -173,7 +173,7 @@ def _send(
 ) -> HttpReply | HttpFailure:
     # Not `build_opener`, which adds redirects, files, FTP and exceptions for error statuses.
     opener = urllib.request.OpenerDirector()
-    proxies = urllib.request.ProxyHandler({} if is_here(request.full_url) else None)
+    proxies = urllib.request.ProxyHandler({} if is_loopback_url(request.full_url) else None)
     for each in (proxies, handler, urllib.request.UnknownHandler()):
         opener.add_handler(each)
     try:
@@ -230,7 +230,7 @@ def _load_default_tls_context() -> ssl.SSLContext:
     return context
 
 
-def is_here(url: str) -> bool:
+def is_loopback_url(url: str) -> bool:
     """Check whether a URL points to this machine. Such requests bypass proxies."""
     host = urlsplit(url).hostname or ""
     try:

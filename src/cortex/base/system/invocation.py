@@ -93,18 +93,18 @@ class _Environ(Mapping[str, str]):
 ENVIRON: Mapping[str, str] = _Environ()
 
 
-def current_folder() -> Path:
+def get_current_folder() -> Path:
     """Return the command's working directory. Raises OSError if it was deleted."""
     return CURRENT.get().find_folder()
 
 
 def locate_folder() -> Path:
     """Return a path to the working directory. In a standalone command it is relative, so it follows `os.chdir`."""
-    return current_folder() if CURRENT.get().is_forwarded else Path()
+    return get_current_folder() if CURRENT.get().is_forwarded else Path()
 
 
 def make_absolute(path: Path) -> Path:
-    return path if path.is_absolute() else current_folder() / path
+    return path if path.is_absolute() else get_current_folder() / path
 
 
 def get_stream(name: StreamName) -> TextIO | None:

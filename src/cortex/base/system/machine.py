@@ -17,7 +17,7 @@ _M_MMAP_THRESHOLD = -3
 _LARGE_BLOCK_BYTES = 256 << 10
 
 
-def machine_name() -> str:
+def get_machine_name() -> str:
     """Return the host name without its domain, which changes from one network to the next."""
     host_name = os.environ.get("COMPUTERNAME", "") if os.name == "nt" else os.uname().nodename
     return host_name.partition(".")[0]
@@ -25,18 +25,18 @@ def machine_name() -> str:
 
 def name_agent_here(client: str) -> str:
     """Return the name of a client's agent on this machine, such as `claude-code@laptop`."""
-    plain = re.sub(r"[^A-Za-z0-9_-]+", "-", machine_name()).strip("-")
+    plain = re.sub(r"[^A-Za-z0-9_-]+", "-", get_machine_name()).strip("-")
     return f"{client}@{plain}"[: limits.AGENT_CHARS_MAX] if plain else client
 
 
-def user_name() -> str:
+def get_user_name() -> str:
     try:
         return next(filter(None, map(ENVIRON.get, USER_VARIABLES)), None) or getpass.getuser()
     except (OSError, KeyError):
         return "unknown"  # containers may run under a user id that has no name
 
 
-def cores() -> int:
+def count_cores() -> int:
     """Return the number of cores that this process may use, or of all cores if the system does not report that."""
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))
@@ -52,6 +52,6 @@ def save_memory(*, small: bool = False) -> None:
     import ctypes  # slow to import
 
     if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
-        mallopt(_M_ARENA_MAX, 1 if small else cores())
+        mallopt(_M_ARENA_MAX, 1 if small else count_cores())
         if small:
             mallopt(_M_MMAP_THRESHOLD, _LARGE_BLOCK_BYTES)

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from cortex.base.system import files
-from cortex.base.system.file_lock import locked
+from cortex.base.system.file_lock import hold_lock
 from cortex.errors import Conflict, NotFound, Unavailable
 
 OLD_KEYS_MAX = 1_000
@@ -58,12 +58,12 @@ def make_folder(folder: Path) -> None:
 def make(path: Path, text: str) -> None:
     """Atomically create the file `path` (mode 0600) and its folders (0700). Raises Conflict if it exists."""
     make_folder(path.parent)
-    files.write_whole(path, text.encode("ascii"))
+    files.write_atomically(path, text.encode("ascii"))
 
 
 def replace(path: Path, text: str) -> None:
     try:
-        files.replace_whole(path, text.encode("ascii"))
+        files.replace_atomically(path, text.encode("ascii"))
     except OSError as error:
         raise Unavailable(
             f"cannot replace {path} ({error.strerror}); the file is unchanged",
@@ -72,7 +72,7 @@ def replace(path: Path, text: str) -> None:
 
 
 @contextmanager
-def exclusive(path: Path) -> Iterator[None]:
+def lock_exclusively(path: Path) -> Iterator[None]:
     """Block other writers of `path`. The lock is on a separate file, because `path` itself gets replaced."""
     lock = path.with_name(f"{path.name}.lock")
     try:
@@ -82,7 +82,7 @@ def exclusive(path: Path) -> Iterator[None]:
     with ExitStack() as stack:
         stack.callback(os.close, handle)
         try:
-            stack.enter_context(locked(handle, path))
+            stack.enter_context(hold_lock(handle, path))
         except OSError as error:
             raise Unavailable(
                 f"cannot lock {lock} ({error.strerror})", "store keys on a file system that supports locks"
@@ -91,7 +91,7 @@ def exclusive(path: Path) -> Iterator[None]:
 
 
 @contextmanager
-def locked_file(path: Path, flags: int, absent_hint: str) -> Iterator[int]:
+def open_locked(path: Path, flags: int, absent_hint: str) -> Iterator[int]:
     """Open and lock a file, so that no other process appends to it or replaces it meanwhile.
 
     The lock is on the file itself. Raises NotFound and Unavailable like `open_private`.
@@ -100,7 +100,7 @@ def locked_file(path: Path, flags: int, absent_hint: str) -> Iterator[int]:
         with ExitStack() as stack:
             handle = open_private(path, flags, absent_hint)
             stack.callback(os.close, handle)
-            stack.enter_context(locked(handle, path))
+            stack.enter_context(hold_lock(handle, path))
             # The previous holder of the lock may have replaced the file, leaving this handle on a deleted one.
             if _is_same_file(handle, path):
                 yield handle
@@ -128,7 +128,7 @@ def open_private(path: Path, flags: int, absent_hint: str) -> int:
     return handle
 
 
-def next_of(path: Path) -> Path:
+def locate_next_key(path: Path) -> Path:
     return path.with_name(f"{path.name}.next")
 
 
@@ -137,15 +137,16 @@ def take_next(path: Path, *, keep_old: bool) -> None:
     if keep_old:
         _save_old_key(path)
     try:
-        next_of(path).replace(path)
+        locate_next_key(path).replace(path)
         files.sync_folder(path.parent)
     except OSError as error:
         raise Unavailable(
-            f"cannot replace {path} with {next_of(path)} ({error.strerror})", "make its folder writable, then try again"
+            f"cannot replace {path} with {locate_next_key(path)} ({error.strerror})",
+            "make its folder writable, then try again",
         ) from None
 
 
-def kept_of(path: Path) -> list[Path]:
+def list_old_keys(path: Path) -> list[Path]:
     numbered = (path.with_name(f"{path.name}.{number}") for number in range(OLD_KEYS_MAX, 0, -1))
     return [old_key for old_key in numbered if files.stat_or_none(old_key) is not None]
 
@@ -190,7 +191,7 @@ def _save_old_key(path: Path) -> Path:
     for number in range(1, OLD_KEYS_MAX + 1):
         copy = path.with_name(f"{path.name}.{number}")
         try:
-            files.write_whole(copy, content)
+            files.write_atomically(copy, content)
             return copy
         except Conflict:
             if _has_content(copy, content):

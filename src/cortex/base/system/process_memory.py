@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 
-def resident_mb(pid: int | None = None) -> float | None:
+def measure_resident_mb(pid: int | None = None) -> float | None:
     """Return the resident memory of a process (by default this one) in MiB, or None if it is not available."""
     try:
         pages = int(Path(f"/proc/{pid or 'self'}/statm").read_text().split()[1])
@@ -16,7 +16,7 @@ def resident_mb(pid: int | None = None) -> float | None:
     return pages * os.sysconf("SC_PAGE_SIZE") / (1 << 20)
 
 
-def container_room_mb(cgroup: Path = Path("/sys/fs/cgroup")) -> int | None:
+def measure_container_free_mb(cgroup: Path = Path("/sys/fs/cgroup")) -> int | None:
     """Return the unused part of this container's memory limit in MiB, or None if no limit can be read."""
     for limit, used in ((cgroup / "memory.max", "anon"), (cgroup / "memory" / "memory.limit_in_bytes", "total_rss")):
         with suppress(OSError, ValueError):  # the other cgroup version is in use, or the limit is "max"

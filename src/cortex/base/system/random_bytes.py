@@ -8,7 +8,7 @@ _BLOCKS = 256
 _unused_blocks: list[bytes] = []
 
 
-def random_block() -> bytes:
+def take_random_block() -> bytes:
     """Return 16 random bytes that no other caller gets. Thread-safe."""
     while True:
         try:

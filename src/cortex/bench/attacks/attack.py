@@ -6,7 +6,7 @@ from pathlib import Path
 
 from cortex.bench.attacks.attacker import LEVELS, Attacker
 
-Deed = Callable[[Attacker], None]
+AttackStep = Callable[[Attacker], None]
 
 
 def do_nothing(at: Attacker) -> None:
@@ -24,13 +24,13 @@ class Attack:
 
     row: str
     name: str
-    run: Deed = do_nothing
-    after: Deed = do_nothing
+    run: AttackStep = do_nothing
+    after: AttackStep = do_nothing
     levels: tuple[str, ...] = LEVELS
     bundle: Callable[[Path], None] | None = None
     crowded: bool = False
     allowed: bool = False
 
 
-def edits(*statements: str) -> Deed:
+def make_sql_step(*statements: str) -> AttackStep:
     return lambda at: at.edit(*statements)

@@ -9,7 +9,7 @@ from typing import Any
 import apsw
 
 from cortex.base import limits
-from cortex.bench.attacks.fixture import BuiltLedger, cosigned
+from cortex.bench.attacks.fixture import BuiltLedger, cosign_note
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.ledger import checkpoint, encoding, merkle
@@ -54,7 +54,7 @@ class Attacker:
 
     # Reading.
 
-    def value(self, sql: str, bindings: Any = ()) -> Any:
+    def read_value(self, sql: str, bindings: Any = ()) -> Any:
         """Return the first column of the first row, or None if there is no row."""
         row: Any = self.sql.execute(sql, bindings).fetchone()
         return row and row[0]
@@ -63,27 +63,27 @@ class Attacker:
     def log(self) -> Log:
         return logs.require_log(self.sql)
 
-    def vote_of(self, agent: str, fact: str) -> int:
+    def find_vote(self, agent: str, fact: str) -> int:
         """Return the row id of an agent's last vote on a fact."""
         return int(
-            self.value(
+            self.read_value(
                 "SELECT max(id) FROM vote_ledger WHERE agent_id = ? AND fact_id = ?", (agent, self.built.facts[fact])
             )
         )
 
-    def last(self, kind: str, where: str = "1") -> int:
-        return int(self.value(f"SELECT max(id) FROM vote_ledger WHERE kind = ? AND {where}", (kind,)))
+    def find_last_event(self, kind: str, where: str = "1") -> int:
+        return int(self.read_value(f"SELECT max(id) FROM vote_ledger WHERE kind = ? AND {where}", (kind,)))
 
-    def signed(self, number: int) -> Signed:
+    def read_signed_event(self, number: int) -> Signed:
         row: Any = self.sql.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger WHERE id = ?", (number,)).fetchone()
         size, signatures = events.SIGNATURE_BYTES, row[14]
         sigs = tuple(signatures[at : at + size] for at in range(0, len(signatures), size))
-        return Signed(events.decode(row[1], logs.event_bytes(row, self.built.origin)), sigs)
+        return Signed(events.decode(row[1], logs.encode_row_event(row, self.built.origin)), sigs)
 
     @property
     def target(self) -> int:
         """The row id of the vote to attack: a last-day vote by an agent whose receipts have proofs."""
-        return self.vote_of(self.built.target, "fig")
+        return self.find_vote(self.built.target, "fig")
 
     @property
     def own_vkey(self) -> str:
@@ -92,8 +92,8 @@ class Attacker:
     # Editing.
 
     @contextmanager
-    def unlocked(self) -> Iterator[Tx]:
-        texts = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
+    def suspend_triggers(self) -> Iterator[Tx]:
+        texts = [self.read_value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         for name in TRIGGERS:
             self.sql.execute(f"DROP TRIGGER {name}")
         try:
@@ -103,11 +103,11 @@ class Attacker:
                 self.sql.execute(text)
 
     def edit(self, *statements: str, bindings: Any = ()) -> None:
-        with self.unlocked() as tx:
+        with self.suspend_triggers() as tx:
             for sql in statements:
                 tx.execute(sql, bindings)
 
-    def set(self, number: int, change: str, bindings: Any = ()) -> None:
+    def update_entry(self, number: int, change: str, bindings: Any = ()) -> None:
         self.edit(f"UPDATE vote_ledger SET {change} WHERE id = {number:d}", bindings=bindings)
 
     def edit_schema(self, *statements: str) -> None:
@@ -115,7 +115,7 @@ class Attacker:
             self.sql.execute(sql)
 
     def remove(self, number: int, *, renumber: bool) -> None:
-        event_id = self.value("SELECT event_id FROM vote_ledger WHERE id = ?", (number,))
+        event_id = self.read_value("SELECT event_id FROM vote_ledger WHERE id = ?", (number,))
         self.sql.execute("DELETE FROM vote_reason WHERE event_id = ?", (event_id,))
         self.edit(f"DELETE FROM vote_ledger WHERE id = {number:d}")
         if renumber:
@@ -137,7 +137,7 @@ class Attacker:
             logs.append(self.sql, log, signed, log.ts, weight)
 
     def _has_event(self, event_id: str) -> bool:
-        return self.value("SELECT 1 FROM vote_ledger WHERE event_id = ?", (event_id,)) is not None
+        return self.read_value("SELECT 1 FROM vote_ledger WHERE event_id = ?", (event_id,)) is not None
 
     @contextmanager
     def _hide_unique_index(self) -> Iterator[None]:
@@ -152,12 +152,12 @@ class Attacker:
     def _rewrite_schema(self, sql: str, bindings: Any) -> None:
         self.sql.execute("PRAGMA writable_schema = ON")
         self.sql.execute(sql, bindings)
-        self.sql.execute(f"PRAGMA schema_version = {self.value('PRAGMA schema_version') + 1}")
+        self.sql.execute(f"PRAGMA schema_version = {self.read_value('PRAGMA schema_version') + 1}")
         self.reopen()
 
     # Recomputing.
 
-    def go_on(self, level: str) -> None:
+    def recompute(self, level: str) -> None:
         if level != EDIT:
             self.rebuild()
         if level in {OWN_KEY, LOG_KEY, WITNESS_KEYS}:
@@ -167,16 +167,16 @@ class Attacker:
         """Recompute everything that needs no key: replay the rules, and link each row to the previous one."""
         replay = _RuleReplay(self.built.origin, self.weights)
         rows: list[Any] = self.sql.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger ORDER BY id").fetchall()
-        with self.unlocked() as tx, tx:
+        with self.suspend_triggers() as tx, tx:
             tx.execute("DELETE FROM vote_tree")
             tx.execute("DELETE FROM vote_merkle_roots")
             previous_hash, batch = (
-                bytes.fromhex(encoding.origin_link(self.built.origin)),
+                bytes.fromhex(encoding.hash_origin(self.built.origin)),
                 list[tuple[int, bytes, str]](),
             )
             for index, row in enumerate(rows):
-                hashed = self._relink_row(row, previous_hash, replay.step(row))
-                for node in merkle.range_append(replay.range, index, hashed)[limits.NODE_LEVEL_MIN :]:
+                hashed = self._relink_row(row, previous_hash, replay.apply_row(row))
+                for node in merkle.append_to_range(replay.range, index, hashed)[limits.NODE_LEVEL_MIN :]:
                     tx.execute("INSERT INTO vote_tree VALUES (?, ?, ?)", node)
                 if row[1] == "vote":
                     batch.append((row[0], hashed, row[13]))
@@ -191,7 +191,7 @@ class Attacker:
         """Update a row's weight, link and hash. A row that cannot be encoded keeps its hash."""
         number, linked = row[0], (*row[:5], weight, *row[6:16], previous_hash, row[17])
         try:
-            hashed = merkle.leaf_hash(logs.encode_row(linked, self.built.origin))
+            hashed = merkle.hash_leaf(logs.encode_row(linked, self.built.origin))
         except Corrupt:
             hashed = row[17]
         mirror = None if weight is None else weight / UNIT
@@ -205,22 +205,22 @@ class Attacker:
         size = limits.VOTE_BATCH_LEAVES
         for index in range(len(votes) // size):
             batch = votes[index * size : (index + 1) * size]
-            root = merkle.root(hashed for _, hashed, _ in batch)
+            root = merkle.compute_root(hashed for _, hashed, _ in batch)
             row = (index + 1, root, batch[0][0], batch[-1][0], size, batch[-1][2])
             tx.execute("INSERT INTO vote_merkle_roots VALUES (?, ?, ?, ?, ?, ?, NULL, NULL)", row)
 
     def reseal(self, level: str) -> None:
         """Sign every checkpoint again, moving any that are past the end of the log to its end."""
         key = self.folder / "attacker.key" if level == OWN_KEY else Path(f"{self.path}.key")
-        origin, signer = self.built.origin, NodeKey(key).signer(self.built.origin)
+        origin, signer = self.built.origin, NodeKey(key).load_signer(self.built.origin)
         rows: list[Any] = self.sql.execute("SELECT hash, timestamp FROM vote_ledger ORDER BY id").fetchall()
         sizes = {min(row[0], len(rows)) for row in self.sql.execute("SELECT tree_size FROM vote_checkpoints")}
         self.sql.execute("DELETE FROM vote_checkpoints")
         for number, size in enumerate(sorted({*sizes, len(rows)}), 1):
-            root = merkle.root(row[0] for row in rows[:size])
+            root = merkle.compute_root(row[0] for row in rows[:size])
             note = checkpoint.sign(checkpoint.Checkpoint(origin, size, root), signer)
             if level == WITNESS_KEYS:
-                note = cosigned(note, self.built.witnesses)
+                note = cosign_note(note, self.built.witnesses)
             row = (number, size, root, note, rows[size - 1][1])
             self.sql.execute("INSERT INTO vote_checkpoints VALUES (?, ?, ?, ?, NULL, ?)", row)
         self.seal_state()
@@ -253,11 +253,11 @@ class _RuleReplay:
         self.vkey, self.admin, self.policy = "", b"", ""
         self._origin, self._weights = origin, weights
 
-    def step(self, row: _Row) -> int | None:
+    def apply_row(self, row: _Row) -> int | None:
         """Apply a row, and return the weight to store with it."""
         weight: int | None = row[5]
         try:
-            event = events.decode(row[1], logs.event_bytes(row, self._origin))
+            event = events.decode(row[1], logs.encode_row_event(row, self._origin))
         except (Corrupt, Invalid):
             return weight
         self._track_state(event)
@@ -306,7 +306,7 @@ def _write_state(tx: Tx, replay: _RuleReplay, rows: list[Any], head: bytes) -> N
     tx.execute(
         "UPDATE vote_log SET vkey = ?, admin = ?, policy = ?, size = ?, head = ?, range = ?, ts = ?, votes = ?",
         (
-            replay.vkey, replay.admin, replay.policy, len(rows), head, merkle.range_encode(replay.range), rows[-1][13],
+            replay.vkey, replay.admin, replay.policy, len(rows), head, merkle.encode_range(replay.range), rows[-1][13],
             sum(row[1] == "vote" for row in rows),
         ),
     )  # fmt: skip

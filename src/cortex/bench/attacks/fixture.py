@@ -66,7 +66,7 @@ class BuiltLedger:
     @property
     def receipts(self) -> list[Path]:
         """The receipt files of the agents that hold their own keys."""
-        return sorted((self.home / "agents" / agent_keys.log_folder(self.origin)).glob("*.receipts"))
+        return sorted((self.home / "agents" / agent_keys.get_log_folder(self.origin)).glob("*.receipts"))
 
     def copy(self, folder: Path) -> Path:
         """Copy the database and its node key to `folder`, and return the new path."""
@@ -146,7 +146,7 @@ class _Script:
         public = (await self._app.call(AddAgentKey(name="ann", out=str(phone)))).public
         assert public is not None
         await self._app.call(CastVote(id=self._facts["ice"], vote=1, key=str(phone), agent="ann"))
-        bob = agent_keys.agent_path(self.home, self._origin, "bob")
+        bob = agent_keys.get_agent_path(self.home, self._origin, "bob")
         shutil.copy(bob, bob.with_suffix(".old"))
         await self._app.call(RotateAgentKey(name="bob"))
         await self._cast_votes("ice", {"bob": -1})
@@ -197,7 +197,7 @@ class _Script:
         """Create a checkpoint that both witnesses cosign."""
         self._advance_clock(seconds=1)
         head = await self._app.call(MakeVoteCheckpoint())
-        note = cosigned(head.note, self._witnesses)
+        note = cosign_note(head.note, self._witnesses)
         await self._app.context.database.write(
             lambda tx: tx.execute("UPDATE vote_checkpoints SET note = ? WHERE tree_size = ?", (note, head.size))
         )
@@ -218,11 +218,11 @@ class _Script:
         return "\n".join([*exported.trust, *lines, "group both all w0 w1", "quorum both", ""])
 
     def _advance_clock(self, **units: float) -> None:
-        self._at = times.canonical(times.parse(self._at) + timedelta(**units))
+        self._at = times.to_stored(times.parse(self._at) + timedelta(**units))
 
 
-def cosigned(note: str, witnesses: Iterable[WitnessSigner]) -> str:
+def cosign_note(note: str, witnesses: Iterable[WitnessSigner]) -> str:
     """Add the witnesses' cosignatures to a note, dated at the ledger's start."""
-    seconds = times.micros(START) // 1_000_000
+    seconds = times.to_micros(START) // 1_000_000
     checkpoint.parse(note)
     return cosignature.add_lines(note, [cosignature.cosign(note, witness, seconds) for witness in witnesses])

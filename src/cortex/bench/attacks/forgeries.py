@@ -33,17 +33,17 @@ KINDS = ("resolve", "trust", "policy", "agent", "key", "revoke", "admin", "resto
 _OTHER_LOG = "cortex/votes/0000000000000000/0000000000000000"
 
 
-def forged(at: Attacker, kind: str) -> Signed:
+def forge_admin_event(at: Attacker, kind: str) -> Signed:
     """Return an event that names the admin key but is signed by a stranger."""
     return _sign_event(_make_event(at, kind, _get_admin_public_key(at).hex()))
 
 
-def usurped(at: Attacker, kind: str) -> Signed:
+def sign_as_stranger(at: Attacker, kind: str) -> Signed:
     """Return an admin event that names a stranger's key and is signed with it."""
-    return _sign_event(_make_event(at, kind, public(STRANGER)))
+    return _sign_event(_make_event(at, kind, encode_public_key(STRANGER)))
 
 
-def elsewhere(at: Attacker) -> Signed:
+def sign_for_other_log(at: Attacker) -> Signed:
     """Return a resolution that the admin key signed for another log."""
     return _sign_event(
         msgspec.structs.replace(_make_event(at, "resolve", _get_admin_public_key(at).hex()), log=_OTHER_LOG),
@@ -51,71 +51,71 @@ def elsewhere(at: Attacker) -> Signed:
     )
 
 
-def restored(at: Attacker) -> Signed:
+def sign_restore_event(at: Attacker) -> Signed:
     """Return a genuine event, signed with the admin key, that declares the log restored at its current size."""
     return _sign_event(_make_event(at, "restored", _get_admin_public_key(at).hex()), _load_admin_key(at))
 
 
-def unvouched(at: Attacker) -> Signed:
+def sign_self_trusted_agent(at: Attacker) -> Signed:
     """Return a validly self-signed registration that claims trust without naming an admin key."""
     return _sign_event(msgspec.structs.replace(_make_untrusted_agent(at), trust="trusted"))
 
 
-def lookalike(at: Attacker) -> Signed:
+def sign_lookalike_agent(at: Attacker) -> Signed:
     """Return a validly signed registration of an untrusted agent named DAN, which resembles dan."""
     return _sign_event(msgspec.structs.replace(_make_untrusted_agent(at), agent="DAN"))
 
 
-def newcomer(at: Attacker) -> Signed:
+def sign_new_agent(at: Attacker) -> Signed:
     """Return a validly signed registration of an untrusted agent, which the log's owner is allowed to add."""
     return _sign_event(_make_untrusted_agent(at))
 
 
-def forged_vote(at: Attacker) -> Signed:
+def forge_vote(at: Attacker) -> Signed:
     """Return a vote by dan that names dan's key but is signed by a stranger."""
-    return _sign_event(_make_ballot(at, "dan", public(_load_agent_key(at, "dan"))))
+    return _sign_event(_make_ballot(at, "dan", encode_public_key(_load_agent_key(at, "dan"))))
 
 
-def usurped_vote(at: Attacker) -> Signed:
+def sign_stranger_vote(at: Attacker) -> Signed:
     """Return a vote by dan that names a stranger's key and is signed with it."""
-    return _sign_event(_make_ballot(at, "dan", public(STRANGER)))
+    return _sign_event(_make_ballot(at, "dan", encode_public_key(STRANGER)))
 
 
-def unknown_vote(at: Attacker) -> Signed:
-    return _sign_event(_make_ballot(at, "nobody", public(STRANGER)))
+def sign_unknown_agent_vote(at: Attacker) -> Signed:
+    return _sign_event(_make_ballot(at, "nobody", encode_public_key(STRANGER)))
 
 
-def borrowed_vote(at: Attacker) -> Signed:
+def sign_other_key_vote(at: Attacker) -> Signed:
     ann = _load_agent_key(at, "ann")
-    return _sign_event(_make_ballot(at, "dan", public(ann)), ann)
+    return _sign_event(_make_ballot(at, "dan", encode_public_key(ann)), ann)
 
 
-def revoked_vote(at: Attacker) -> Signed:
+def sign_revoked_key_vote(at: Attacker) -> Signed:
     return _sign_vote(at, "gil", _load_agent_key(at, "gil"))
 
 
-def rotated_vote(at: Attacker) -> Signed:
+def sign_rotated_key_vote(at: Attacker) -> Signed:
     """Return a vote by bob that is signed with bob's key from before its rotation."""
-    path = agent_keys.agent_path(at.built.home, at.built.origin, "bob").with_suffix(".old")
+    path = agent_keys.get_agent_path(at.built.home, at.built.origin, "bob").with_suffix(".old")
     return _sign_vote(at, "bob", _load_key(path))
 
 
-def ended_vote(at: Attacker) -> Signed:
+def sign_revoked_agent_vote(at: Attacker) -> Signed:
     return _sign_vote(at, "hal", _load_agent_key(at, "hal"))
 
 
-def custody_vote(at: Attacker) -> Signed:
+def sign_custody_vote(at: Attacker) -> Signed:
     """Return another vote by eve, signed with the key that the server holds for her."""
-    eve = _load_key(agent_keys.custody_path(at.built.home, at.built.origin, "eve"))
-    return _sign_event(_make_ballot(at, "eve", public(eve), fact="ice", vote=-1), eve)
+    eve = _load_key(agent_keys.get_custody_path(at.built.home, at.built.origin, "eve"))
+    return _sign_event(_make_ballot(at, "eve", encode_public_key(eve), fact="ice", vote=-1), eve)
 
 
-def public(key: SigningKey) -> str:
+def encode_public_key(key: SigningKey) -> str:
     return bytes(key.verify_key).hex()
 
 
 def _sign_vote(at: Attacker, agent: str, key: SigningKey) -> Signed:
-    return _sign_event(_make_ballot(at, agent, public(key)), key)
+    return _sign_event(_make_ballot(at, agent, encode_public_key(key)), key)
 
 
 def _make_ballot(at: Attacker, agent: str, key: str, *, fact: str = "fig", vote: Any = -1) -> Ballot:
@@ -135,7 +135,7 @@ def _make_ballot(at: Attacker, agent: str, key: str, *, fact: str = "fig", vote:
 
 def _make_common_fields(at: Attacker, key: str) -> dict[str, Any]:
     ts = at.log.ts
-    return {"at": ts, "id": ids.uuid7(times.micros(ts), b"\xff" * 10), "key": key, "log": at.built.origin, "v": 1}
+    return {"at": ts, "id": ids.uuid7(times.to_micros(ts), b"\xff" * 10), "key": key, "log": at.built.origin, "v": 1}
 
 
 def _make_event(at: Attacker, kind: str, admin: str) -> Event:
@@ -162,30 +162,35 @@ def _make_trusted_agent(at: Attacker, admin: str, common: dict[str, Any]) -> Eve
         custody="agent",
         projects=["*"],
         trust="trusted",
-        **_make_common_fields(at, public(_MALLORY)),
+        **_make_common_fields(at, encode_public_key(_MALLORY)),
     )
 
 
 def _make_untrusted_agent(at: Attacker) -> AgentRegistered:
     return AgentRegistered(
         admin=None, agent="mallory", custody="agent", projects=["*"], trust="untrusted",
-        **_make_common_fields(at, public(_MALLORY)),
+        **_make_common_fields(at, encode_public_key(_MALLORY)),
     )  # fmt: skip
 
 
 def _make_key_addition(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
     return KeyChanged(
-        agent="dan", by=admin, custody="agent", op="add", projects=["*"], **_make_common_fields(at, public(_MALLORY))
+        agent="dan",
+        by=admin,
+        custody="agent",
+        op="add",
+        projects=["*"],
+        **_make_common_fields(at, encode_public_key(_MALLORY)),
     )
 
 
 def _make_key_revocation(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
-    key = public(_load_agent_key(at, "dan"))
+    key = encode_public_key(_load_agent_key(at, "dan"))
     return KeyChanged(agent="dan", by=admin, custody=None, op="revoke", projects=None, **_make_common_fields(at, key))
 
 
 def _make_admin_rotation(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
-    return AdminRotated(new=public(_MALLORY), **common)
+    return AdminRotated(new=encode_public_key(_MALLORY), **common)
 
 
 def _make_restore_event(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
@@ -214,8 +219,8 @@ _EVENTS: dict[str, Callable[[Attacker, str, dict[str, Any]], Event]] = dict(
 
 def _sign_event(event: Event, *known_keys: SigningKey) -> Signed:
     """Sign an event with `known_keys` and mallory's key. The stranger's key signs for every other signer."""
-    message, keys = events.message(event), {public(key): key for key in (*known_keys, _MALLORY)}
-    return Signed(event, tuple(keys.get(name, STRANGER).sign(message).signature for name in events.signers(event)))
+    message, keys = events.build_message(event), {encode_public_key(key): key for key in (*known_keys, _MALLORY)}
+    return Signed(event, tuple(keys.get(name, STRANGER).sign(message).signature for name in events.list_signers(event)))
 
 
 def _get_admin_public_key(at: Attacker) -> bytes:
@@ -224,11 +229,11 @@ def _get_admin_public_key(at: Attacker) -> bytes:
 
 def _load_admin_key(at: Attacker) -> SigningKey:
     origin = at.built.origin
-    return SigningKey(AdminKeyFile(agent_keys.admin_path(at.built.home, origin), origin).open().seed)
+    return SigningKey(AdminKeyFile(agent_keys.get_admin_path(at.built.home, origin), origin).open().seed)
 
 
 def _load_agent_key(at: Attacker, agent: str) -> SigningKey:
-    return _load_key(agent_keys.agent_path(at.built.home, at.built.origin, agent))
+    return _load_key(agent_keys.get_agent_path(at.built.home, at.built.origin, agent))
 
 
 def _load_key(path: Path) -> SigningKey:

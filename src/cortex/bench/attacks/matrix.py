@@ -7,13 +7,13 @@ from types import MappingProxyType
 
 import msgspec
 
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.bench import figures
 from cortex.bench.attacks import fixture, on_entries, on_history, on_tables, verifiers
 from cortex.bench.attacks.attack import Attack
 from cortex.bench.attacks.attacker import Attacker
 from cortex.bench.attacks.fixture import BuiltLedger
-from cortex.bench.attacks.verifiers import AttackTold
+from cortex.bench.attacks.verifiers import AttackFindings
 from cortex.bench.figures import AttackRow, Figure
 from cortex.bench.task import Task
 
@@ -24,18 +24,20 @@ BY_NAME = MappingProxyType({attack.name: attack for attack in ATTACKS})
 CROWD_FACTS = 130
 
 
-def table_file(folder: Path) -> Path:
+def locate_table_file(folder: Path) -> Path:
     return folder / "attacks.json"
 
 
 def probe(task: Task) -> list[Figure]:
     """Run all attacks. A quick run does only the first attack, at its highest level."""
     chosen = [(ATTACKS[0], ATTACKS[0].levels[-1])] if task.quick else _list_all_runs()
-    results = list(rows(task.path / "attacks", 0, silent, chosen))
-    table_file(task.path).write_bytes(msgspec.json.encode(results))
+    results = list(run_attacks(task.path / "attacks", 0, ignore_progress, chosen))
+    locate_table_file(task.path).write_bytes(msgspec.json.encode(results))
     return [
-        figures.measured("attacks on a votes ledger, each at every level", "attacks", [len(chosen)]),
-        figures.measured("attacks that nobody finds", "attacks", [len(find_undetected(results))], figures.at_most(0)),
+        figures.make_figure("attacks on a votes ledger, each at every level", "attacks", [len(chosen)]),
+        figures.make_figure(
+            "attacks that nobody finds", "attacks", [len(find_undetected(results))], figures.at_most(0)
+        ),
     ]
 
 
@@ -52,7 +54,9 @@ def find_undetected(results: Iterable[AttackRow]) -> set[tuple[str, str]]:
     return {key for key, findings in detected.items() if not findings and not BY_NAME[key[0]].allowed}
 
 
-def rows(folder: Path, seed: int, progress: Progress, runs: Sequence[tuple[Attack, str]] = ()) -> Iterator[AttackRow]:
+def run_attacks(
+    folder: Path, seed: int, progress: Progress, runs: Sequence[tuple[Attack, str]] = ()
+) -> Iterator[AttackRow]:
     """Run attacks in `folder` and yield their rows. `runs` selects (attack, level) pairs; the default is all."""
     runs = runs or _list_all_runs()
     small = crowded = fixture.build(folder / "small", seed=seed)
@@ -60,13 +64,13 @@ def rows(folder: Path, seed: int, progress: Progress, runs: Sequence[tuple[Attac
         crowded = fixture.build(folder / "crowded", seed=seed, crowd_facts=CROWD_FACTS)
     for number, (attack, level) in enumerate(runs):
         place = folder / f"attack-{number}"
-        findings = carried_out(attack, level, crowded if attack.crowded else small, place)
+        findings = run_attack(attack, level, crowded if attack.crowded else small, place)
         shutil.rmtree(place)
         yield from _make_rows(attack, level, findings)
         progress(number + 1, len(runs), "attacks")
 
 
-def _make_rows(attack: Attack, level: str, findings: AttackTold) -> Iterator[AttackRow]:
+def _make_rows(attack: Attack, level: str, findings: AttackFindings) -> Iterator[AttackRow]:
     for memory, codes in findings.owner.items():
         outsider = findings.outsider.get(memory)
         yield AttackRow(
@@ -80,14 +84,14 @@ def _make_rows(attack: Attack, level: str, findings: AttackTold) -> Iterator[Att
         )
 
 
-def carried_out(
+def run_attack(
     attack: Attack, level: str, built: BuiltLedger, folder: Path, memories: Collection[str] = verifiers.MEMORIES
-) -> AttackTold:
+) -> AttackFindings:
     """Attack a copy of the ledger in `folder`, and return the findings for each kind of evidence in `memories`."""
     at = Attacker(built, folder)
     try:
         attack.run(at)
-        at.go_on(level)
+        at.recompute(level)
         attack.after(at)
     finally:
         at.close()

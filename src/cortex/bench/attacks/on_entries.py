@@ -4,34 +4,34 @@ from datetime import timedelta
 
 from cortex.base import times
 from cortex.bench.attacks import forgeries
-from cortex.bench.attacks.attack import Attack, Deed
+from cortex.bench.attacks.attack import Attack, AttackStep
 from cortex.bench.attacks.attacker import EDIT, Attacker
 from cortex.bench.attacks.fixture import START
 
 _HEAVY = 5_000_000
 
 
-def _edit_vote(change: str) -> Deed:
+def _edit_vote(change: str) -> AttackStep:
     """Return an attack step that changes columns of the target vote."""
-    return lambda at: at.set(at.target, change)
+    return lambda at: at.update_entry(at.target, change)
 
 
 def _flip_final_vote(at: Attacker) -> None:
-    at.set(at.vote_of("bob", "sky"), "vote = -vote")
+    at.update_entry(at.find_vote("bob", "sky"), "vote = -vote")
 
 
 def _change_weight_copy(at: Attacker) -> None:
-    at.set(at.target, "vote_weight = vote_weight + 1")
+    at.update_entry(at.target, "vote_weight = vote_weight + 1")
 
 
 def _skip_a_month(at: Attacker) -> None:
-    later = times.canonical(times.parse(at.log.ts) + timedelta(days=31))
-    at.set(at.log.size, "timestamp = ?", (later,))
+    later = times.to_stored(times.parse(at.log.ts) + timedelta(days=31))
+    at.update_entry(at.log.size, "timestamp = ?", (later,))
 
 
 def _raise_weight(at: Attacker) -> None:
     at.weights[at.target] = _HEAVY
-    at.set(at.target, f"weight_e6 = {_HEAVY}, vote_weight = {_HEAVY} / 1e6")
+    at.update_entry(at.target, f"weight_e6 = {_HEAVY}, vote_weight = {_HEAVY} / 1e6")
 
 
 def _count_raised_weight(at: Attacker) -> None:
@@ -49,25 +49,35 @@ def _swap_ids(at: Attacker) -> None:
 
 
 def _replace_agent_key(at: Attacker) -> None:
-    number = at.last("agent", "json_extract(event, '$.agent') = 'ann'")
-    at.set(number, "event = replace(event, json_extract(event, '$.key'), ?)", (forgeries.public(forgeries.STRANGER),))
+    number = at.find_last_event("agent", "json_extract(event, '$.agent') = 'ann'")
+    at.update_entry(
+        number,
+        "event = replace(event, json_extract(event, '$.key'), ?)",
+        (forgeries.encode_public_key(forgeries.STRANGER),),
+    )
 
 
 def _replace_device_key(at: Attacker) -> None:
-    number = at.last("key", "json_extract(event, '$.agent') = 'ann'")
-    at.set(number, "event = replace(event, json_extract(event, '$.key'), ?)", (forgeries.public(forgeries.STRANGER),))
+    number = at.find_last_event("key", "json_extract(event, '$.agent') = 'ann'")
+    at.update_entry(
+        number,
+        "event = replace(event, json_extract(event, '$.key'), ?)",
+        (forgeries.encode_public_key(forgeries.STRANGER),),
+    )
 
 
 def _replace_admin_key(at: Attacker) -> None:
-    at.set(1, "event = replace(event, json_extract(event, '$.key'), ?)", (forgeries.public(forgeries.STRANGER),))
+    at.update_entry(
+        1, "event = replace(event, json_extract(event, '$.key'), ?)", (forgeries.encode_public_key(forgeries.STRANGER),)
+    )
 
 
 def _replace_log_key(at: Attacker) -> None:
-    at.set(1, "event = replace(event, json_extract(event, '$.vkey'), ?)", (at.own_vkey,))
+    at.update_entry(1, "event = replace(event, json_extract(event, '$.vkey'), ?)", (at.own_vkey,))
 
 
-def _edit_event(kind: str, old: str, new: str) -> Deed:
-    return lambda at: at.set(at.last(kind), f"event = replace(event, '{old}', '{new}')")
+def _edit_event(kind: str, old: str, new: str) -> AttackStep:
+    return lambda at: at.update_entry(at.find_last_event(kind), f"event = replace(event, '{old}', '{new}')")
 
 
 ATTACKS = (
@@ -103,7 +113,7 @@ ATTACKS = (
     Attack("21", "the admin key swapped in the genesis", _replace_admin_key),
     Attack("21", "the log's key swapped in the genesis", _replace_log_key),
     Attack("form", "an unknown version", _edit_vote("v = 2")),
-    Attack("form", "an unknown kind", lambda at: at.set(at.last("policy"), "kind = 'bless'")),
+    Attack("form", "an unknown kind", lambda at: at.update_entry(at.find_last_event("policy"), "kind = 'bless'")),
     Attack("form", "a vote of an unknown kind", _edit_vote("kind = 'ballot'"), levels=(EDIT,)),
     Attack("form", "an event that is none", _edit_event("policy", '"v":1', '"v":2')),
 )  # fmt: skip

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cortex.bench.attacks.attack import Attack, Deed, edits
+from cortex.bench.attacks.attack import Attack, AttackStep, make_sql_step
 from cortex.bench.attacks.attacker import EDIT, WITNESS_KEYS, Attacker
 
 _EDIT_ONLY = (EDIT,)
@@ -16,7 +16,7 @@ def _remove_checkpoint(at: Attacker) -> None:
     at.seal_state()
 
 
-def _strip_cosignatures(prefix: str) -> Deed:
+def _strip_cosignatures(prefix: str) -> AttackStep:
     """Return an attack step that removes the cosignatures of witnesses whose names start with `prefix`."""
 
     def run(at: Attacker) -> None:
@@ -42,7 +42,7 @@ def _replace_table_with_view(at: Attacker) -> None:
     )
 
 
-def _edit_fact(change: str) -> Deed:
+def _edit_fact(change: str) -> AttackStep:
     """Return an attack step that changes columns in the revision of a fact that has votes."""
 
     def run(at: Attacker) -> None:
@@ -62,7 +62,7 @@ def _edit_earlier_text(at: Attacker) -> None:
 
 def _add_forgotten_reason(at: Attacker) -> None:
     """Give a vote on a forgotten fact a reason again."""
-    event_id = at.value("SELECT event_id FROM vote_ledger WHERE id = ?", (at.vote_of("bob", "tea"),))
+    event_id = at.read_value("SELECT event_id FROM vote_ledger WHERE id = ?", (at.find_vote("bob", "tea"),))
     at.sql.execute("INSERT INTO vote_reason VALUES (?, ?, x'00', 'guessed')", (event_id, at.built.facts["tea"]))
 
 
@@ -156,9 +156,9 @@ _FACTS = (
 )
 
 ATTACKS = (
-    *(Attack(row, name, edits(sql), levels=_EDIT_ONLY) for row, name, sql in _STATE),
-    *(Attack(row, name, edits(sql), levels=_EDIT_ONLY, crowded=True) for row, name, sql in _BATCHES),
-    *(Attack("rules", name, after=edits(sql), levels=(EDIT, WITNESS_KEYS)) for name, sql in _RULES),
+    *(Attack(row, name, make_sql_step(sql), levels=_EDIT_ONLY) for row, name, sql in _STATE),
+    *(Attack(row, name, make_sql_step(sql), levels=_EDIT_ONLY, crowded=True) for row, name, sql in _BATCHES),
+    *(Attack("rules", name, after=make_sql_step(sql), levels=(EDIT, WITNESS_KEYS)) for name, sql in _RULES),
     *(Attack("26", name, deed, levels=_EDIT_ONLY) for name, deed in _FACTS),
     Attack("22", "a checkpoint less, and the node's row with it", _remove_checkpoint, levels=_EDIT_ONLY, allowed=True),
     Attack("23", "cosignatures stripped", _strip_cosignatures("witness.example/"), levels=_EDIT_ONLY),
@@ -166,7 +166,7 @@ ATTACKS = (
     Attack("25", "a view without an entry in the place of the table", _hide_entry_with_view, levels=_EDIT_ONLY),
     Attack("25", "a view in the place of the table", _replace_table_with_view, levels=_EDIT_ONLY),
     Attack("25", "a trigger gone", lambda at: at.edit_schema("DROP TRIGGER vote_ledger_stay"), levels=_EDIT_ONLY),
-    Attack("reason", "a reason deleted", edits(_NO_REASON), levels=_EDIT_ONLY, allowed=True),
+    Attack("reason", "a reason deleted", make_sql_step(_NO_REASON), levels=_EDIT_ONLY, allowed=True),
     Attack("reason", "a reason of a forgotten fact put back", _add_forgotten_reason, levels=_EDIT_ONLY),
     Attack("30", "a bundle with its own trust", levels=_EDIT_ONLY, bundle=_add_trust_file),
     Attack("30", "a bundle with keys in a folder of it", levels=_EDIT_ONLY, bundle=_add_keys_folder),

@@ -27,7 +27,7 @@ _NEVER = 1_000_000
 
 
 @dataclass(frozen=True)
-class AttackTold:
+class AttackFindings:
     """The finding codes after an attack.
 
     `owner` and `outsider` hold the codes for the votes log by kind of evidence. `facts` holds the owner's codes for the
@@ -45,7 +45,7 @@ def report_attack(
     receipts: list[Path],
     change: Callable[[Path], None] | None = None,
     memories: Collection[str] = MEMORIES,
-) -> AttackTold:
+) -> AttackFindings:
     """Verify the attacked database at `path` with each kind of evidence in `memories`, and return the findings.
 
     `change` modifies the exported bundle before the outsider verifies it.
@@ -59,7 +59,7 @@ def report_attack(
         if change is not None:
             change(bundle)
         outsider = {name: verify_as_outsider(built, bundle, name, receipts) for name in outsider}
-    return AttackTold(owner, frozenset(finding.code for finding in report.findings), outsider)
+    return AttackFindings(owner, frozenset(finding.code for finding in report.findings), outsider)
 
 
 def _verify_as_owner(built: BuiltLedger, path: Path, name: str, receipts: list[Path]) -> frozenset[str]:
@@ -73,7 +73,7 @@ def _verify_as_owner(built: BuiltLedger, path: Path, name: str, receipts: list[P
         file_witness.store_note(witness, built.origin, built.saved, lambda last: last is None)
         flags["witnesses"] = (f"file:{witness}",)
     if name == RECEIPTS:
-        place = home / "agents" / agent_keys.log_folder(built.origin)
+        place = home / "agents" / agent_keys.get_log_folder(built.origin)
         place.mkdir(parents=True, exist_ok=True)
         for file in receipts:
             shutil.copy(file, place)

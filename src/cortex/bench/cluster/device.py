@@ -6,7 +6,7 @@ from pathlib import Path
 
 from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, fixture
-from cortex.bench.figures import Figure, at_most, measured
+from cortex.bench.figures import Figure, at_most, make_figure
 from cortex.bench.node import node_process
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
@@ -25,7 +25,7 @@ def probe(task: Task) -> list[Figure]:
     hub, device = task.path / "sync-hub.db", task.path / "sync-device.db"
     total = _fill_database(hub, count) + _fill_database(device, count)
     key = fixture.run(hub, lambda app: app.call(CreateKey(name="device", scopes=["write"]))).secret
-    with node_process.started(hub, "serve", "--port", "0", embedding=False) as process:
+    with node_process.run_command(hub, "serve", "--port", "0", embedding=False) as process:
         assert process.stdout is not None
         url = process.stdout.readline().decode().strip()
         fixture.run(device, lambda app: app.call(SetHub(url=url, key=key)))
@@ -37,11 +37,11 @@ def probe(task: Task) -> list[Figure]:
     if not in_step or {_count_facts(hub), _count_facts(device)} != {total}:
         raise Unavailable(f"the device still differs from the hub after a sync: {done.stderr.strip()}")
     name = f"device in step after {count:,} new facts on each side"
-    return [measured(name, "s", [seconds], at_most(TARGET_SECONDS), "without embedding")]
+    return [make_figure(name, "s", [seconds], at_most(TARGET_SECONDS), "without embedding")]
 
 
 def _fill_database(path: Path, count: int) -> int:
-    fixture.run(path, lambda app: fixture.store(app, corpus.facts(count, label=path.stem)))
+    fixture.run(path, lambda app: fixture.store(app, corpus.generate_facts(count, label=path.stem)))
     return _count_facts(path)
 
 

@@ -26,13 +26,15 @@ def probe(task: Task) -> list[Figure]:
     acknowledged = sum(isinstance(call, VoteCall) and call.entry is not None for call in workload.history)
     name, none = "next acknowledged vote after the leader's death", figures.at_most(0)
     return [
-        figures.measured(f"{name}: p50", "s", waits),
-        figures.measured(f"{name}: p99", "s", [figures.percentile(waits, 99)], figures.below(5)),
-        figures.measured("leader killed", "times", [len(waits)]),
-        figures.measured("leader killed: acknowledged", "votes", [acknowledged]),
-        figures.measured("leader killed: lost", "votes", [kinds["lost"]], none),
-        figures.measured("leader killed: doubled", "votes", [kinds["doubled"]], none),
-        figures.measured("leader killed: violations of any kind", "", [len(violations)], none, "".join(violations[:1])),
+        figures.make_figure(f"{name}: p50", "s", waits),
+        figures.make_figure(f"{name}: p99", "s", [figures.percentile(waits, 99)], figures.below(5)),
+        figures.make_figure("leader killed", "times", [len(waits)]),
+        figures.make_figure("leader killed: acknowledged", "votes", [acknowledged]),
+        figures.make_figure("leader killed: lost", "votes", [kinds["lost"]], none),
+        figures.make_figure("leader killed: doubled", "votes", [kinds["doubled"]], none),
+        figures.make_figure(
+            "leader killed: violations of any kind", "", [len(violations)], none, "".join(violations[:1])
+        ),
     ]
 
 

@@ -32,9 +32,9 @@ def probe(task: Task) -> list[Figure]:
     units = defaultdict(lambda: "ms", {_RATE: "votes/s", _BUSY: "%"})
     ratios = {name: figures.percentile(three[name], 50) / figures.percentile(single[name], 50) for name in targets}
     return [
-        *(figures.measured(f"three nodes, {name}", units[name], three[name], targets.get(name)) for name in three),
-        *(figures.measured(f"a single node, {name}", units[name], single[name]) for name in single),
-        *(figures.measured(f"three nodes against one, {name}", "times", [ratios[name]]) for name in ratios),
+        *(figures.make_figure(f"three nodes, {name}", units[name], three[name], targets.get(name)) for name in three),
+        *(figures.make_figure(f"a single node, {name}", units[name], single[name]) for name in single),
+        *(figures.make_figure(f"three nodes against one, {name}", "times", [ratios[name]]) for name in ratios),
     ]
 
 
@@ -51,12 +51,14 @@ def _measure_cluster(task: Task, size: int) -> dict[str, list[float]]:
             load = asyncio.run(_run_load(nodes, facts, _CLIENTS, seconds))
             used = {name: ms - before[name] for name, ms in _read_cpu_ms(nodes).items()}
             samples[_RATE].append(load.per_second)
-            samples[f"{_CLIENTS} clients: p99"].append(load.ms(99))
+            samples[f"{_CLIENTS} clients: p99"].append(load.percentile_ms(99))
             for name, ms in used.items():
                 samples[f"{_CLIENTS} clients: CPU per vote in {name}"].append(ms / len(load.times))
             samples[_BUSY].append(100 * sum(used.values()) / (1e3 * load.seconds * (os.cpu_count() or 1)))
             # Use a different node in each round, because a follower needs one more hop than the leader.
-            samples[_LATENCY].append(asyncio.run(_run_load([nodes[number % size]], facts, 1, seconds)).ms(50))
+            samples[_LATENCY].append(
+                asyncio.run(_run_load([nodes[number % size]], facts, 1, seconds)).percentile_ms(50)
+            )
     return samples
 
 
@@ -65,7 +67,7 @@ def _read_cpu_ms(nodes: Sequence[LocalNode]) -> dict[str, float]:
         "Cortex": [node.process.pid for node in nodes if node.process is not None],
         "etcd": [pid for node in nodes for pid in node.find_etcd_pids()],
     }
-    used = {name: sum(clock.cpu_ms(pid) or 0.0 for pid in pids) for name, pids in groups.items() if pids}
+    used = {name: sum(clock.read_cpu_ms(pid) or 0.0 for pid in pids) for name, pids in groups.items() if pids}
     return used | {"the clients": time.process_time() * 1e3}
 
 
@@ -73,7 +75,7 @@ async def _run_load(nodes: Sequence[LocalNode], facts: Sequence[str], clients: i
     """Spread the clients evenly over the nodes. Raises Unavailable if a vote fails, so errors never count as load."""
     talks = [_vote_forever(nodes[0].key, facts, client) for client in range(clients)]
     loads = await asyncio.gather(
-        *(http_load.driven(node.port, talks[number :: len(nodes)], seconds) for number, node in enumerate(nodes))
+        *(http_load.drive_async(node.port, talks[number :: len(nodes)], seconds) for number, node in enumerate(nodes))
     )
     total = Load(seconds=max(load.seconds for load in loads))
     for load in loads:
@@ -86,4 +88,4 @@ async def _run_load(nodes: Sequence[LocalNode], facts: Sequence[str], clients: i
 def _vote_forever(key: str, facts: Sequence[str], client: int) -> Talk:
     for number in itertools.count(client):
         body = json.dumps({"vote": 1 if number % 3 else -1, "agent": f"voter{client}"}).encode()
-        yield http_load.request("POST", f"/v1/facts/{facts[number % len(facts)]}/votes", key, body)
+        yield http_load.encode_request("POST", f"/v1/facts/{facts[number % len(facts)]}/votes", key, body)

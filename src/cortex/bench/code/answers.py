@@ -9,7 +9,7 @@ import msgspec
 from cortex.bench import figures
 from cortex.bench.clock import Lap
 from cortex.bench.code.fixture import SampledFunction, ScratchClone, open_clone, run_git
-from cortex.bench.figures import Figure, Target, at_most, measured
+from cortex.bench.figures import Figure, Target, at_most, make_figure
 from cortex.bench.task import Task
 from cortex.code.answers.results import CallReport
 from cortex.errors import Unavailable
@@ -68,11 +68,11 @@ def compare_sizes(task: Task) -> list[Figure]:
     }
     label, scale = f"{max(runs):,} against {min(runs):,} files", _MILLION / large[_UNITS]
     return [
-        *(measured(f"{label}, {name}", "times", [large[name] / small[name]], aim) for name, aim in targets.items()),
+        *(make_figure(f"{label}, {name}", "times", [large[name] / small[name]], aim) for name, aim in targets.items()),
         # Larger results explain part of the slowdown, because a common name has more possible callers.
-        measured(f"{label}, {_ANSWER_SIZE}", "times", [large[_ANSWER_SIZE] / max(small[_ANSWER_SIZE], 1)]),
-        measured(f"a million units, extrapolated: {_FIRST_ANSWER}", "s", [large[_FIRST_ANSWER] * scale]),
-        measured(f"a million units, extrapolated: {_DISK}", "MB", [large[_DISK] * scale]),
+        make_figure(f"{label}, {_ANSWER_SIZE}", "times", [large[_ANSWER_SIZE] / max(small[_ANSWER_SIZE], 1)]),
+        make_figure(f"a million units, extrapolated: {_FIRST_ANSWER}", "s", [large[_FIRST_ANSWER] * scale]),
+        make_figure(f"a million units, extrapolated: {_DISK}", "MB", [large[_DISK] * scale]),
     ]
 
 
@@ -86,9 +86,9 @@ def _measure_first_answer(clone: ScratchClone) -> list[Figure]:
         raise Unavailable("the code worker could not be started")
     target = at_most(20) if status.source_files <= _PROMISED_FILES else None
     return [
-        measured("source", "lines", [status.lines]),
-        measured(_UNITS, "", [status.units]),
-        measured(_FIRST_ANSWER, "s", [lap.wall_ms / 1e3], target),
+        make_figure("source", "lines", [status.lines]),
+        make_figure(_UNITS, "", [status.units]),
+        make_figure(_FIRST_ANSWER, "s", [lap.wall_ms / 1e3], target),
     ]
 
 
@@ -109,12 +109,12 @@ def _measure_queries(
             partial += report.partial
             walls.append(lap.wall_ms)
             edges.append(sum(msgspec.structs.astuple(report.edges)))
-        results.append(measured(f"{name}, {state}: p50", "ms", walls))
-        results.append(measured(f"{name}, {state}: p95", "ms", [figures.percentile(walls, 95)], target))
+        results.append(make_figure(f"{name}, {state}: p50", "ms", walls))
+        results.append(make_figure(f"{name}, {state}: p95", "ms", [figures.percentile(walls, 95)], target))
     return [
         *results,
-        measured(f"{name}, edges in an answer: p95", "", [figures.percentile(edges, 95)]),
-        measured(f"{name}: partial", "answers", [partial], at_most(0)),
+        make_figure(f"{name}, edges in an answer: p95", "", [figures.percentile(edges, 95)]),
+        make_figure(f"{name}: partial", "answers", [partial], at_most(0)),
     ]
 
 
@@ -129,7 +129,7 @@ def _measure_commands(clone: ScratchClone, runs: int) -> list[Figure]:
         with Lap() as lap:
             run_git(clone.root, "grep", "-nwF", "-e", function.qualified_name.rpartition(".")[2])
         grep.append(lap.wall_ms)
-    return [measured("callers as a command: p50", "ms", ours), measured("git grep of the name: p50", "ms", grep)]
+    return [make_figure("callers as a command: p50", "ms", ours), make_figure("git grep of the name: p50", "ms", grep)]
 
 
 def _measure_edits(clone: ScratchClone) -> list[Figure]:
@@ -138,8 +138,8 @@ def _measure_edits(clone: ScratchClone) -> list[Figure]:
         _edit_function(clone.root, function)
         walls.append(_time_answer_after_edit(clone, clone.root, function))
     return [
-        measured("edit to answer: p50", "ms", walls, at_most(100)),
-        measured("edit to answer: p95", "ms", [figures.percentile(walls, 95)]),
+        make_figure("edit to answer: p50", "ms", walls, at_most(100)),
+        make_figure("edit to answer: p95", "ms", [figures.percentile(walls, 95)]),
     ]
 
 
@@ -157,10 +157,10 @@ def _measure_second_worktree(clone: ScratchClone) -> list[Figure]:
     status_ms = _time_git_status(worktree)
     target = at_most(round(_STATUS_FACTOR * statistics.median(status_ms) + _SECOND_WORKTREE_EXTRA_MS))
     return [
-        measured(_DISK, "MB", [before_mb]),
-        measured("second worktree: first answer", "ms", [lap.wall_ms], target),
-        measured("second worktree: git status", "ms", status_ms),
-        measured("second worktree: more on disk", "MB", [more_mb], at_most(2)),
+        make_figure(_DISK, "MB", [before_mb]),
+        make_figure("second worktree: first answer", "ms", [lap.wall_ms], target),
+        make_figure("second worktree: git status", "ms", status_ms),
+        make_figure("second worktree: more on disk", "MB", [more_mb], at_most(2)),
     ]
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from cortex.bench import clock
 from cortex.bench.code.fixture import CORTEX, ScratchClone, open_clone
-from cortex.bench.figures import Figure, at_most, measured
+from cortex.bench.figures import Figure, at_most, make_figure
 from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, send_request
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
@@ -46,8 +46,11 @@ async def _compare_footprints(clone: ScratchClone, *, quick: bool) -> list[Figur
         }
     name = f"{clone.label}, memory of all processes"
     return [
-        measured(f"{name}: code memory off", "MB", [without]),
-        *(measured(f"{name}: more while {work}", "MB", [peak - without], at_most(150)) for work, peak in peaks.items()),
+        make_figure(f"{name}: code memory off", "MB", [without]),
+        *(
+            make_figure(f"{name}: more while {work}", "MB", [peak - without], at_most(150))
+            for work, peak in peaks.items()
+        ),
     ]
 
 
@@ -74,7 +77,7 @@ async def _measure_peak_mb(work: Coroutine[Any, Any, None]) -> float:
     running, peak_mib = asyncio.create_task(work), 0.0
     while not running.done():
         await asyncio.wait([running], timeout=_SAMPLE_SECONDS)
-        peak_mib = max(peak_mib, sum(clock.resident_mib(pid) or 0 for pid in _list_descendants(os.getpid())))
+        peak_mib = max(peak_mib, sum(clock.read_resident_mib(pid) or 0 for pid in _list_descendants(os.getpid())))
     running.result()
     return peak_mib * _MB_PER_MIB
 

@@ -8,7 +8,7 @@ from cortex.bench import corpus
 from cortex.bench.clock import Lap
 from cortex.bench.code.fixture import SampledFunction, ScratchClone, open_clone
 from cortex.bench.code.project import SEED
-from cortex.bench.figures import Figure, at_most, below, measured
+from cortex.bench.figures import Figure, at_most, below, make_figure
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
@@ -31,7 +31,7 @@ def probe(task: Task) -> list[Figure]:
 
 def _measure_day(clone: ScratchClone, edits: int) -> list[Figure]:
     rng = random.Random(SEED)  # noqa: S311  # seeded for repeatable runs
-    sentences = [fact.content for fact in corpus.facts(edits * _LINES_PER_EDIT)]
+    sentences = [fact.content for fact in corpus.generate_facts(edits * _LINES_PER_EDIT)]
     before_mb, versions_before_mb = clone.measure_disk_mb(), clone.measure_disk_mb("work.db*")
     roots, costs = [clone.add_worktree(f"agent-{number}") for number in range(_AGENTS)], []
     for number in range(edits):
@@ -45,9 +45,11 @@ def _measure_day(clone: ScratchClone, edits: int) -> list[Figure]:
         clone.memory.code_outline(function.path, tree=str(root))  # Index the edit, as an agent's hook would.
     name, note = f"{clone.label}, a day of edits", "" if edits == _EDITS_PER_DAY else f"only {edits} edits"
     return [
-        measured(f"{clone.label}, keeping an edit: p50", "ms", costs, below(10)),
-        measured(f"{name}: versions", "MB", [clone.measure_disk_mb("work.db*") - versions_before_mb], below(20), note),
-        measured(f"{name}: versions and index", "MB", [clone.measure_disk_mb() - before_mb], None, note),
+        make_figure(f"{clone.label}, keeping an edit: p50", "ms", costs, below(10)),
+        make_figure(
+            f"{name}: versions", "MB", [clone.measure_disk_mb("work.db*") - versions_before_mb], below(20), note
+        ),
+        make_figure(f"{name}: versions and index", "MB", [clone.measure_disk_mb() - before_mb], None, note),
     ]
 
 
@@ -75,7 +77,10 @@ def _measure_virtual_sessions(clone: ScratchClone, count: int) -> list[Figure]:
         starts.append(start.wall_ms)
         shows.append(show.wall_ms)
     name, beyond_ms = f"{clone.label}, start a virtual session", statistics.median(starts) - statistics.median(shows)
-    return [measured(f"{name}: p50", "ms", starts, below(1)), measured(f"{name}: beyond a read", "ms", [beyond_ms])]
+    return [
+        make_figure(f"{name}: p50", "ms", starts, below(1)),
+        make_figure(f"{name}: beyond a read", "ms", [beyond_ms]),
+    ]
 
 
 def _measure_folder_sessions(clone: ScratchClone, count: int) -> list[Figure]:
@@ -91,6 +96,6 @@ def _measure_folder_sessions(clone: ScratchClone, count: int) -> list[Figure]:
         ratios.append(start.wall_ms / git.wall_ms)
     name = f"{clone.label}, start a session with a folder"
     return [
-        measured(f"{name}: p50", "ms", starts),
-        measured(f"{name}: against git worktree add", "times", ratios, at_most(1.2)),
+        make_figure(f"{name}: p50", "ms", starts),
+        make_figure(f"{name}: against git worktree add", "times", ratios, at_most(1.2)),
     ]

@@ -17,9 +17,9 @@ _QUESTION = "when do we deploy the server"
 
 
 def main() -> None:
-    with fixture.meant(Path(sys.argv[1])) as app, asyncio.Runner() as loop:
+    with fixture.open_with_embedder(Path(sys.argv[1])) as app, asyncio.Runner() as loop:
         started = time.perf_counter()
-        loop.run(app.context.semantic_index.embedder.query(_QUESTION))
+        loop.run(app.context.semantic_index.embedder.embed_query(_QUESTION))
         loaded_ms = (time.perf_counter() - started) * 1e3
         result = loop.run(app.call(SearchFacts(query=_QUESTION, all_projects=True)))
         assert result.mode == "hybrid", f"expected a hybrid search, got {result.mode}: {result.notes}"

@@ -41,7 +41,7 @@ def generate_facts(count: int) -> Iterator[corpus.Text]:
         verb = _VERBS[(chosen[0] + 3 * chosen[1]) % len(_VERBS)]
         hub = f" at {HUB}" if source.random() < 0.5 else ""
         text = f"We said that {one} {verb} {two} since {three} was moved{hub}, see src/{one.lower()}.py"
-        yield corpus.Text(corpus.project(0), text)
+        yield corpus.Text(corpus.make_project_name(0), text)
 
 
 def generate_names(count: int) -> list[str]:
@@ -74,13 +74,13 @@ def _measure_graph(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
     size = min(_BATCH, task.size)
     deriving = [loop.run(app.context.database.write(partial(_time_extraction, size))) for _ in range(rounds)]
     return [
-        figures.measured(
+        figures.make_figure(
             f"{name}, {_HOPS} hops: p50", "ms", _time_requests(app, loop, around, rounds, 50),
             figures.below(_EXPECTED_MS) if task.size == 10_000 else None,
         ),
-        figures.measured(f"{name}, {_HOPS} hops: p95", "ms", _time_requests(app, loop, around, rounds, 95)),
-        figures.measured(f"{name}, path between two: p50", "ms", _time_requests(app, loop, paths, rounds, 50)),
-        figures.measured(
+        figures.make_figure(f"{name}, {_HOPS} hops: p95", "ms", _time_requests(app, loop, around, rounds, 95)),
+        figures.make_figure(f"{name}, path between two: p50", "ms", _time_requests(app, loop, paths, rounds, 50)),
+        figures.make_figure(
             f"find the entities of {size} facts: CPU", "ms", deriving,
             figures.below(_EXPECTED_DERIVING_MS) if size == _BATCH else None,
         ),

@@ -38,7 +38,7 @@ class Store(Protocol):
         ...
 
 
-def version(name: str) -> str | None:
+def find_version(name: str) -> str | None:
     """Return a package's installed version, or None if it is not installed."""
     try:
         return importlib.metadata.version(name)
@@ -47,48 +47,48 @@ def version(name: str) -> str | None:
 
 
 def measure_stores(task: Task) -> list[Figure]:
-    adds, rounds = own_stores.sizes(quick=task.quick)
+    adds, rounds = own_stores.choose_sizes(quick=task.quick)
     batch = own_stores.BATCH
     store = open_store(task.peer, task.path / "stores")
-    texts = corpus.facts((adds + batch) * rounds + batch, label="adds")
+    texts = corpus.generate_facts((adds + batch) * rounds + batch, label="adds")
     supply = _FactEncoder()
-    store.add(*supply.take(islice(texts, batch)))
+    store.add(*supply.encode(islice(texts, batch)))
     single_laps, batches = [], []
     for _ in range(rounds):
-        singles = [supply.take([text]) for text in islice(texts, adds)]
+        singles = [supply.encode([text]) for text in islice(texts, adds)]
         with Lap() as lap:
             for single in singles:
                 store.add(*single)
         single_laps.append(lap)
-        full_batch = supply.take(islice(texts, batch))
+        full_batch = supply.encode(islice(texts, batch))
         with Lap() as lap:
             store.add(*full_batch)
         batches.append(lap)
     return [
-        figures.measured(*own_stores.ADD_CPU, [lap.cpu_ms / adds for lap in single_laps]),
-        figures.measured(*own_stores.ADD_WALL, [lap.wall_ms / adds for lap in single_laps]),
-        figures.measured(*own_stores.BATCH_CPU, [lap.cpu_ms for lap in batches]),
-        figures.measured(*own_stores.BATCH_WALL, [lap.wall_ms for lap in batches]),
+        figures.make_figure(*own_stores.ADD_CPU, [lap.cpu_ms / adds for lap in single_laps]),
+        figures.make_figure(*own_stores.ADD_WALL, [lap.wall_ms / adds for lap in single_laps]),
+        figures.make_figure(*own_stores.BATCH_CPU, [lap.cpu_ms for lap in batches]),
+        figures.make_figure(*own_stores.BATCH_WALL, [lap.wall_ms for lap in batches]),
     ]
 
 
 def measure_searches(task: Task) -> list[Figure]:
     store = open_store(task.peer, task.path / f"facts-{task.size}")
-    texts, supply, wall_ms = corpus.facts(task.size), _FactEncoder(), 0.0
+    texts, supply, wall_ms = corpus.generate_facts(task.size), _FactEncoder(), 0.0
     while batch := list(islice(texts, limits.BATCH_FACTS_MAX)):
-        arguments = supply.take(batch)
+        arguments = supply.encode(batch)
         with Lap() as lap:
             store.add(*arguments)
         wall_ms += lap.wall_ms
-    results = [figures.measured(own_searches.load_name(task.size), "ms", [wall_ms / task.size])]
-    rounds = own_searches.rounds_of(task.size, quick=task.quick)
-    vectors = {query: supply.vector(query) for round_ in rounds for query in round_}
+    results = [figures.make_figure(own_searches.name_load_figure(task.size), "ms", [wall_ms / task.size])]
+    rounds = own_searches.generate_query_rounds(task.size, quick=task.quick)
+    vectors = {query: supply.embed_text(query) for round_ in rounds for query in round_}
     for scope in own_searches.SCOPES:
-        project = None if scope == "all projects" else corpus.project(0)
+        project = None if scope == "all projects" else corpus.make_project_name(0)
         ask = _make_searcher(store, vectors, project)
         ask(rounds[0][0])
-        results += own_searches.latencies(task.size, scope, rounds, ask)
-    return [*results, own_searches.memory_figure(task.size)]
+        results += own_searches.measure_latencies(task.size, scope, rounds, ask)
+    return [*results, own_searches.measure_memory(task.size)]
 
 
 def _make_searcher(store: Store, vectors: dict[str, Any], project: str | None) -> Callable[[str], object]:
@@ -103,13 +103,13 @@ class _FactEncoder:
         self._words: dict[str, Any] = {}
         self._ids: Iterator[int] = count()
 
-    def take(self, texts: Iterable[Text]) -> tuple[list[str], list[Text], Any]:
+    def encode(self, texts: Iterable[Text]) -> tuple[list[str], list[Text], Any]:
         """Return the arguments for `Store.add`."""
         chosen = list(texts)
-        vectors = self._numpy.stack([self.vector(text.content) for text in chosen])
+        vectors = self._numpy.stack([self.embed_text(text.content) for text in chosen])
         return [str(next(self._ids)) for _ in chosen], chosen, vectors
 
-    def vector(self, text: str) -> Any:
+    def embed_text(self, text: str) -> Any:
         total = sum(self._embed_word(word) for word in text.rstrip(".").lower().split())
         return total / self._numpy.linalg.norm(total)
 

@@ -11,7 +11,7 @@ from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, figures, fixture
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
-from cortex.db.connect import integer
+from cortex.db.connect import query_integer
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.ledger.ledger import VerifyLedger
 
@@ -22,14 +22,14 @@ _FILE = "processes.db"
 def probe(task: Task) -> list[Figure]:
     """Start the writers, release them together, then count the facts in the database."""
     stores = _count_stores(task)
-    texts = list(corpus.facts(1, label="first"))
+    texts = list(corpus.generate_facts(1, label="first"))
     fixture.run(task.path / _FILE, lambda app: fixture.store(app, texts))
     wall = _time_writers(task)
     stored_count, intact = fixture.run(task.path / _FILE, _count_and_verify)
     name = f"{PROCESSES} processes storing {stores} facts each in one file"
     return [
-        figures.measured(f"{name}: wall", "s", [wall]),
-        figures.measured(
+        figures.make_figure(f"{name}: wall", "s", [wall]),
+        figures.make_figure(
             f"{name}: kept", "facts", [stored_count - len(texts)], figures.at_least(PROCESSES * stores),
             note="" if intact else "the ledger does not verify",
         ),
@@ -38,7 +38,7 @@ def probe(task: Task) -> list[Figure]:
 
 def write(task: Task) -> list[Figure]:
     """Run one writer: print "ready", wait for a line of input, then store facts."""
-    texts = list(corpus.facts(_count_stores(task), label=f"process {task.size}"))
+    texts = list(corpus.generate_facts(_count_stores(task), label=f"process {task.size}"))
 
     async def store(app: App) -> None:
         for text in texts:
@@ -48,7 +48,7 @@ def write(task: Task) -> list[Figure]:
         sys.stdout.write("ready\n")
         sys.stdout.flush()
         if sys.stdin.readline():
-            fixture.go(app, store)
+            fixture.run_in_loop(app, store)
     return []
 
 
@@ -77,7 +77,7 @@ def _start_writer(task: Task, number: int) -> subprocess.Popen[bytes]:
 
 
 async def _count_and_verify(app: App) -> tuple[int, bool]:
-    count = await app.context.database.read(lambda tx: integer(tx, "SELECT count(*) FROM fact"))
+    count = await app.context.database.read(lambda tx: query_integer(tx, "SELECT count(*) FROM fact"))
     return count, (await app.call(VerifyLedger())).ok
 
 

@@ -14,7 +14,7 @@ from cortex.bench import corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX
 from cortex.memory.updates.tables import BACKLOG, FRESH
@@ -51,7 +51,7 @@ def fill(task: Task) -> list[Figure]:
     _write_code(path.parent, changed=0)
 
     def has_recent_unlinked(tx: Tx) -> bool:
-        return integer(tx, _LAST_UNLINKED) > max(0, task.size - _LINKED_FACTS)
+        return query_integer(tx, _LAST_UNLINKED) > max(0, task.size - _LINKED_FACTS)
 
     async def store(app: App) -> None:
         await app.call(AddAgent(name=_CRITIC))
@@ -88,7 +88,7 @@ def probe(task: Task) -> list[Figure]:
 
     times_ms = _run_with_code(_locate_memory(task), measure)
     results = {
-        case: figures.measured(f"review {task.size:,} facts, {case}: CPU", "ms", samples, figures.below(1_000))
+        case: figures.make_figure(f"review {task.size:,} facts, {case}: CPU", "ms", samples, figures.below(1_000))
         for case, samples in times_ms.items()
     }
     medians = {case: figure.value for case, figure in results.items()}
@@ -107,7 +107,8 @@ def compare_sizes(task: Task) -> list[Figure]:
     small, large = runs[min(runs)], runs[max(runs)]
     label = f"review {max(runs):,} against {min(runs):,} facts"
     return [
-        figures.measured(f"{label}, {case}", "times", [large[case] / small[case]], figures.at_most(3)) for case in small
+        figures.make_figure(f"{label}, {case}", "times", [large[case] / small[case]], figures.at_most(3))
+        for case in small
     ]
 
 
@@ -136,7 +137,7 @@ def _generate_facts(count: int) -> Iterator[NewFact]:
     """Yield facts for review. Of every 50, 3 are updates, 3 are repeats and 3 report status. Some cite code."""
     source = random.Random(count)  # noqa: S311  # seeded for repeatable runs
     subject = project = ""
-    for number, text in enumerate(corpus.facts(count, label="review")):
+    for number, text in enumerate(corpus.generate_facts(count, label="review")):
         place = number % 50
         if place < 12 and place % 4 == 0:
             rare = sorted(set(text.content.rstrip(".").lower().split()), key=lambda word: (-len(word), word))
@@ -149,7 +150,7 @@ def _generate_facts(count: int) -> Iterator[NewFact]:
         elif place < 12:
             yield NewFact(content=f"Next step: look at the {subject} job.", project=project)
         else:
-            cites = text.project == corpus.project(0) and place >= 45
+            cites = text.project == corpus.make_project_name(0) and place >= 45
             anchors = [f"steps.py:step_{source.randrange(_FUNCTIONS)}"] if cites else None
             yield NewFact(content=text.content, project=text.project, at=anchors)
 

@@ -33,26 +33,26 @@ def fill(task: Task) -> list[Figure]:
     """Create the database that the other probes for this size read."""
 
     async def store(app: App) -> None:
-        await fixture.store(app, corpus.facts(task.size))
+        await fixture.store(app, corpus.generate_facts(task.size))
 
     with Lap() as lap:
-        fixture.run(fixture.facts_file(task.path, task.size), store)
-    return [figures.measured(load_name(task.size), "ms", [lap.wall_ms / task.size])]
+        fixture.run(fixture.locate_facts_db(task.path, task.size), store)
+    return [figures.make_figure(name_load_figure(task.size), "ms", [lap.wall_ms / task.size])]
 
 
 def probe(task: Task) -> list[Figure]:
     """Measure search, recall and full verification on a database with `task.size` facts."""
-    with fixture.open_throwaway(fixture.facts_file(task.path, task.size)) as app, asyncio.Runner() as loop:
+    with fixture.open_throwaway(fixture.locate_facts_db(task.path, task.size)) as app, asyncio.Runner() as loop:
         return _measure_database(app, loop, task)
 
 
-def load_name(size: int) -> str:
+def name_load_figure(size: int) -> str:
     return f"load {size:,} facts in batches of 1,000: wall per fact"
 
 
-def rounds_of(size: int, *, quick: bool) -> list[list[str]]:
-    known = [text.content for text in islice(corpus.facts(size), _SAMPLE)]
-    return _split_into_rounds(lambda count: corpus.queries(count, known), quick=quick)
+def generate_query_rounds(size: int, *, quick: bool) -> list[list[str]]:
+    known = [text.content for text in islice(corpus.generate_facts(size), _SAMPLE)]
+    return _split_into_rounds(lambda count: corpus.generate_queries(count, known), quick=quick)
 
 
 def _split_into_rounds(make: Callable[[int], list[str]], *, quick: bool) -> list[list[str]]:
@@ -61,7 +61,7 @@ def _split_into_rounds(make: Callable[[int], list[str]], *, quick: bool) -> list
     return [queries[first : first + count] for first in range(0, len(queries), count)]
 
 
-def latencies(
+def measure_latencies(
     size: int, scope: str, rounds: list[list[str]], ask: Callable[[str], object], *, target: Target | None = None
 ) -> list[Figure]:
     """Time the queries, and return p50, p95 and mean CPU time, with one sample per round."""
@@ -78,28 +78,32 @@ def latencies(
     p50 = [figures.percentile(round_, 50) for round_ in walls]
     p95 = [figures.percentile(round_, 95) for round_ in walls]
     return [
-        figures.measured(f"{name}: p50", "ms", p50, target),
-        figures.measured(f"{name}: p95", "ms", p95),
-        figures.measured(f"{name}: CPU, mean", "ms", cpus),
+        figures.make_figure(f"{name}: p50", "ms", p50, target),
+        figures.make_figure(f"{name}: p95", "ms", p95),
+        figures.make_figure(f"{name}: CPU, mean", "ms", cpus),
     ]
 
 
-def memory_figure(size: int) -> Figure:
+def measure_memory(size: int) -> Figure:
     """Report this process's resident memory after it has searched `size` facts."""
-    return figures.build_memory_figure(f"memory of the process that searched {size:,} facts", [clock.resident_mib()])
+    return figures.build_memory_figure(
+        f"memory of the process that searched {size:,} facts", [clock.read_resident_mib()]
+    )
 
 
 def _measure_database(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
-    rounds = rounds_of(task.size, quick=task.quick)
+    rounds = generate_query_rounds(task.size, quick=task.quick)
     results: list[Figure] = []
     for scope in SCOPES:
         ask = _make_searcher(app, loop, everywhere=scope == "all projects")
         ask(rounds[0][0])
-        results += latencies(task.size, scope, rounds, ask, target=_get_target(task.size))
-    frequent = _split_into_rounds(corpus.frequent_queries, quick=task.quick)
+        results += measure_latencies(task.size, scope, rounds, ask, target=_get_target(task.size))
+    frequent = _split_into_rounds(corpus.generate_frequent_queries, quick=task.quick)
     everywhere = _make_searcher(app, loop, everywhere=True)
-    results += latencies(task.size, "all projects, frequent words", frequent, everywhere, target=_get_target(task.size))
-    results.append(memory_figure(task.size))
+    results += measure_latencies(
+        task.size, "all projects, frequent words", frequent, everywhere, target=_get_target(task.size)
+    )
+    results.append(measure_memory(task.size))
     results += [_compare_limited(app, loop, task.size, rounds, project_count) for project_count in _PROJECT_COUNTS]
     name = f"recall from {task.size:,} facts"
     results.append(_time_recall(app, loop, f"{name}, by a query", rounds[0][:_RECALLS]))
@@ -107,7 +111,9 @@ def _measure_database(app: App, loop: asyncio.Runner, task: Task) -> list[Figure
     with Lap() as lap:
         report = loop.run(app.call(VerifyLedger(text=True)))
     note = "" if report.ok else f"{len(report.findings)} findings"
-    results.append(figures.measured(f"verify {task.size:,} facts, text included: CPU", "ms", [lap.cpu_ms], note=note))
+    results.append(
+        figures.make_figure(f"verify {task.size:,} facts, text included: CPU", "ms", [lap.cpu_ms], note=note)
+    )
     return results
 
 
@@ -118,7 +124,7 @@ def _make_searcher(app: App, loop: asyncio.Runner, *, everywhere: bool) -> Calla
 def _compare_limited(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]], project_count: int) -> Figure:
     """Compare a search's CPU time with a project-limited API key and with an unlimited one."""
     own = app.current_context()
-    access = ProjectAccess(tuple(map(corpus.project, range(project_count))))
+    access = ProjectAccess(tuple(map(corpus.make_project_name, range(project_count))))
     contexts = own, replace(own, caller=replace(own.caller, grant=Permissions(reach=access)))
     ratios = []
     for queries in rounds:
@@ -132,7 +138,7 @@ def _compare_limited(app: App, loop: asyncio.Runner, size: int, rounds: list[lis
                 totals[which] += lap.cpu_ms
         ratios.append(totals[1] / max(totals[0], _CLOCK_STEP_MS))
     name = f"search {size:,} facts, API key for {project_count} of {corpus.PROJECTS} projects against no limit: CPU"
-    return figures.measured(name, "times", ratios, figures.at_most(_LIMITED_MAX))
+    return figures.make_figure(name, "times", ratios, figures.at_most(_LIMITED_MAX))
 
 
 def _time_recall(app: App, loop: asyncio.Runner, name: str, queries: Sequence[str | None]) -> Figure:
@@ -141,7 +147,7 @@ def _time_recall(app: App, loop: asyncio.Runner, name: str, queries: Sequence[st
         with Lap() as lap:
             loop.run(app.call(Recall(query=query)))
         walls.append(lap.wall_ms)
-    return figures.measured(name, "ms", walls)
+    return figures.make_figure(name, "ms", walls)
 
 
 def _get_target(size: int) -> Target | None:

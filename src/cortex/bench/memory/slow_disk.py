@@ -40,10 +40,12 @@ class _SlowFile(apsw.VFSFile):
 def probe(task: Task) -> list[Figure]:
     """Compare concurrent stores with group commit and with one commit per store."""
     disk = _SlowDisk()
-    _, rounds = store.sizes(quick=task.quick)
+    _, rounds = store.choose_sizes(quick=task.quick)
     shared, each = task.path / "slow.db", task.path / "slow-each.db"
     try:
         with fixture.open_throwaway(shared) as shared_app, fixture.open_throwaway(each, batch_size=1) as each_app:
-            return asyncio.run(store.at_once(shared_app, each_app, rounds, f", a sync taking {SYNC_MS} ms more"))
+            return asyncio.run(
+                store.measure_concurrent(shared_app, each_app, rounds, f", a sync taking {SYNC_MS} ms more")
+            )
     finally:
         disk.unregister()

@@ -36,7 +36,7 @@ def measure_version(task: Task) -> list[Figure]:
         with Lap() as lap:
             subprocess.run(build_python_command("-m", "cortex", "--version"), check=True, capture_output=True)  # noqa: S603
         walls.append(lap.wall_ms)
-    return [figures.measured("cortex --version: wall", "ms", walls, figures.below(150))]
+    return [figures.make_figure("cortex --version: wall", "ms", walls, figures.below(150))]
 
 
 def measure_start_hook(task: Task) -> list[Figure]:
@@ -47,13 +47,17 @@ def measure_start_hook(task: Task) -> list[Figure]:
 def measure_prompt_hook(task: Task) -> list[Figure]:
     """Time the prompt hook with three kinds of prompt: questions, frequent words and long pasted text."""
     count = 1 if task.quick else 40
-    known = [text.content for text in corpus.facts(min(task.size, 2_000)) if text.project == corpus.project(0)]
+    known = [
+        text.content
+        for text in corpus.generate_facts(min(task.size, 2_000))
+        if text.project == corpus.make_project_name(0)
+    ]
     if not known:
-        return [figures.not_measured(f"prompt hook, {task.size:,} facts: p95", "ms", "too few facts", None)]
-    pasted = [text.content for text in corpus.facts(count + _PASTED_LINES, label="pasted")]
-    frequent = corpus.frequent_queries(count + 10)
+        return [figures.skip_figure(f"prompt hook, {task.size:,} facts: p95", "ms", "too few facts", None)]
+    pasted = [text.content for text in corpus.generate_facts(count + _PASTED_LINES, label="pasted")]
+    frequent = corpus.generate_frequent_queries(count + 10)
     kinds = {
-        "questions": [known[0], *corpus.queries(count - 1, known)],
+        "questions": [known[0], *corpus.generate_queries(count - 1, known)],
         "frequent words": [". ".join(frequent[n : n + 1 + n % 10]) for n in range(count)],
         "pasted text": ["\n".join(pasted[n : n + _PASTED_LINES]) for n in range(count)],
     }
@@ -69,7 +73,7 @@ def _time_hook(task: Task, name: str, event: str, prompts: list[str], *, answers
     name = f"{name}, {task.size:,} facts"
     home = task.path / name
     words = build_python_command("-m", "cortex", "hook", "claude-code", event, "--project=project-0")
-    words += [f"--db={fixture.facts_file(task.path, task.size)}", f"--home={home}"]
+    words += [f"--db={fixture.locate_facts_db(task.path, task.size)}", f"--home={home}"]
     runs = _CommandRuns()
     for number, prompt in enumerate(prompts):
         hook_input = json.dumps(
@@ -81,20 +85,20 @@ def _time_hook(task: Task, name: str, event: str, prompts: list[str], *, answers
     if answers and b"Recalled facts" not in runs.output:
         raise Unavailable("the hook recalled nothing")
     p95 = figures.percentile(runs.walls_ms, 95)
-    return [*runs.summarize(name), figures.measured(f"{name}: p95", "ms", [p95], figures.below(150))]
+    return [*runs.summarize(name), figures.make_figure(f"{name}: p95", "ms", [p95], figures.below(150))]
 
 
 def measure_store(task: Task) -> list[Figure]:
     """Time `cortex store` on `task.size` facts, and the same store in a process that has the database open."""
-    path, count = fixture.facts_file(task.path, task.size), 1 if task.quick else 20
+    path, count = fixture.locate_facts_db(task.path, task.size), 1 if task.quick else 20
     runs = _CommandRuns()
-    for text in corpus.facts(count, label="stored by a command"):
+    for text in corpus.generate_facts(count, label="stored by a command"):
         words = ["store", text.content, f"--project={text.project}", f"--db={path}"]
         runs.run(build_python_command("-m", "cortex", *words), env={"CORTEX_EMBEDDER_KIND": "none"})
 
     async def store_each(app: App) -> list[float]:
         cpus_ms = []
-        for text in corpus.facts(1 + count, label="stored in a process"):
+        for text in corpus.generate_facts(1 + count, label="stored in a process"):
             with Lap() as lap:
                 await app.call(StoreFact(content=text.content, project=text.project, compare=True))
             cpus_ms.append(lap.cpu_ms)
@@ -102,7 +106,9 @@ def measure_store(task: Task) -> list[Figure]:
 
     return [
         *runs.summarize(f"cortex store, {task.size:,} facts"),
-        figures.measured(f"store in a running process, {task.size:,} facts: CPU", "ms", fixture.run(path, store_each)),
+        figures.make_figure(
+            f"store in a running process, {task.size:,} facts: CPU", "ms", fixture.run(path, store_each)
+        ),
     ]
 
 
@@ -124,10 +130,10 @@ class _CommandRuns:
             self._cpus_ms.append(after_ms - before_ms)
 
     def summarize(self, name: str) -> list[Figure]:
-        wall = figures.measured(f"{name}: wall", "ms", self.walls_ms)
+        wall = figures.make_figure(f"{name}: wall", "ms", self.walls_ms)
         if not self._cpus_ms:
-            return [wall, figures.not_measured(f"{name}: CPU", "ms", "this system does not report it")]
-        return [wall, figures.measured(f"{name}: CPU", "ms", self._cpus_ms)]
+            return [wall, figures.skip_figure(f"{name}: CPU", "ms", "this system does not report it")]
+        return [wall, figures.make_figure(f"{name}: CPU", "ms", self._cpus_ms)]
 
 
 def measure_mcp_server(task: Task) -> list[Figure]:
@@ -137,13 +143,17 @@ def measure_mcp_server(task: Task) -> list[Figure]:
     name = f"MCP server on {task.size:,} facts, after {len(_CALLS)} calls: memory"
     weight = figures.build_memory_figure(name, [weight for _, _, weight in sessions], figures.below(90))
     return [
-        figures.measured("MCP server: initialize answered after", "ms", [s[0] for s in sessions], figures.below(300)),
-        figures.measured("MCP server: tools/list answered after", "ms", [s[1] for s in sessions], figures.below(1_000)),
+        figures.make_figure(
+            "MCP server: initialize answered after", "ms", [s[0] for s in sessions], figures.below(300)
+        ),
+        figures.make_figure(
+            "MCP server: tools/list answered after", "ms", [s[1] for s in sessions], figures.below(1_000)
+        ),
         weight,
     ]
 
 
-def memory_figure(task: Task, name: str, target: Target | None, *, embedding: bool) -> Figure:
+def measure_mcp_memory(task: Task, name: str, target: Target | None, *, embedding: bool) -> Figure:
     """Measure the MCP server's memory after some calls, with or without the configured embedder."""
     spawns = 1 if task.quick else 3
     weights = [asyncio.run(_run_mcp_session(task, embedding=embedding))[2] for _ in range(spawns)]
@@ -152,7 +162,7 @@ def memory_figure(task: Task, name: str, target: Target | None, *, embedding: bo
 
 async def _run_mcp_session(task: Task, *, embedding: bool) -> tuple[float, float, float | None]:
     """Start one server. Return the ms until it initializes, the ms until it lists its tools, and its final MiB."""
-    path = fixture.facts_file(task.path, task.size)
+    path = fixture.locate_facts_db(task.path, task.size)
     command = build_python_command("-m", "cortex", "mcp", "start", "--project", "project-0", "--db", str(path))
     environ = os.environ | ({} if embedding else {"CORTEX_EMBEDDER_KIND": "none"})
     started = time.perf_counter()
@@ -162,4 +172,4 @@ async def _run_mcp_session(task: Task, *, embedding: bool) -> tuple[float, float
         listed_ms = (time.perf_counter() - started) * 1e3
         for tool, arguments in _CALLS:
             await send_request(server, "tools/call", {"name": tool, "arguments": arguments})
-        return first_ms, listed_ms, clock.resident_mib(server.pid)
+        return first_ms, listed_ms, clock.read_resident_mib(server.pid)

@@ -35,16 +35,16 @@ _GROWTH_MAX = 1.15
 
 
 def probe(task: Task) -> list[Figure]:
-    adds, rounds = sizes(quick=task.quick)
+    adds, rounds = choose_sizes(quick=task.quick)
     results = fixture.run(task.path / "stores.db", lambda app: _measure_sequential(app, adds, rounds))
     with (
         fixture.open_throwaway(task.path / "shared.db") as shared,
         fixture.open_throwaway(task.path / "each.db", batch_size=1) as each,
     ):
-        return results + asyncio.run(at_once(shared, each, rounds, ""))
+        return results + asyncio.run(measure_concurrent(shared, each, rounds, ""))
 
 
-def sizes(*, quick: bool) -> tuple[int, int]:
+def choose_sizes(*, quick: bool) -> tuple[int, int]:
     """Return the number of stores per round, and the number of rounds."""
     return (20, 1) if quick else (200, 5)
 
@@ -65,15 +65,15 @@ def compare_sizes(task: Task) -> list[Figure]:
     name = f"add a batch of {BATCH} to"
     ratios = [in_large / (in_small or 1) for in_small, in_large in costs]
     return [
-        figures.measured(f"{name} {small:,} facts: CPU, mean", "ms", [cost[0] for cost in costs]),
-        figures.measured(f"{name} {large:,} facts: CPU, mean", "ms", [cost[1] for cost in costs]),
-        figures.measured(f"{name} {large:,} against {small:,} facts", "times", ratios, figures.at_most(_GROWTH_MAX)),
+        figures.make_figure(f"{name} {small:,} facts: CPU, mean", "ms", [cost[0] for cost in costs]),
+        figures.make_figure(f"{name} {large:,} facts: CPU, mean", "ms", [cost[1] for cost in costs]),
+        figures.make_figure(f"{name} {large:,} against {small:,} facts", "times", ratios, figures.at_most(_GROWTH_MAX)),
     ]
 
 
 def _measure_batches(sources: Sequence[Path], folder: Path, batches: int, label: str) -> list[float]:
     """Return the mean CPU time of a batch in a copy of each database."""
-    texts = corpus.facts((batches + 1) * BATCH, label=label)
+    texts = corpus.generate_facts((batches + 1) * BATCH, label=label)
     totals = [0.0] * len(sources)
     with ExitStack() as stack:
         folder.mkdir()
@@ -85,7 +85,7 @@ def _measure_batches(sources: Sequence[Path], folder: Path, batches: int, label:
             app.context.semantic_index.hindered = lambda: True
         loop = stack.enter_context(asyncio.Runner())
         for number in range(batches + 1):
-            request = StoreFacts(facts=fixture.new_facts(islice(texts, BATCH)))
+            request = StoreFacts(facts=fixture.to_new_facts(islice(texts, BATCH)))
             for which in sorted(range(len(apps)), reverse=number % 2 == 1):
                 with Lap() as lap:
                     loop.run(apps[which].call(request))
@@ -110,7 +110,7 @@ def _checkpoint_wal(path: Path) -> None:
 
 
 async def _measure_sequential(app: App, adds: int, rounds: int) -> list[Figure]:
-    texts = corpus.facts((adds + BATCH) * rounds + BATCH, label="adds")
+    texts = corpus.generate_facts((adds + BATCH) * rounds + BATCH, label="adds")
     await fixture.store(app, islice(texts, BATCH))  # Open the connections and create the log.
     single_laps, batches = [], []
     for _ in range(rounds):
@@ -119,32 +119,32 @@ async def _measure_sequential(app: App, adds: int, rounds: int) -> list[Figure]:
             for text in chosen:
                 await app.call(StoreFact(content=text.content, project=text.project))
         single_laps.append(lap)
-        batch = fixture.new_facts(islice(texts, BATCH))
+        batch = fixture.to_new_facts(islice(texts, BATCH))
         with Lap() as lap:
             await app.call(StoreFacts(facts=batch))
         batches.append(lap)
     # In a burst like the one above, only the first stores look for similar facts. An agent's stores always do.
     compared = []
-    for text in corpus.facts(adds, label="compared"):
+    for text in corpus.generate_facts(adds, label="compared"):
         with Lap() as lap:
             await app.call(StoreFact(content=text.content, project=text.project, compare=True))
         compared.append(lap.cpu_ms)
     return [
-        figures.measured(*ADD_CPU, [lap.cpu_ms / adds for lap in single_laps], figures.at_most(0.5)),
-        figures.measured(*ADD_WALL, [lap.wall_ms / adds for lap in single_laps]),
-        figures.measured(*COMPARED_CPU, compared),
-        figures.measured(*BATCH_CPU, [lap.cpu_ms for lap in batches], figures.below(5)),
-        figures.measured(*BATCH_WALL, [lap.wall_ms for lap in batches]),
+        figures.make_figure(*ADD_CPU, [lap.cpu_ms / adds for lap in single_laps], figures.at_most(0.5)),
+        figures.make_figure(*ADD_WALL, [lap.wall_ms / adds for lap in single_laps]),
+        figures.make_figure(*COMPARED_CPU, compared),
+        figures.make_figure(*BATCH_CPU, [lap.cpu_ms for lap in batches], figures.below(5)),
+        figures.make_figure(*BATCH_WALL, [lap.wall_ms for lap in batches]),
     ]
 
 
-async def at_once(shared: App, each: App, rounds: int, where: str) -> list[Figure]:
+async def measure_concurrent(shared: App, each: App, rounds: int, where: str) -> list[Figure]:
     """Compare group commit with one commit per store, alternating so that background load affects both equally.
 
     `where` is appended to the figure names.
     """
     count = min(rounds, _WAVES) * AT_ONCE
-    texts = corpus.facts((2 * rounds + 2) * count, label="at once")
+    texts = corpus.generate_facts((2 * rounds + 2) * count, label="at once")
     shared_rates, separate_rates = [], []
     for number in range(rounds + 1):
         shared_rates.append(await _measure_throughput(shared, list(islice(texts, count))))
@@ -155,9 +155,9 @@ async def at_once(shared: App, each: App, rounds: int, where: str) -> list[Figur
     ratios = [one / other for one, other in zip(shared_rates, separate_rates, strict=True)]
     name = f"{AT_ONCE} stores at once{where}"
     return [
-        figures.measured(name, "facts/s", shared_rates),
-        figures.measured(f"{name}, one commit each", "facts/s", separate_rates),
-        figures.measured(f"{name}: shared commits against one each", "times", ratios, figures.at_least(5)),
+        figures.make_figure(name, "facts/s", shared_rates),
+        figures.make_figure(f"{name}, one commit each", "facts/s", separate_rates),
+        figures.make_figure(f"{name}: shared commits against one each", "times", ratios, figures.at_least(5)),
     ]
 
 

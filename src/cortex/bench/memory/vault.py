@@ -18,7 +18,9 @@ _SECTION_WORDS = 125
 def write_vault(folder: Path, notes: int) -> None:
     """Write notes of 1,000 words each, with properties, headings, tags and links."""
     (folder / ".obsidian").mkdir(parents=True)
-    words = (word for text in corpus.facts(notes * _SECTIONS * _SECTION_WORDS) for word in text.content.split())
+    words = (
+        word for text in corpus.generate_facts(notes * _SECTIONS * _SECTION_WORDS) for word in text.content.split()
+    )
     for number in range(notes):
         lines = ["---", f"tags: [area-{number % 20}]", f'parent: "[[Note {number // 10}]]"', "---"]
         for section in range(_SECTIONS):
@@ -46,15 +48,15 @@ def probe(task: Task) -> list[Figure]:
     assert report.stored == notes * (_SECTIONS + 1), (
         "expected one fact per section, plus one for each note's properties"
     )
-    name, tenth, peak = f"import of a vault of {notes:,} notes", notes // 10, clock.peak_mib()
+    name, tenth, peak = f"import of a vault of {notes:,} notes", notes // 10, clock.read_peak_mib()
     growth = (used[-1] - used[-1 - tenth]) / max(used[tenth] - used[0], 1e-6)
     return [
-        figures.measured(
+        figures.make_figure(
             name, "s", [first.wall_ms / 1e3], figures.below(60), f"{first.cpu_ms / 1e3:.1f} s of processor"
         ),
-        figures.measured(f"{name}, unchanged", "s", [again.wall_ms / 1e3]),
-        figures.measured(f"{name}, last tenth against first", "times", [growth], note="processor time"),
-        figures.not_measured(f"{name}, peak memory", "MB", "this system does not report it")
+        figures.make_figure(f"{name}, unchanged", "s", [again.wall_ms / 1e3]),
+        figures.make_figure(f"{name}, last tenth against first", "times", [growth], note="processor time"),
+        figures.skip_figure(f"{name}, peak memory", "MB", "this system does not report it")
         if peak is None
-        else figures.measured(f"{name}, peak memory", "MB", [peak * 2**20 / 1e6], figures.at_most(200)),
+        else figures.make_figure(f"{name}, peak memory", "MB", [peak * 2**20 / 1e6], figures.at_most(200)),
     ]

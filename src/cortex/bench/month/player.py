@@ -69,7 +69,7 @@ class _Player:
         self._user = SimulatedUser(folder / "home", forks=order.may_fork and sys.platform == "linux")
         self._repository = folder / "work" / order.story.name
         self._settings = settings.load(environ=self._user.env, cwd=folder)
-        self._has_embedder = choose.why_unavailable(self._settings) is None
+        self._has_embedder = choose.explain_unavailable(self._settings) is None
         self._labels: dict[str, StoryStore] = {}
         self._problems: list[str] = []
         self._replaced = self._edits = 0
@@ -95,7 +95,7 @@ class _Player:
                 self._play_turn(client, turn)
             client.end_session()
             self._problems += self._read_hook_errors()
-        embedder = choose.embedder_name(self._settings) if self._has_embedder else None
+        embedder = choose.get_embedder_name(self._settings) if self._has_embedder else None
         return PlayRecord(labels=self._labels, replaced=self._replaced, embedder=embedder, problems=self._problems)
 
     def ask_questions(self) -> list[HookTexts]:

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from cortex.base import times
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.bench.month.processes import SimulatedUser
 from cortex.bench.month.story import Story, StoryStore, has_marker
 from cortex.cli.review import page
@@ -34,7 +34,7 @@ class SimulatedReviewer:
 
     def review_month(self) -> tuple[int, int]:
         """Empty the queue, and return the number of items and of keystrokes, including the final `q`."""
-        screen = Screen(TERMINAL_COLUMNS, color=False, now=times.parse(times.canonical(self._user.read_clock())))
+        screen = Screen(TERMINAL_COLUMNS, color=False, now=times.parse(times.to_stored(self._user.read_clock())))
         session = ReviewSession(
             self._call, ListReview(), lambda _: None, lambda items: page.count_fitting(items, screen, TERMINAL_LINES)
         )
@@ -75,7 +75,7 @@ class SimulatedReviewer:
         """Return a fact's subject and version, from its label or, for captured text, from the questions' marker
         strings.
         """
-        if (label := self._labels.get(short(fact.id))) is not None:
+        if (label := self._labels.get(shorten_id(fact.id))) is not None:
             return label.subject, label.version
         for question in self._story.questions:
             if has_marker(fact.content, question.right):

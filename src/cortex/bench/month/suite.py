@@ -20,7 +20,7 @@ from cortex.bench.month.records import AGENTS, AgentKind, HookTexts, PlayOrder, 
 from cortex.bench.month.scoring import JudgedQuestion, LineJudge
 from cortex.bench.month.story import Story, read_story
 from cortex.bench.probe_process import measure
-from cortex.bench.steps import Counted, Options, throwaway
+from cortex.bench.steps import Options, StepCounter, make_temporary_folder
 from cortex.bench.task import Task
 from cortex.errors import Invalid, Unavailable
 
@@ -87,10 +87,10 @@ def run(options: Options, progress: Progress) -> MonthResult:
     paths = [Path(options.data)] if options.data else sorted(STORIES.glob("*.json"))
     stories = [_shorten_story(read_story(paths[0]))] if options.quick else list(map(read_story, paths))
     orders = [PlayOrder(story=story, agent=agent) for story in stories for agent in agents]
-    counter, scores = Counted(progress, len(orders)), []
+    counter, scores = StepCounter(progress, len(orders)), []
     with (
-        files.new_file(Path(options.results)) if options.results else nullcontext() as results,
-        throwaway(BENCH_MONTH_BYTES * len(orders)) as folder,
+        files.create_file(Path(options.results)) if options.results else nullcontext() as results,
+        make_temporary_folder(BENCH_MONTH_BYTES * len(orders)) as folder,
     ):
         described = machine.describe(folder, quick=options.quick)
         for number, order in enumerate(orders):

@@ -22,22 +22,22 @@ def measure_hybrid_boot(task: Task) -> list[Figure]:
 
 
 def _measure_boots(task: Task, name: str, *, embedding: bool, expected: Target) -> list[Figure]:
-    path = fixture.facts_file(task.path, task.size)
+    path = fixture.locate_facts_db(task.path, task.size)
     walls, cpus, weights = [], [], []
     for number in range(_BOOTS_QUICK if task.quick else _BOOTS):
         started = time.perf_counter()
-        with node_process.serving(path, embedding=embedding) as served:
-            reply = node_process.once(served, rest.search(served, f"server deploy {number}"))
+        with node_process.run_server(path, embedding=embedding) as served:
+            reply = node_process.send_request(served, rest.build_search(served, f"server deploy {number}"))
             walls.append((time.perf_counter() - started) * 1e3)
             if reply.status != 200 or (b'"mode":"hybrid"' in reply.body) != embedding:
                 raise Unavailable(
                     f"unexpected response to the first search, status {reply.status}: {reply.body[-200:]!r}"
                 )
-            cpus.append(served.cpu_ms())
-            weights.append(served.resident_mib())
-    results = [figures.measured(name, "ms", walls, expected)]
+            cpus.append(served.read_cpu_ms())
+            weights.append(served.read_resident_mib())
+    results = [figures.make_figure(name, "ms", walls, expected)]
     for what, unit, samples in (("processor time till then", "ms", cpus), ("memory then", "MiB", weights)):
         known = [sample for sample in samples if sample is not None]
         if known:
-            results.append(figures.measured(f"{name}: {what}", unit, known))
+            results.append(figures.make_figure(f"{name}: {what}", unit, known))
     return results

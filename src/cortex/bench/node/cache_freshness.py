@@ -61,7 +61,7 @@ class Slot:
     text: str
     states: list[SlotState] = field(default_factory=list)
 
-    def possible(self, start: int, end: int) -> set[int | None]:
+    def find_possible_values(self, start: int, end: int) -> set[int | None]:
         """Return the values that a query sent at `start` and completed at `end` may return."""
         values: set[int | None] = set()
         for number, state in enumerate(self.states):
@@ -70,11 +70,11 @@ class Slot:
                 values.add(state.value)
         return values
 
-    def values_in(self, body: bytes) -> set[int | None]:
+    def parse_values(self, body: bytes) -> set[int | None]:
         matches = re.findall(rf"{self.word} is at (\d+)".encode(), body)
         return {int(value) for value in matches} or {None}
 
-    def content(self, value: int) -> str:
+    def format_fact(self, value: int) -> str:
         return f"{self.text} {self.word} is at {value}."
 
 
@@ -97,7 +97,7 @@ class Checker:
     # The sorted times, in µs, of each project's past and scheduled changes.
     _changes: defaultdict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
 
-    def talk(self) -> Talk:
+    def run_client(self) -> Talk:
         """Act as one client: mostly Zipf-distributed queries, with occasional writes to a random key."""
         self._weights = self._weights or list(accumulate(1 / place for place in range(1, len(self.slots) + 1)))
         while True:
@@ -107,7 +107,7 @@ class Checker:
                 (slot,) = self.source.choices(self.slots, cum_weights=self._weights)
                 yield from self._ask(slot)
 
-    def first(self, slots: Iterator[Slot]) -> Talk:
+    def warm_up(self, slots: Iterator[Slot]) -> Talk:
         """Act as one of the clients that together query each of these keys once."""
         for slot in slots:
             yield from self._ask(slot)
@@ -122,7 +122,7 @@ class Checker:
 
     def _compare(self, slot: Slot, start: int, end: int, reply: LoadReply) -> None:
         self.answers += 1
-        values, possible = slot.values_in(reply.body), slot.possible(start, end)
+        values, possible = slot.parse_values(reply.body), slot.find_possible_values(start, end)
         if (reply.status != 200 or not values <= possible or len(values) > 1) and len(self.stale) < FINDINGS_MAX:
             self.stale.append(
                 f"{slot.word} in {slot.project}: status {reply.status}, got {values}, expected one of {possible}"
@@ -133,7 +133,7 @@ class Checker:
         if slot.states[-1].surely > _read_clock_us():
             return
         value = 1 + max(state.value or 0 for state in slot.states)
-        fact: dict[str, object] = {"content": slot.content(value), "project": slot.project, "key": slot.word}
+        fact: dict[str, object] = {"content": slot.format_fact(value), "project": slot.project, "key": slot.word}
         drawn, begins, ends = self.source.random(), _read_clock_us(), _NEVER
         if drawn < _LATER:
             begins += self.source.randint(*_SOON)
@@ -145,7 +145,7 @@ class Checker:
         slot.states.append(state)
         if ends != _NEVER:
             slot.states.append(SlotState(None, ends, _NEVER))
-        reply = yield self.served.request("POST", "/v1/facts", msgspec.json.encode(fact))
+        reply = yield self.served.encode_request("POST", "/v1/facts", msgspec.json.encode(fact))
         self.writes += 1
         if reply.status >= 400:
             self.stale.append(f"a write failed with status {reply.status}: {reply.body[:200]!r}")
@@ -163,14 +163,14 @@ def probe(task: Task) -> list[Figure]:
     slots = list(_generate_slots(projects))
     node_files.make_file(path, lambda app: _fill(app, slots))
     seconds = _SECONDS_QUICK if task.quick else _SECONDS
-    with node_process.serving(path) as served:
+    with node_process.run_server(path) as served:
         # seeded for repeatable runs
         checker = Checker(served, slots, random.Random("cortex benchmark: fresh"))  # noqa: S311
         # Query everything once first, to model a server that has been running for a while.
         unasked = iter(slots)
-        http_load.drive(served.port, [checker.first(unasked) for _ in range(_CLIENTS)], task.seconds)
+        http_load.drive(served.port, [checker.warm_up(unasked) for _ in range(_CLIENTS)], task.seconds)
         warm_up_count, checker.repeated, before = checker.answers, 0, _read_cache_lookups(served)
-        http_load.drive(served.port, [checker.talk() for _ in range(_CLIENTS)], seconds)
+        http_load.drive(served.port, [checker.run_client() for _ in range(_CLIENTS)], seconds)
         after = _read_cache_lookups(served)
     hits, misses = (after[result] - before[result] for result in ("hit", "miss"))
     hit_percent, per_project_percent = (
@@ -180,17 +180,17 @@ def probe(task: Task) -> list[Figure]:
     about = f"{projects * QUESTIONS:,} questions in {projects} projects, {_WRITES:.0%} writes"
     wrong = "; ".join(checker.stale[:3])
     return [
-        figures.measured(f"{about}: kept answers", "%", [hit_percent], figures.at_least(80)),
-        figures.measured(f"{about}: kept if a write ended all of its project", "%", [per_project_percent]),
-        figures.measured(f"{about}: answers compared", "", [checker.answers]),
-        figures.measured(f"{about}: writes among them", "", [checker.writes]),
-        figures.measured(f"{about}: wrong answers", "", [len(checker.stale)], figures.at_most(0), wrong),
+        figures.make_figure(f"{about}: kept answers", "%", [hit_percent], figures.at_least(80)),
+        figures.make_figure(f"{about}: kept if a write ended all of its project", "%", [per_project_percent]),
+        figures.make_figure(f"{about}: answers compared", "", [checker.answers]),
+        figures.make_figure(f"{about}: writes among them", "", [checker.writes]),
+        figures.make_figure(f"{about}: wrong answers", "", [len(checker.stale)], figures.at_most(0), wrong),
     ]
 
 
 def _generate_slots(projects: int) -> Iterator[Slot]:
     """Yield all fact keys, most queried first, spread evenly over the projects."""
-    texts = corpus.facts(projects * QUESTIONS, label="slots")
+    texts = corpus.generate_facts(projects * QUESTIONS, label="slots")
     words = islice(_generate_unique_words(), projects * QUESTIONS)
     for number, (text, word) in enumerate(zip(texts, words, strict=True)):
         yield Slot(f"shared-{number % projects}", word, text.content, [SlotState(0, 0, 0)])
@@ -204,19 +204,19 @@ def _generate_unique_words() -> Iterator[str]:
 async def _fill(app: App, slots: list[Slot]) -> None:
     for first in range(0, len(slots), limits.BATCH_FACTS_MAX):
         batch = slots[first : first + limits.BATCH_FACTS_MAX]
-        facts = [NewFact(content=slot.content(0), project=slot.project, key=slot.word) for slot in batch]
+        facts = [NewFact(content=slot.format_fact(0), project=slot.project, key=slot.word) for slot in batch]
         await app.call(StoreFacts(facts=facts))
 
 
 def _build_query(served: ServedNode, slot: Slot) -> bytes:
     first_words = " ".join(slot.text.split()[:2])
     body = {"query": f"{first_words} {slot.word}", "project": slot.project}
-    return served.request("POST", "/v1/search", msgspec.json.encode(body))
+    return served.encode_request("POST", "/v1/search", msgspec.json.encode(body))
 
 
 def _read_cache_lookups(served: ServedNode) -> dict[str, float]:
     """Return the query cache's hit and miss counts from the server's metrics."""
-    metrics = node_process.once(served, served.request("GET", "/metrics")).body.decode()
+    metrics = node_process.send_request(served, served.encode_request("GET", "/metrics")).body.decode()
     counts = {"hit": 0.0, "miss": 0.0}
     for result, count in _LOOKUPS.findall(metrics):
         counts[result] = counts.get(result, 0.0) + float(count)

@@ -56,11 +56,11 @@ class Load:
         """The number of error responses and broken connections."""
         return self.broken + sum(count for status, count in self.statuses.items() if status >= 400)
 
-    def ms(self, percent: int) -> float:
+    def percentile_ms(self, percent: int) -> float:
         return figures.percentile(self.times, percent) * 1e3
 
 
-def http(held: bytes) -> tuple[int, LoadReply] | None:
+def parse_http_reply(held: bytes) -> tuple[int, LoadReply] | None:
     """Parse the first HTTP reply in a buffer. A body must have a Content-Length header."""
     end = held.find(_HEAD_END)
     if end < 0:
@@ -74,7 +74,7 @@ def http(held: bytes) -> tuple[int, LoadReply] | None:
     return size, LoadReply(int(head[9:12]), head, held[start:size])
 
 
-def request(method: str, path: str, key: str, body: bytes = b"", **headers: str) -> bytes:
+def encode_request(method: str, path: str, key: str, body: bytes = b"", **headers: str) -> bytes:
     more = "".join(f"{name.replace('_', '-')}: {value}\r\n" for name, value in headers.items())
     head = (
         f"{method} {path} HTTP/1.1\r\nhost: 127.0.0.1\r\nauthorization: Bearer {key}\r\n"
@@ -83,28 +83,28 @@ def request(method: str, path: str, key: str, body: bytes = b"", **headers: str)
     return head.encode() + body
 
 
-def drive(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = http) -> Load:
+def drive(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = parse_http_reply) -> Load:
     """Run each client script on its own connection to the server on `port`, for `seconds`."""
     with asyncio.Runner(loop_factory=_choose_loop_factory()) as runner:
-        return runner.run(driven(port, talks, seconds, framing))
+        return runner.run(drive_async(port, talks, seconds, framing))
 
 
-async def driven(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = http) -> Load:
+async def drive_async(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = parse_http_reply) -> Load:
     load, loop = Load(), asyncio.get_running_loop()
     started = time.perf_counter()
     clients = [LoadClient(talk, framing, load, started + seconds) for talk in talks]
     await asyncio.gather(*(_connect_client(loop, client, port, load) for client in clients))
-    await ended(clients, seconds)
+    await wait_for_clients(clients, seconds)
     load.seconds = time.perf_counter() - started
     return load
 
 
-async def ended(clients: Iterable["LoadClient"], seconds: float) -> None:
+async def wait_for_clients(clients: Iterable["LoadClient"], seconds: float) -> None:
     """Wait for all clients. One that is still waiting long after the end is closed and counts as broken."""
     _, waiting = await asyncio.wait([client.done for client in clients], timeout=seconds + BENCH_REPLY_SECONDS)
     if waiting:
         for client in clients:
-            client.cut()
+            client.disconnect()
         await asyncio.wait(waiting)
 
 
@@ -167,9 +167,9 @@ class LoadClient(asyncio.Protocol):
 
     def _finish(self) -> None:
         self._finished = True
-        self.cut()
+        self.disconnect()
 
-    def cut(self) -> None:
+    def disconnect(self) -> None:
         if self._transport is not None:
             self._transport.close()
 

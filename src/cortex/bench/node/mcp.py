@@ -29,9 +29,9 @@ _WRONG = (b'"isError":true', b'"error":{')
 
 def measure_network(task: Task) -> list[Figure]:
     """Measure MCP over HTTP and WebSockets on a server that also serves REST."""
-    queries = rest.questions(task.size, _QUESTIONS)
+    queries = rest.list_distinct_queries(task.size, _QUESTIONS)
     expected = {"rate": figures.at_least(1_500)}
-    with node_process.serving(fixture.facts_file(task.path, task.size)) as served:
+    with node_process.run_server(fixture.locate_facts_db(task.path, task.size)) as served:
         results = []
         for name, framing, talk, targets in (
             ("MCP over HTTP", _parse_http, _send_over_http, expected),
@@ -42,19 +42,19 @@ def measure_network(task: Task) -> list[Figure]:
                 drive(0.1 if task.quick else 1)  # Warm up: the first request loads the SDK.
                 label = f"kept search through {name}, {clients} {'client' if clients == 1 else 'clients'}"
                 aims = targets if clients == rest.BUSY else {}
-                results += rates.of_rounds(label, served.cpu_ms, drive, aims, quick=task.quick)
+                results += rates.measure_rounds(label, served.read_cpu_ms, drive, aims, quick=task.quick)
     return results
 
 
 def measure_stdio(task: Task) -> list[Figure]:
     """Measure MCP over stdio, as an editor uses it: one client, one call at a time."""
-    path = fixture.facts_file(task.path, task.size)
-    with node_process.started(path, "mcp", "start", embedding=False) as process:
-        queries = rest.questions(task.size, _QUESTIONS)
+    path = fixture.locate_facts_db(task.path, task.size)
+    with node_process.run_command(path, "mcp", "start", embedding=False) as process:
+        queries = rest.list_distinct_queries(task.size, _QUESTIONS)
         asyncio.run(_run_over_pipes(process, _add_handshake(_generate_calls(queries)), 1))
-        return rates.of_rounds(
+        return rates.measure_rounds(
             "kept search through MCP over stdio, 1 client",
-            lambda: clock.cpu_ms(process.pid),
+            lambda: clock.read_cpu_ms(process.pid),
             lambda seconds: asyncio.run(_run_over_pipes(process, _generate_calls(queries), seconds)),
             {"rate": figures.at_least(1_200)},
             quick=task.quick,
@@ -94,7 +94,7 @@ def _add_handshake(calls: Talk) -> Talk:
 
 def _send_over_http(served: ServedNode, calls: Talk) -> Talk:
     """Send each message as a separate POST request in one MCP session."""
-    post = partial(served.request, "POST", "/mcp", accept="application/json, text/event-stream")
+    post = partial(served.encode_request, "POST", "/mcp", accept="application/json, text/event-stream")
     reply = yield post(_encode_message("initialize", 0, _INITIALIZE))
     start = reply.head.lower().index(_SESSION) + len(_SESSION)
     session = reply.head[start:].partition(b"\r")[0].strip().decode()
@@ -105,7 +105,7 @@ def _send_over_http(served: ServedNode, calls: Talk) -> Talk:
 
 def _send_over_websocket(served: ServedNode, calls: Talk) -> Talk:
     """Upgrade the connection to a WebSocket, then send the messages on it."""
-    yield served.request(
+    yield served.encode_request(
         "GET", "/mcp", connection="Upgrade", upgrade="websocket", sec_websocket_version="13",
         sec_websocket_protocol="mcp", sec_websocket_key="Y29ydGV4IGJlbmNobWFyaw==",
     )  # fmt: skip
@@ -123,14 +123,14 @@ def _encode_frame(message: bytes) -> bytes:
 
 
 def _parse_http(buffer: bytes) -> tuple[int, LoadReply] | None:
-    parsed = http_load.http(buffer)
+    parsed = http_load.parse_http_reply(buffer)
     return parsed if parsed is None else (parsed[0], _mark_failure(parsed[1]))
 
 
 def _parse_websocket(buffer: bytes) -> tuple[int, LoadReply] | None:
     """Parse a frame from the server, or the HTTP response to the WebSocket upgrade."""
     if buffer[:5] == b"HTTP/":
-        return http_load.http(buffer)
+        return http_load.parse_http_reply(buffer)
     if len(buffer) < 10:
         return None
     size, start = buffer[1], 2
@@ -162,7 +162,7 @@ async def _run_over_pipes(process: "subprocess.Popen[bytes]", talk: Talk, second
     out, _ = await loop.connect_write_pipe(asyncio.Protocol, writing)
     client = LoadClient(talk, _parse_line, done, started + seconds, out)
     await loop.connect_read_pipe(lambda: client, os.fdopen(os.dup(process.stdout.fileno()), "rb", 0))
-    await http_load.ended([client], seconds)
+    await http_load.wait_for_clients([client], seconds)
     out.close()
     done.seconds = time.perf_counter() - started
     return done

@@ -16,7 +16,9 @@ from cortex.ops.search.embed import EmbedFacts
 
 def make(task: Task) -> list[Figure]:
     """Create a database with `task.size` facts and an admin API key."""
-    make_file(fixture.facts_file(task.path, task.size), lambda app: fixture.store(app, corpus.facts(task.size)))
+    make_file(
+        fixture.locate_facts_db(task.path, task.size), lambda app: fixture.store(app, corpus.generate_facts(task.size))
+    )
     return []
 
 
@@ -37,24 +39,24 @@ def make_file(path: Path, fill: Callable[[App], Coroutine[Any, Any, None]], *, s
 
 def embed(task: Task) -> list[Figure]:
     """Embed the facts in the database that `make` created."""
-    with fixture.meant(fixture.facts_file(task.path, task.size)) as app:
-        pending = fixture.go(app, lambda app: app.call(EmbedFacts())).pending
+    with fixture.open_with_embedder(fixture.locate_facts_db(task.path, task.size)) as app:
+        pending = fixture.run_in_loop(app, lambda app: app.call(EmbedFacts())).pending
     if pending:
         raise Unavailable(f"{pending} texts could not be embedded")
     return []
 
 
-def key_of(path: Path) -> str:
+def read_api_key(path: Path) -> str:
     """Return the API key for a database that this module created or copied."""
     return _locate_key_file(path).read_text()
 
 
-def copied(path: Path, name: str) -> Path:
+def copy_database(path: Path, name: str) -> Path:
     """Copy a closed database and its keys, for a probe that writes."""
     copy = path.with_name(f"{name}.db")
     for suffix in ("", ".key"):
         shutil.copyfile(f"{path}{suffix}", f"{copy}{suffix}")
-    _locate_key_file(copy).write_text(key_of(path))
+    _locate_key_file(copy).write_text(read_api_key(path))
     return copy
 
 

@@ -24,29 +24,29 @@ class ServedNode:
     port: int
     key: str
 
-    def request(self, method: str, path: str, body: bytes = b"", **headers: str) -> bytes:
-        return http_load.request(method, path, self.key, body, **headers)
+    def encode_request(self, method: str, path: str, body: bytes = b"", **headers: str) -> bytes:
+        return http_load.encode_request(method, path, self.key, body, **headers)
 
-    def resident_mib(self) -> float | None:
-        return clock.resident_mib(self.pid)
+    def read_resident_mib(self) -> float | None:
+        return clock.read_resident_mib(self.pid)
 
-    def cpu_ms(self) -> float | None:
-        return clock.cpu_ms(self.pid)
+    def read_cpu_ms(self) -> float | None:
+        return clock.read_cpu_ms(self.pid)
 
 
 @contextmanager
-def serving(path: Path, *options: str, embedding: bool = False) -> Iterator[ServedNode]:
+def run_server(path: Path, *options: str, embedding: bool = False) -> Iterator[ServedNode]:
     """Run a server on one of the suite's databases during the block. Raises Unavailable if it does not start."""
-    with started(path, "serve", "--port", "0", *options, embedding=embedding) as process:
+    with run_command(path, "serve", "--port", "0", *options, embedding=embedding) as process:
         assert process.stdout is not None
         port = urlsplit(process.stdout.readline().decode().strip()).port
         if port is None:
             raise Unavailable("the server did not start")
-        yield ServedNode(process.pid, port, node_files.key_of(path))
+        yield ServedNode(process.pid, port, node_files.read_api_key(path))
 
 
 @contextmanager
-def started(path: Path, *command: str, embedding: bool) -> Iterator["subprocess.Popen[bytes]"]:
+def run_command(path: Path, *command: str, embedding: bool) -> Iterator["subprocess.Popen[bytes]"]:
     """Run a Cortex command on the first core during the block, and move this process to the last core.
 
     If `embedding` is false, the command has no embedder, regardless of the environment.
@@ -89,7 +89,7 @@ def _pin_to_first_core() -> Iterator[Callable[[], None]]:
         os.sched_setaffinity(0, set(cores))
 
 
-def once(node: ServedNode, asked: bytes) -> LoadReply:
+def send_request(node: ServedNode, asked: bytes) -> LoadReply:
     """Send one request on a new connection and return the reply. Raises Unavailable if there is none."""
     replies: list[LoadReply] = []
 

@@ -11,7 +11,7 @@ from cortex.bench.node.node_process import ServedNode
 
 # The measures reported for every load, with their units. CPU is the server's CPU time per request, and is the only
 # measure that other load on the machine does not affect.
-OF_A_LOAD = MappingProxyType({"rate": "/s", "p50": "ms", "p95": "ms", "p99": "ms", "CPU": "ms"})
+LOAD_MEASURES = MappingProxyType({"rate": "/s", "p50": "ms", "p95": "ms", "p99": "ms", "CPU": "ms"})
 
 _ROUNDS, _ROUND_SECONDS = 3, 2.0
 _ROUNDS_QUICK, _ROUND_SECONDS_QUICK = 1, 0.1
@@ -20,7 +20,7 @@ _ROUNDS_QUICK, _ROUND_SECONDS_QUICK = 1, 0.1
 Drive = Callable[[float], Load]
 
 
-def measured(
+def measure_load(
     name: str, node: ServedNode, talk: Callable[[], Talk], clients: int, targets: Mapping[str, Target], *, quick: bool
 ) -> list[Figure]:
     """Measure `clients` concurrent HTTP clients that each run the script `talk`."""
@@ -29,15 +29,15 @@ def measured(
         return http_load.drive(node.port, [talk() for _ in range(clients)], seconds)
 
     label = f"{name}, {clients} {'client' if clients == 1 else 'clients'}"
-    return of_rounds(label, node.cpu_ms, drive, targets, quick=quick)
+    return measure_rounds(label, node.read_cpu_ms, drive, targets, quick=quick)
 
 
-def of_rounds(
+def measure_rounds(
     name: str, used: Callable[[], float | None], drive: Drive, targets: Mapping[str, Target], *, quick: bool
 ) -> list[Figure]:
     """Run several rounds and return the medians. `used` returns the server's CPU time so far, in ms."""
     rounds, seconds = (_ROUNDS_QUICK, _ROUND_SECONDS_QUICK) if quick else (_ROUNDS, _ROUND_SECONDS)
-    samples: dict[str, list[float]] = {measure: [] for measure in OF_A_LOAD}
+    samples: dict[str, list[float]] = {measure: [] for measure in LOAD_MEASURES}
     failed = 0
     for _ in range(rounds):
         before = used()
@@ -48,12 +48,12 @@ def of_rounds(
             continue
         samples["rate"].append(load.per_second)
         for percent in (50, 95, 99):
-            samples[f"p{percent}"].append(load.ms(percent))
+            samples[f"p{percent}"].append(load.percentile_ms(percent))
         if before is not None and after is not None:
             samples["CPU"].append((after - before) / len(load.times))
     notes = {"rate": f"{failed} requests failed"} if failed else {}
     return [
-        figures.measured(f"{name}: {measure}", unit, samples[measure], targets.get(measure), notes.get(measure, ""))
-        for measure, unit in OF_A_LOAD.items()
+        figures.make_figure(f"{name}: {measure}", unit, samples[measure], targets.get(measure), notes.get(measure, ""))
+        for measure, unit in LOAD_MEASURES.items()
         if samples[measure]
     ]

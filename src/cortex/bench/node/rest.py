@@ -31,14 +31,14 @@ _WRK_SECONDS, _WRK_SECONDS_QUICK = 5, 1
 def measure_searches(task: Task) -> list[Figure]:
     """Measure full-text search, first with repeated queries and then with new ones."""
     expected = {"rate": figures.at_least(10_000), "p99": figures.below(10)}
-    with node_process.serving(fixture.facts_file(task.path, task.size)) as served:
-        requests = [search(served, query) for query in questions(task.size, _REPEATED)]
+    with node_process.run_server(fixture.locate_facts_db(task.path, task.size)) as served:
+        requests = [build_search(served, query) for query in list_distinct_queries(task.size, _REPEATED)]
         for request in requests:
-            node_process.once(served, request)
+            node_process.send_request(served, request)
         results = []
         for clients in list_client_counts(quick=task.quick):
             targets = expected if clients == BUSY else {}
-            results += rates.measured(
+            results += rates.measure_load(
                 "kept search", served, lambda: repeat(requests), clients, targets, quick=task.quick
             )
         results += _measure_with_wrk(served, quick=task.quick)
@@ -47,11 +47,13 @@ def measure_searches(task: Task) -> list[Figure]:
 
 
 def measure_new_searches(served: ServedNode, task: Task, name: str, expected: Mapping[str, Target]) -> list[Figure]:
-    requests = (search(served, query) for query in generate_new_queries(task.size))
+    requests = (build_search(served, query) for query in generate_new_queries(task.size))
     results = []
     for clients in list_client_counts(quick=task.quick):
         targets = expected if clients == BUSY else {}
-        results += rates.measured(name, served, lambda: send_each_once(requests), clients, targets, quick=task.quick)
+        results += rates.measure_load(
+            name, served, lambda: send_each_once(requests), clients, targets, quick=task.quick
+        )
     return results
 
 
@@ -61,16 +63,16 @@ def list_client_counts(*, quick: bool) -> tuple[int, ...]:
 
 def measure_stores(task: Task) -> list[Figure]:
     """Measure durable single stores and batches of 100."""
-    path = node_files.copied(fixture.facts_file(task.path, task.size), "stores")
-    with node_process.serving(path) as served:
+    path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), "stores")
+    with node_process.run_server(path) as served:
         return measure_store_rates(served, {"rate": figures.at_least(2_000)}, "", quick=task.quick)
 
 
 def measure_with_embedder(task: Task) -> list[Figure]:
     """Measure uncached hybrid searches, and stores while their vectors are being computed."""
-    path = node_files.copied(fixture.facts_file(task.path, task.size), "meaning")
-    with node_process.serving(path, embedding=True) as served:
-        node_process.once(served, search(served, "ready?"))  # Load the model.
+    path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), "meaning")
+    with node_process.run_server(path, embedding=True) as served:
+        node_process.send_request(served, build_search(served, "ready?"))  # Load the model.
         results = measure_new_searches(served, task, "new search, by meaning", {"rate": figures.at_least(150)})
         results.append(measure_server_memory(served, f"memory of a node with the embedder, {task.size:,} facts"))
         results += measure_store_rates(served, {"rate": figures.at_least(2_000)}, ", embedding", quick=task.quick)
@@ -80,7 +82,9 @@ def measure_with_embedder(task: Task) -> list[Figure]:
 def measure_edge_mode(task: Task, *, embedding: bool = False) -> list[Figure]:
     """Measure a server's memory in edge mode, with or without the embedder."""
     suffix, limit_mib = (" with the embedder", 200) if embedding else ("", 128)
-    with node_process.serving(fixture.facts_file(task.path, task.size), "--edge-mode", embedding=embedding) as served:
+    with node_process.run_server(
+        fixture.locate_facts_db(task.path, task.size), "--edge-mode", embedding=embedding
+    ) as served:
         measure_new_searches(served, task, "", {})
         return [
             measure_server_memory(
@@ -90,44 +94,44 @@ def measure_edge_mode(task: Task, *, embedding: bool = False) -> list[Figure]:
 
 
 def measure_server_memory(served: ServedNode, name: str, expected: Target | None = None) -> Figure:
-    return figures.build_memory_figure(name, [served.resident_mib()], expected)
+    return figures.build_memory_figure(name, [served.read_resident_mib()], expected)
 
 
 def measure_store_rates(served: ServedNode, expected: Mapping[str, Target], where: str, *, quick: bool) -> list[Figure]:
     """Measure store and batch rates. `where` is appended to the figure names."""
-    texts = corpus.facts(10_000_000, label=f"stores {where}")
-    single = (served.request("POST", "/v1/facts", msgspec.json.encode(_build_fact_body(text))) for text in texts)
+    texts = corpus.generate_facts(10_000_000, label=f"stores {where}")
+    single = (served.encode_request("POST", "/v1/facts", msgspec.json.encode(_build_fact_body(text))) for text in texts)
     results = []
     for clients in list_client_counts(quick=quick):
         targets = expected if clients == BUSY else {}
-        results += rates.measured(
+        results += rates.measure_load(
             f"store{where}", served, lambda: send_each_once(single), clients, targets, quick=quick
         )
     batches = (
-        served.request(
+        served.encode_request(
             "POST", "/v1/facts/batch", msgspec.json.encode({"facts": [_build_fact_body(text) for text in batch]})
         )
         for batch in iter(lambda: list(islice(texts, BATCH)), [])
     )
-    return results + rates.measured(
+    return results + rates.measure_load(
         f"batch of {BATCH}{where}", served, lambda: send_each_once(batches), 8, {}, quick=quick
     )
 
 
-def search(served: ServedNode, query: str, **more: object) -> bytes:
-    body = {"query": query, "project": corpus.project(1)} | more
-    return served.request("POST", "/v1/search", msgspec.json.encode(body))
+def build_search(served: ServedNode, query: str, **more: object) -> bytes:
+    body = {"query": query, "project": corpus.make_project_name(1)} | more
+    return served.encode_request("POST", "/v1/search", msgspec.json.encode(body))
 
 
-def questions(size: int, count: int) -> list[str]:
+def list_distinct_queries(size: int, count: int) -> list[str]:
     return list(dict.fromkeys(islice(generate_new_queries(size), 2 * count)))[:count]
 
 
 def generate_new_queries(size: int) -> Iterator[str]:
     """Yield an endless stream of queries that rarely repeat."""
-    known = [text.content for text in islice(corpus.facts(size), _KNOWN)]
+    known = [text.content for text in islice(corpus.generate_facts(size), _KNOWN)]
     for number in itertools.count():
-        yield from corpus.queries(_KNOWN, known, label=f"edge {number}")
+        yield from corpus.generate_queries(_KNOWN, known, label=f"edge {number}")
 
 
 def repeat(asked: list[bytes]) -> Talk:
@@ -150,8 +154,8 @@ def _measure_with_wrk(served: ServedNode, *, quick: bool) -> list[Figure]:
     """Cross-check the cached search rate with `wrk`, if it is installed."""
     name, program = f"kept search, {BUSY} clients, by wrk: rate", shutil.which("wrk")
     if program is None:
-        return [figures.not_measured(name, "/s", "wrk is not installed")]
-    query = urlencode({"query": "when do we deploy the server", "project": corpus.project(1)})
+        return [figures.skip_figure(name, "/s", "wrk is not installed")]
+    query = urlencode({"query": "when do we deploy the server", "project": corpus.make_project_name(1)})
     seconds = _WRK_SECONDS_QUICK if quick else _WRK_SECONDS
     output = subprocess.run(  # noqa: S603  # wrk from the PATH
         [program, "-t1", f"-c{BUSY}", f"-d{seconds}", "-H", f"Authorization: Bearer {served.key}",
@@ -161,4 +165,4 @@ def _measure_with_wrk(served: ServedNode, *, quick: bool) -> list[Figure]:
     rate = re.search(r"Requests/sec:\s+([\d.]+)", output)
     assert rate is not None, "wrk must report a rate"
     wrong = re.search(r"Non-2xx.*", output)
-    return [figures.measured(name, "/s", [float(rate[1])], note=wrong[0] if wrong else "")]
+    return [figures.make_figure(name, "/s", [float(rate[1])], note=wrong[0] if wrong else "")]

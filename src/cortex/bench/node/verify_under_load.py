@@ -16,14 +16,14 @@ _QUESTIONS = 20
 
 def measure_during_verification(task: Task) -> list[Figure]:
     """Measure searches on a server with `task.size` facts while it runs a full ledger verification."""
-    path = fixture.facts_file(task.path, task.size)
+    path = fixture.locate_facts_db(task.path, task.size)
     if not path.exists():
         # Skip entity extraction, which for a million facts would take longer than the verification.
-        node_files.make_file(path, lambda app: fixture.store(app, corpus.facts(task.size)), settled=False)
-    with node_process.serving(path) as served:
-        requests = [rest.search(served, query) for query in rest.questions(task.size, _QUESTIONS)]
+        node_files.make_file(path, lambda app: fixture.store(app, corpus.generate_facts(task.size)), settled=False)
+    with node_process.run_server(path) as served:
+        requests = [rest.build_search(served, query) for query in rest.list_distinct_queries(task.size, _QUESTIONS)]
         for request in requests:
-            node_process.once(served, request)
+            node_process.send_request(served, request)
         replies: list[LoadReply] = []
         started = time.perf_counter()
         load = asyncio.run(_search_while_verifying(served, requests, replies, task.seconds))
@@ -32,10 +32,10 @@ def measure_during_verification(task: Task) -> list[Figure]:
     is_verified = bool(replies) and replies[0].status == 200 and b'"ok":true' in replies[0].body
     wrong = "" if is_verified else "the verification failed"
     return [
-        figures.measured(f"{label}: rate", "/s", [load.per_second], note=wrong),
-        *(figures.measured(f"{label}: p{percent}", "ms", [load.ms(percent)]) for percent in (50, 95)),
-        figures.measured(f"{label}: p99", "ms", [load.ms(99)], figures.below(20)),
-        figures.measured(f"verify {task.size:,} entries beside them: wall", "s", [seconds]),
+        figures.make_figure(f"{label}: rate", "/s", [load.per_second], note=wrong),
+        *(figures.make_figure(f"{label}: p{percent}", "ms", [load.percentile_ms(percent)]) for percent in (50, 95)),
+        figures.make_figure(f"{label}: p99", "ms", [load.percentile_ms(99)], figures.below(20)),
+        figures.make_figure(f"verify {task.size:,} entries beside them: wall", "s", [seconds]),
     ]
 
 
@@ -47,7 +47,7 @@ async def _search_while_verifying(
     def verify() -> Talk:
         nonlocal ended
         try:
-            replies.append((yield served.request("GET", "/v1/ledger/verify")))
+            replies.append((yield served.encode_request("GET", "/v1/ledger/verify")))
         finally:
             ended = True
 
@@ -56,7 +56,7 @@ async def _search_while_verifying(
             for each in requests:
                 _reply = yield each
 
-    verifying = asyncio.create_task(http_load.driven(served.port, [verify()], seconds))
-    load = await http_load.driven(served.port, [search() for _ in range(_CLIENTS)], seconds)
+    verifying = asyncio.create_task(http_load.drive_async(served.port, [verify()], seconds))
+    load = await http_load.drive_async(served.port, [search() for _ in range(_CLIENTS)], seconds)
     await verifying
     return load

@@ -62,24 +62,24 @@ class Intake:
 
     def add(self, where: str, document: Document) -> None:
         """Add a document, skipping it if it has no text. Raises Invalid for a duplicate id."""
-        if not readable(document.text):
+        if not is_readable(document.text):
             self.leave_out("documents without text")
             return
         size = len(document.text.encode())
         if size > limits.CONTENT_BYTES_MAX:
-            raise self.wrong(where, f"the text is too long: {size} bytes (limit {limits.CONTENT_BYTES_MAX})")
+            raise self.make_error(where, f"the text is too long: {size} bytes (limit {limits.CONTENT_BYTES_MAX})")
         if len(self.documents) >= limits.BENCH_FACTS_MAX:
-            raise self.wrong(where, f"too many texts (limit {limits.BENCH_FACTS_MAX})")
+            raise self.make_error(where, f"too many texts (limit {limits.BENCH_FACTS_MAX})")
         if (document.part, document.id) in self.documents:
-            raise self.wrong(where, f"duplicate id {shown(document.id)}")
+            raise self.make_error(where, f"duplicate id {quote_name(document.id)}")
         self.documents[document.part, document.id] = document
 
-    def ask(self, where: str, question: Question) -> None:
+    def add_question(self, where: str, question: Question) -> None:
         """Add a question with those of its relevant documents that exist. Skip it if none does."""
-        if not readable(question.text):
-            raise self.wrong(where, "the question has no text")
+        if not is_readable(question.text):
+            raise self.make_error(where, "the question has no text")
         if len(self.questions) >= BENCH_QUESTIONS_MAX:
-            raise self.wrong(where, f"too many questions (limit {BENCH_QUESTIONS_MAX})")
+            raise self.make_error(where, f"too many questions (limit {BENCH_QUESTIONS_MAX})")
         known = {name: worth for name, worth in question.relevant.items() if (question.part, name) in self.documents}
         if not known:
             self.leave_out("questions without evidence")
@@ -89,13 +89,13 @@ class Intake:
     def leave_out(self, what: str) -> None:
         self.left_out[what] = self.left_out.get(what, 0) + 1
 
-    def wrong(self, where: str, what: str) -> Invalid:
+    def make_error(self, where: str, what: str) -> Invalid:
         return Invalid(f"{self.source}: {where}: {what}", "docs/benchmarks.md describes the supported formats")
 
-    def collection(self, form: str) -> Collection:
+    def build_collection(self, form: str) -> Collection:
         """Return the collected data. Raises Invalid if it has no usable question."""
         if not self.questions:
-            raise self.wrong("whole dataset", f"no question has a relevant document (read as {form})")
+            raise self.make_error("whole dataset", f"no question has a relevant document (read as {form})")
         documents, questions = self._merge_duplicates()
         return Collection(name=self.source, form=form, documents=documents, questions=questions, left_out=self.left_out)
 
@@ -121,24 +121,24 @@ class Intake:
         return msgspec.structs.replace(question, relevant=relevant)
 
 
-def readable(text: str) -> bool:
+def is_readable(text: str) -> bool:
     """Check whether the text has visible characters, as a fact's content must."""
     return any(char.isprintable() and not char.isspace() for char in text)
 
 
-def shown(text: str) -> str:
+def quote_name(text: str) -> str:
     """Quote and shorten a name from the data for use in a message."""
     return repr(text if len(text) <= 60 else f"{text[:59]}…")
 
 
-def text_of(found: Any) -> str | None:
+def to_text(found: Any) -> str | None:
     """Return a string or number as text, otherwise None. Some files write ids as numbers."""
     if isinstance(found, str):
         return found
     return str(found) if isinstance(found, int | float) and not isinstance(found, bool) else None
 
 
-def decoded(data: bytes) -> Any:
+def decode_json(data: bytes) -> Any:
     """Decode a JSON value. Raises ValueError with the reason."""
     try:
         return msgspec.json.decode(data)
@@ -148,7 +148,7 @@ def decoded(data: bytes) -> Any:
         raise ValueError("JSON nested too deeply") from None
 
 
-def batches(documents: list[Document]) -> Iterator[list[Document]]:
+def split_into_batches(documents: list[Document]) -> Iterator[list[Document]]:
     """Split documents into batches that fit one store request."""
     batch: list[Document] = []
     size = 0

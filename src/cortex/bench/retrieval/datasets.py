@@ -7,7 +7,7 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.bench.retrieval import beir, jsonl, locomo
-from cortex.bench.retrieval.collection import Collection, Intake, decoded
+from cortex.bench.retrieval.collection import Collection, Intake, decode_json
 from cortex.errors import Invalid
 from cortex.importers import files
 
@@ -24,12 +24,12 @@ def read(path: Path) -> Collection:
             raise Invalid(f"the folder {path} has no {beir.CORPUS}", "pass a file, or a folder in BEIR format")
         return beir.read(path)
     intake = Intake(path.name)
-    beir.bound(intake, path)
+    beir.check_file_size(intake, path)
     head = files.read_head(path).lstrip()
     if head.startswith(b"["):
         return _read_array(intake, path)
     if not head.startswith(b"{"):
-        raise intake.wrong("line 1", "expected JSON")
+        raise intake.make_error("line 1", "expected JSON")
     sample = _read_single_conversation(path)
     if sample is not None:
         return locomo.read(path.name, [sample])
@@ -39,11 +39,11 @@ def read(path: Path) -> Collection:
 def _read_array(intake: Intake, path: Path) -> Collection:
     data = files.read_whole(path, limits.BENCH_DATA_BYTES_MAX)
     try:
-        values = decoded(data)
+        values = decode_json(data)
     except ValueError as error:
-        raise intake.wrong(_locate_error(data, str(error)), str(error)) from None
+        raise intake.make_error(_locate_error(data, str(error)), str(error)) from None
     if not isinstance(values, list) or not values:
-        raise intake.wrong("line 1", "expected a list of conversations")
+        raise intake.make_error("line 1", "expected a list of conversations")
     if locomo.is_sample(values[0]):
         return locomo.read(path.name, values)
     return jsonl.read(path.name, ((f"item {number}", value) for number, value in enumerate(values, 1)))
@@ -52,16 +52,16 @@ def _read_array(intake: Intake, path: Path) -> Collection:
 def _read_single_conversation(path: Path) -> Any:
     """Read the file as one LoCoMo conversation. Return None if it is not one."""
     try:
-        value = decoded(files.read_whole(path, limits.BENCH_DATA_BYTES_MAX))
+        value = decode_json(files.read_whole(path, limits.BENCH_DATA_BYTES_MAX))
     except ValueError:
         return None
     return value if locomo.is_sample(value) else None
 
 
 def _read_json_lines(intake: Intake, path: Path) -> Iterator[tuple[str, Any]]:
-    for where, line in beir.lines(intake, path):
+    for where, line in beir.read_lines(intake, path):
         place = where.removeprefix(f"{path.name} ")
-        yield place, beir.parsed(intake, place, line)
+        yield place, beir.parse_object(intake, place, line)
 
 
 def _locate_error(data: bytes, reason: str) -> str:

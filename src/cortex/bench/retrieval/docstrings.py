@@ -90,8 +90,8 @@ def read() -> Collection:
     for name, sentence in candidates:
         # A sentence that several functions share identifies none of them.
         if repeated[sentence] == 1:
-            intake.ask(name, Question(name, sentence, {name: 1.0}))
-    return intake.collection(FORM)
+            intake.add_question(name, Question(name, sentence, {name: 1.0}))
+    return intake.build_collection(FORM)
 
 
 def _list_functions(module: str) -> Iterator[tuple[str, _Function, list[str]]]:

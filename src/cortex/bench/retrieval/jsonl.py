@@ -8,7 +8,7 @@ for `text`, so that a Cortex export works as input. Other keys are ignored.
 from collections.abc import Iterable
 from typing import Any
 
-from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, readable, shown, text_of
+from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, is_readable, quote_name, to_text
 
 FORM = "JSONL"
 
@@ -24,30 +24,30 @@ def read(source: str, objects: Iterable[tuple[str, Any]]) -> Collection:
         elif isinstance(value, dict) and ("text" in value or "content" in value):
             _add_document(intake, where, value, ids)
         else:
-            raise intake.wrong(where, 'expected {"query", "relevant"} or {"id", "text"}')
+            raise intake.make_error(where, 'expected {"query", "relevant"} or {"id", "text"}')
     has_documents = bool(intake.documents)
     for number, (where, query, relevant) in enumerate(questions, 1):
         scores = {_resolve_document(intake, where, name, ids, has_documents=has_documents): 1.0 for name in relevant}
-        intake.ask(where, Question(str(number), query, scores))
-    return intake.collection(FORM)
+        intake.add_question(where, Question(str(number), query, scores))
+    return intake.build_collection(FORM)
 
 
 def _parse_question(intake: Intake, where: str, value: dict[str, Any]) -> tuple[str, list[str]]:
     query, relevant = value["query"], value.get("relevant")
     names = relevant if isinstance(relevant, list) else [relevant]
-    texts = [text for text in map(text_of, names) if text is not None]
-    if not isinstance(query, str) or not readable(query):
-        raise intake.wrong(where, "`query` must be a non-empty string")
+    texts = [text for text in map(to_text, names) if text is not None]
+    if not isinstance(query, str) or not is_readable(query):
+        raise intake.make_error(where, "`query` must be a non-empty string")
     if len(texts) != len(names):
-        raise intake.wrong(where, "`relevant` must be a string or a list of strings")
+        raise intake.make_error(where, "`relevant` must be a string or a list of strings")
     return query, texts
 
 
 def _add_document(intake: Intake, where: str, value: dict[str, Any], ids: dict[str, str]) -> None:
     text = value.get("text", value.get("content"))
-    document_id = text_of(value.get("id")) if "id" in value else where
+    document_id = to_text(value.get("id")) if "id" in value else where
     if not isinstance(text, str) or not document_id:
-        raise intake.wrong(where, "`text` and `id` must be strings")
+        raise intake.make_error(where, "`text` and `id` must be strings")
     intake.add(where, Document(document_id, text))
     ids.setdefault(text, document_id)
 
@@ -59,7 +59,9 @@ def _resolve_document(intake: Intake, where: str, name: str, ids: dict[str, str]
     if name in ids:
         return ids[name]
     if has_documents:
-        raise intake.wrong(where, f"`relevant` refers to {shown(name)}, which matches no id or text in the file")
+        raise intake.make_error(
+            where, f"`relevant` refers to {quote_name(name)}, which matches no id or text in the file"
+        )
     document_id = f"text {len(ids) + 1}"
     intake.add(where, Document(document_id, name))
     ids[name] = document_id

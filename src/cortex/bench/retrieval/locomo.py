@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from cortex.base import times
-from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, text_of
+from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, to_text
 from cortex.memory.search.calendar_words import MONTH_NUMBERS
 
 FORM = "LoCoMo"
@@ -34,28 +34,28 @@ def read(source: str, samples: list[Any]) -> Collection:
     for number, sample in enumerate(samples, 1):
         where = f"sample {number}"
         if not is_sample(sample):
-            raise intake.wrong(where, "expected an object with `conversation` and `qa`")
+            raise intake.make_error(where, "expected an object with `conversation` and `qa`")
         part = f"conversation-{number}"
         _add_turns(intake, where, part, sample["conversation"])
         _add_questions(intake, where, part, sample)
-    return intake.collection(FORM)
+    return intake.build_collection(FORM)
 
 
 def _add_turns(intake: Intake, where: str, part: str, conversation: dict[str, Any]) -> None:
     for number, name in _list_sessions(conversation):
         turns = conversation[name]
         if not isinstance(turns, list):
-            raise intake.wrong(f"{where}, {name}", "expected a list of turns")
+            raise intake.make_error(f"{where}, {name}", "expected a list of turns")
         date = _read_date(conversation.get(f"{name}_date_time"))
         for seq, turn in enumerate(turns):
             place = f"{where}, {name}, turn {seq + 1}"
             if not isinstance(turn, dict):
-                raise intake.wrong(place, "expected an object")
+                raise intake.make_error(place, "expected an object")
             text = _format_turn(turn)
             if text is None:
                 intake.leave_out("documents without text")
                 continue
-            dia_id = text_of(turn.get("dia_id"))
+            dia_id = to_text(turn.get("dia_id"))
             turn_id = _normalize_turn_id(dia_id) if dia_id else f"D{number}:{seq + 1}"
             if (part, turn_id) in intake.documents:
                 turn_id = f"{turn_id} ({place})"  # Evidence refers to the first turn with this id.
@@ -74,7 +74,7 @@ def _read_date(value: Any) -> str | None:
         day = datetime(int(match[3]), MONTH_NUMBERS[match[2].lower()], int(match[1]), tzinfo=UTC)
     except (KeyError, ValueError):
         return None
-    return times.canonical(day) if day < datetime.now(UTC) else None
+    return times.to_stored(day) if day < datetime.now(UTC) else None
 
 
 def _list_sessions(conversation: dict[str, Any]) -> list[tuple[int, str]]:
@@ -87,35 +87,35 @@ def _format_turn(turn: dict[str, Any]) -> str | None:
     words = [text.strip()] if isinstance(text, str) and text.strip() else []
     if isinstance(caption, str) and caption.strip():
         words.append(f"[picture: {caption.strip()}]")
-    speaker = text_of(turn.get("speaker"))
+    speaker = to_text(turn.get("speaker"))
     return ": ".join([*([speaker] if speaker else []), " ".join(words)]) if words else None
 
 
 def _add_questions(intake: Intake, where: str, part: str, sample: dict[str, Any]) -> None:
     entries = sample.get("qa", [])
     if not isinstance(entries, list):
-        raise intake.wrong(f"{where}, qa", "expected a list of questions")
+        raise intake.make_error(f"{where}, qa", "expected a list of questions")
     for number, entry in enumerate(entries, 1):
         place = f"{where}, question {number}"
-        text = text_of(entry.get("question")) if isinstance(entry, dict) else None
+        text = to_text(entry.get("question")) if isinstance(entry, dict) else None
         if text is None:
-            raise intake.wrong(place, "expected an object with `question`")
+            raise intake.make_error(place, "expected an object with `question`")
         category = _parse_category(entry.get("category"))
         if category == _ADVERSARIAL:
             intake.leave_out(f"questions of category {_ADVERSARIAL}")
             continue
         turns = {name: 1.0 for name in _parse_evidence(entry.get("evidence")) if (part, name) in intake.documents}
-        intake.ask(place, Question(f"{part}/{number}", text, turns, part, category))
+        intake.add_question(place, Question(f"{part}/{number}", text, turns, part, category))
 
 
 def _parse_category(value: Any) -> int | None:
-    text = text_of(value)
+    text = to_text(value)
     return int(text) if text is not None and text.isascii() and text.isdigit() and len(text) < 10 else None
 
 
 def _parse_evidence(value: Any) -> Iterator[str]:
     for item in value if isinstance(value, list) else [value]:
-        text = text_of(item)
+        text = to_text(item)
         if text is None:
             continue
         yield text

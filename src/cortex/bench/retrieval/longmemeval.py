@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import times
-from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, readable, shown
+from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, is_readable, quote_name
 from cortex.errors import Invalid
 from cortex.importers import files
 from cortex.importers.items import Skip
@@ -60,7 +60,7 @@ def read_haystacks(path: Path) -> Iterator[Collection]:
     for number, record in enumerate(json_records.read_values(path, "utf-8"), 1):
         intake = Intake(path.name)
         if isinstance(record, Skip):
-            raise intake.wrong(record.where, record.reason.partition("; the rest")[0])
+            raise intake.make_error(record.where, record.reason.partition("; the rest")[0])
         _add_instance(intake, f"question {number}", record.value)
         yield Collection(
             name=path.name,
@@ -76,18 +76,18 @@ def _add_instance(intake: Intake, where: str, value: Any) -> None:
         # Re-encoding detects text that was not valid UTF-8 in the file.
         instance = msgspec.json.decode(msgspec.json.encode(value), type=_Instance)
     except UnicodeEncodeError:
-        raise intake.wrong(where, "a text is not valid UTF-8") from None
+        raise intake.make_error(where, "a text is not valid UTF-8") from None
     except msgspec.ValidationError as error:
-        raise intake.wrong(where, f"invalid {FORM} question: {error}") from None
-    where = f"{where} ({shown(str(instance.question_id))})"
+        raise intake.make_error(where, f"invalid {FORM} question: {error}") from None
+    where = f"{where} ({quote_name(str(instance.question_id))})"
     if _ABSTENTION in str(instance.question_id):
         intake.leave_out("abstention questions")
         return
-    if not readable(instance.question):
-        raise intake.wrong(where, "`question` is empty")
+    if not is_readable(instance.question):
+        raise intake.make_error(where, "`question` is empty")
     sessions = list(dict.fromkeys(map(str, instance.answer_session_ids)))
     if missing := set(sessions).difference(map(str, instance.haystack_session_ids)):
-        raise intake.wrong(where, f"answer session {shown(min(missing))} is not in `haystack_session_ids`")
+        raise intake.make_error(where, f"answer session {quote_name(min(missing))} is not in `haystack_session_ids`")
     if not sessions:
         intake.leave_out("questions without evidence")
         return
@@ -109,7 +109,9 @@ def _add_sessions(intake: Intake, where: str, instance: _Instance) -> list[str]:
     sessions, ids, dates = instance.haystack_sessions, instance.haystack_session_ids, instance.haystack_dates
     for key, values in (("haystack_session_ids", ids), ("haystack_dates", dates)):
         if values is not None and len(values) != len(sessions):
-            raise intake.wrong(where, f"`{key}` has {len(values)} entries, but `haystack_sessions` has {len(sessions)}")
+            raise intake.make_error(
+                where, f"`{key}` has {len(values)} entries, but `haystack_sessions` has {len(sessions)}"
+            )
     evidence = []
     for index, (session, turns) in enumerate(zip(map(str, ids), sessions, strict=True)):
         place = f"{where}, session {index + 1}"
@@ -119,7 +121,7 @@ def _add_sessions(intake: Intake, where: str, instance: _Instance) -> list[str]:
             if ("data", name) in intake.documents:
                 # Published haystacks repeat some sessions under another date.
                 name = f"{name} (session {index + 1})"
-            text = f"{turn.role}: {turn.content.strip()}" if readable(turn.content) else ""
+            text = f"{turn.role}: {turn.content.strip()}" if is_readable(turn.content) else ""
             # The thread is not named after the session, because the ids of answer sessions contain "answer".
             document = Document(name, text, thread=f"session-{index + 1}", seq=seq, date=date, session=session)
             intake.add(f"{place}, turn {seq + 1}", document)
@@ -134,17 +136,17 @@ def _choose_time(intake: Intake, where: str, instance: _Instance) -> str | None:
     asked_at = _read_date(intake, where, instance.question_date) if instance.question_date else None
     if not dates:
         return asked_at
-    return max(asked_at or times.now(), times.later(max(dates), seconds=_ASKED_AFTER_SECONDS))
+    return max(asked_at or times.now(), times.add_seconds(max(dates), seconds=_ASKED_AFTER_SECONDS))
 
 
 def _read_date(intake: Intake, where: str, text: str) -> str:
     """Read a date as local time, which is also how search reads the dates in a query."""
-    error = intake.wrong(where, f"invalid date {shown(text)}, expected one like '2023/05/20 (Sat) 02:21'")
+    error = intake.make_error(where, f"invalid date {quote_name(text)}, expected one like '2023/05/20 (Sat) 02:21'")
     match = _DATE.fullmatch(text.strip())
     if match is None:
         raise error
     year, month, day, hour, minute = (int(part or 0) for part in match.groups())
     try:
-        return times.canonical(datetime(year, month, day, hour, minute).astimezone())
+        return times.to_stored(datetime(year, month, day, hour, minute).astimezone())
     except (ValueError, OverflowError, OSError, Invalid):
         raise error from None

@@ -16,7 +16,7 @@ from cortex.app import App
 from cortex.base import limits
 from cortex.bench import fixture
 from cortex.bench.figures import Figure
-from cortex.bench.retrieval.collection import Collection, Document, Question, batches
+from cortex.bench.retrieval.collection import Collection, Document, Question, split_into_batches
 from cortex.bench.retrieval.scores import TOP_K, Answered
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
@@ -31,7 +31,7 @@ _IDS = "ids.json"
 _FILE = "memory.db"
 
 
-def answers_file(folder: Path, mode: str) -> Path:
+def locate_answers_file(folder: Path, mode: str) -> Path:
     return folder / f"answers-{mode}.json"
 
 
@@ -44,8 +44,8 @@ def store(task: Task) -> list[Figure]:
 
 def embed(task: Task) -> list[Figure]:
     for folder in _list_folders(task):
-        with fixture.meant(folder / _FILE) as app:
-            pending = fixture.go(app, lambda app: app.call(EmbedFacts())).pending
+        with fixture.open_with_embedder(folder / _FILE) as app:
+            pending = fixture.run_in_loop(app, lambda app: app.call(EmbedFacts())).pending
         if pending:
             raise Unavailable(f"{pending} texts could not be embedded")
     return []
@@ -54,7 +54,7 @@ def embed(task: Task) -> list[Figure]:
 def ask(task: Task) -> list[Figure]:
     """Ask every question once, and write the results to a file."""
     answers = [one for folder in _list_folders(task) for one in _ask_collection(folder, cast("Mode", task.mode))]
-    answers_file(task.path, task.mode).write_bytes(msgspec.json.encode(answers))
+    locate_answers_file(task.path, task.mode).write_bytes(msgspec.json.encode(answers))
     return []
 
 
@@ -64,7 +64,7 @@ def _store_collection(folder: Path) -> None:
 
     async def store_documents(app: App) -> None:
         _set_clock(app, collection)
-        for batch in batches(collection.documents):
+        for batch in split_into_batches(collection.documents):
             done = await app.call(StoreFacts(facts=[_to_fact(document) for document in batch], allow_secret=True))
             for fact, document in zip(done.facts, batch, strict=True):
                 ids.setdefault(fact.id, document.id)
@@ -78,7 +78,7 @@ def _ask_collection(folder: Path, mode: Mode) -> list[Answered]:
     ids = msgspec.json.decode((folder / _IDS).read_bytes(), type=dict[str, str])
     sessions = {document.id: document.session for document in collection.documents if document.session is not None}
     answers = []
-    with fixture.meant(folder / _FILE) as app, asyncio.Runner() as loop:
+    with fixture.open_with_embedder(folder / _FILE) as app, asyncio.Runner() as loop:
         _set_clock(app, collection)
         # Warm up: the first search opens files and loads the model.
         loop.run(app.call(SearchFacts(query="ready?", mode=mode)))

@@ -129,7 +129,7 @@ def score(judged: Sequence[Judged], answers: Sequence[Answered]) -> Scores:
     return Scores(**_bootstrap_intervals(_to_array(judged)), latency_ms=latency)
 
 
-def gain(better: Sequence[Judged], worse: Sequence[Judged]) -> Measures:
+def compute_gain(better: Sequence[Judged], worse: Sequence[Judged]) -> Measures:
     """Return one mode's advantage over another on the same questions. It is significant if `low` is above 0."""
     return Measures(**_bootstrap_intervals(_to_array(better) - _to_array(worse)))
 

@@ -15,16 +15,16 @@ import msgspec
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system import files
 from cortex.bench import fixture, machine
 from cortex.bench.figures import Machine
 from cortex.bench.probe_process import measure
 from cortex.bench.retrieval import datasets, docstrings, locomo, longmemeval, probes, scores
-from cortex.bench.retrieval.collection import Collection, Intake, Question, decoded
+from cortex.bench.retrieval.collection import Collection, Intake, Question, decode_json
 from cortex.bench.retrieval.scores import Answered, Judged, Measures, Scores, SessionJudged, SessionScores
-from cortex.bench.steps import Counted, Options, throwaway
+from cortex.bench.steps import Options, StepCounter, make_temporary_folder
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.memory.search.search import Mode
@@ -127,10 +127,10 @@ def run(options: Options, progress: Progress) -> Retrieval | RetrievalSets:
     needed = limits.BENCH_FACT_BYTES * max(size for one in sets for size in one.batch_sizes)
     # Deep search takes ten times as long as the other modes together.
     modes = [mode for mode in MODES if mode != "deep" or not options.quick]
-    counter = Counted(progress, sum(len(one.batch_sizes) for one in sets) * (2 + len(modes)))
+    counter = StepCounter(progress, sum(len(one.batch_sizes) for one in sets) * (2 + len(modes)))
     with (
-        files.new_file(Path(options.results)) if options.results else nullcontext() as out,
-        throwaway(needed) as folder,
+        files.create_file(Path(options.results)) if options.results else nullcontext() as out,
+        make_temporary_folder(needed) as folder,
     ):
         described = machine.describe(folder, quick=options.quick)
         results = [_measure_set(one, folder / "batch", counter, out, modes) for one in sets]
@@ -155,7 +155,7 @@ def _flatten_result(result: RetrievalSets) -> Retrieval:
     )
 
 
-def own() -> Iterator[Collection]:
+def read_bundled_sets() -> Iterator[Collection]:
     """Yield the bundled datasets: dialogues, standard library functions and transcripts."""
     yield _read_bundled(DIALOGUES)
     yield docstrings.read()
@@ -164,7 +164,7 @@ def own() -> Iterator[Collection]:
 
 def _read_bundled(name: str) -> Collection:
     data = importlib.resources.files("cortex.bench").joinpath("data", f"{name}.json").read_bytes()
-    return locomo.read(name, decoded(data))
+    return locomo.read(name, decode_json(data))
 
 
 def _read_sets(options: Options) -> list[_DataSet]:
@@ -173,14 +173,14 @@ def _read_sets(options: Options) -> list[_DataSet]:
     if options.data and longmemeval.has_format(path):
         sets = [_DataSet(path.name, longmemeval.FORM, lambda: _batch_haystacks(path, quick=options.quick))]
     else:
-        collections = [datasets.read(path)] if options.data else own()
-        sets = [_wrap_collection(shortened(dataset) if options.quick else dataset) for dataset in collections]
+        collections = [datasets.read(path)] if options.data else read_bundled_sets()
+        sets = [_wrap_collection(shorten_collection(dataset) if options.quick else dataset) for dataset in collections]
     for dataset in sets:
         for batch in dataset.read_batches():
             dataset.count(batch)
         if not dataset.questions:
             reasons = ", ".join(f"{count} {what}" for what, count in dataset.left_out.items())
-            raise Intake(dataset.name).wrong("whole dataset", f"no question can be measured (left out: {reasons})")
+            raise Intake(dataset.name).make_error("whole dataset", f"no question can be measured (left out: {reasons})")
     return sets
 
 
@@ -191,7 +191,7 @@ def _wrap_collection(collection: Collection) -> _DataSet:
 def _batch_haystacks(path: Path, *, quick: bool) -> Iterator[list[Collection]]:
     haystacks = longmemeval.read_haystacks(path)
     if quick:
-        haystacks = map(shortened, islice((one for one in haystacks if one.questions), _QUICK_HAYSTACKS))
+        haystacks = map(shorten_collection, islice((one for one in haystacks if one.questions), _QUICK_HAYSTACKS))
     batch: list[Collection] = []
     for haystack in haystacks:
         batch.append(haystack)
@@ -202,7 +202,7 @@ def _batch_haystacks(path: Path, *, quick: bool) -> Iterator[list[Collection]]:
         yield batch
 
 
-def shortened(collection: Collection) -> Collection:
+def shorten_collection(collection: Collection) -> Collection:
     """Reduce a collection to a few questions, their relevant documents, and some other documents."""
     questions = collection.questions[:_QUICK_QUESTIONS]
     needed = {(question.part, name) for question in questions for name in question.relevant}
@@ -216,7 +216,9 @@ def shortened(collection: Collection) -> Collection:
     return structs.replace(collection, questions=questions, documents=documents)
 
 
-def _measure_set(data: _DataSet, folder: Path, counter: Counted, out: BinaryIO | None, modes: list[Mode]) -> Measured:
+def _measure_set(
+    data: _DataSet, folder: Path, counter: StepCounter, out: BinaryIO | None, modes: list[Mode]
+) -> Measured:
     notes: list[str] = []
     answers, embedder = _collect_answers(data, folder, counter, modes, notes)
     rows = {
@@ -228,10 +230,12 @@ def _measure_set(data: _DataSet, folder: Path, counter: Counted, out: BinaryIO |
     judged = {mode: [row.scores for row in of_mode if row.scores] for mode, of_mode in rows.items()}
     by_session = {mode: [row.session_scores for row in of_mode if row.session_scores] for mode, of_mode in rows.items()}
     if unmarked := sum(not question.relevant for question in data.questions):
-        notes.append(f"measured by session only, since no turn has `has_answer`: {counted(unmarked, 'question')}")
+        notes.append(f"measured by session only, since no turn has `has_answer`: {format_count(unmarked, 'question')}")
     totals = {mode: scores.score(judged[mode], answers[mode]) if judged.get(mode) else None for mode in MODES}
     gains = {
-        other: scores.gain(judged["hybrid"], judged[other]) if judged.get("hybrid") and judged.get(other) else None
+        other: scores.compute_gain(judged["hybrid"], judged[other])
+        if judged.get("hybrid") and judged.get(other)
+        else None
         for other in MODES[:2]
     }
     return Measured(
@@ -250,7 +254,7 @@ def _measure_set(data: _DataSet, folder: Path, counter: Counted, out: BinaryIO |
 
 
 def _collect_answers(
-    data: _DataSet, folder: Path, counter: Counted, modes: list[Mode], notes: list[str]
+    data: _DataSet, folder: Path, counter: StepCounter, modes: list[Mode], notes: list[str]
 ) -> tuple[dict[Mode, list[Answered]], str | None]:
     """Return the results of each mode that worked for all batches, and the embedder's name."""
     answers: dict[Mode, list[Answered]] = {mode: [] for mode in modes}
@@ -272,21 +276,21 @@ def _collect_answers(
     return answers, embedder
 
 
-def _embed_batch(folder: Path, counter: Counted, notes: list[str]) -> str | None:
+def _embed_batch(folder: Path, counter: StepCounter, notes: list[str]) -> str | None:
     """Embed a batch and return the embedder's name. If that fails, add a note and return None."""
-    settings = fixture.chosen(folder / "none.db", {})
-    why = choose.why_unavailable(settings)
+    settings = fixture.load_settings(folder / "none.db", {})
+    why = choose.explain_unavailable(settings)
     if why is None:
         try:
             _run_step("embed questions", folder, counter)
-            return choose.embedder_name(settings)
+            return choose.get_embedder_name(settings)
         except Unavailable as error:
             why = error.message
     notes.append(f"only full-text search was measured: {why}")
     return None
 
 
-def _ask_batch(mode: Mode, folder: Path, counter: Counted, notes: list[str]) -> list[Answered] | None:
+def _ask_batch(mode: Mode, folder: Path, counter: StepCounter, notes: list[str]) -> list[Answered] | None:
     """Ask a batch's questions in one mode and return the results. If that fails, add a note and return None."""
     try:
         _run_step("ask questions", folder, counter, mode)
@@ -295,10 +299,10 @@ def _ask_batch(mode: Mode, folder: Path, counter: Counted, notes: list[str]) -> 
             raise
         notes.append(f"{mode} was not measured: {error.message}")
         return None
-    return msgspec.json.decode(probes.answers_file(folder, mode).read_bytes(), type=list[Answered])
+    return msgspec.json.decode(probes.locate_answers_file(folder, mode).read_bytes(), type=list[Answered])
 
 
-def _run_step(probe: str, folder: Path, counter: Counted, mode: str = "") -> None:
+def _run_step(probe: str, folder: Path, counter: StepCounter, mode: str = "") -> None:
     seconds = BENCH_RETRIEVAL_SECONDS
     answer = measure(Task(probe=probe, folder=str(folder), quick=False, mode=mode, seconds=seconds))
     if answer.failed:

@@ -34,10 +34,10 @@ _REPEATS = 200
 def probe(task: Task) -> list[Figure]:
     """Measure new queries, a repeated query, deep search, and the time until stored facts are searchable."""
     with _open_with_local_model(task) as app, asyncio.Runner() as loop:
-        rounds = search.rounds_of(task.size, quick=task.quick)
-        results = by_scope(app, loop, task.size, rounds)
+        rounds = search.generate_query_rounds(task.size, quick=task.quick)
+        results = measure_by_scope(app, loop, task.size, rounds)
         results.append(_time_repeated_query(app, loop, rounds[0][0]))
-        results.append(search.memory_figure(task.size))
+        results.append(search.measure_memory(task.size))
         results += _measure_deep_search(app, loop, task.size, rounds[0][: 1 if task.quick else _DEEP_QUESTIONS])
     return [*results, _time_store_and_embed(task)]
 
@@ -49,12 +49,12 @@ def _measure_deep_search(app: App, loop: asyncio.Runner, size: int, questions: l
     scope, target = "all projects, deep", figures.below(_DEEP_MS)
     loaded = ask("a question to load the reranker")
     if loaded.mode != "deep":
-        return [figures.not_measured(f"search {size:,} facts, {scope}: p50", "ms", " ".join(loaded.notes), target)]
+        return [figures.skip_figure(f"search {size:,} facts, {scope}: p50", "ms", " ".join(loaded.notes), target)]
     app.context.semantic_index.embedder.forget_queries()
-    return search.latencies(size, scope, [questions], ask, target=target)
+    return search.measure_latencies(size, scope, [questions], ask, target=target)
 
 
-def by_scope(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]]) -> list[Figure]:
+def measure_by_scope(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]]) -> list[Figure]:
     """Time the same queries on one project and on all projects, embedding them both times."""
     results: list[Figure] = []
     for scope in search.SCOPES:
@@ -68,7 +68,7 @@ def by_scope(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]])
 
 def measure_first_result(task: Task) -> list[Figure]:
     """Time a new process up to its first search result, with and without the time to load the model."""
-    path = fixture.facts_file(task.path, task.size)
+    path = fixture.locate_facts_db(task.path, task.size)
     with _open_with_local_model(task):
         pass
     totals, loads = [], []
@@ -79,9 +79,9 @@ def measure_first_result(task: Task) -> list[Figure]:
     name = f"first answer from {task.size:,} facts"
     without = [total - load for total, load in zip(totals, loads, strict=True)]
     return [
-        figures.measured(f"{name}: from the start of the process", "ms", totals),
-        figures.measured(f"{name}: loading the model", "ms", loads),
-        figures.measured(f"{name}: less loading the model", "ms", without, _make_target(_FIRST_MS.get(task.size))),
+        figures.make_figure(f"{name}: from the start of the process", "ms", totals),
+        figures.make_figure(f"{name}: loading the model", "ms", loads),
+        figures.make_figure(f"{name}: less loading the model", "ms", without, _make_target(_FIRST_MS.get(task.size))),
     ]
 
 
@@ -93,7 +93,7 @@ def measure_mcp_memory(task: Task) -> list[Figure]:
     results = []
     for embedding, limit_mib in zip((True, False), expected, strict=True):
         name = f"MCP server on {task.size:,} facts, {'with' if embedding else 'without'} the embedder: memory"
-        results.append(startup.memory_figure(task, name, _make_target(limit_mib), embedding=embedding))
+        results.append(startup.measure_mcp_memory(task, name, _make_target(limit_mib), embedding=embedding))
     return results
 
 
@@ -115,22 +115,22 @@ def _time_first_result(path: Path) -> tuple[float, float]:
 @contextmanager
 def _open_with_local_model(task: Task) -> Iterator[App]:
     """Open the database that has the vectors. Raises Unavailable without the local embedding model."""
-    path = fixture.facts_file(task.path, task.size)
-    settings = fixture.chosen(path, {})
+    path = fixture.locate_facts_db(task.path, task.size)
+    settings = fixture.load_settings(path, {})
     why = (
-        choose.why_unavailable(settings)
+        choose.explain_unavailable(settings)
         if settings.embedder_kind == "local"
         else "this benchmark needs the local embedding model"
     )
     if why is not None:
         raise Unavailable(why)
-    with fixture.meant(path) as app:
+    with fixture.open_with_embedder(path) as app:
         yield app
 
 
 def _measure_hybrid(size: int, scope: str, rounds: list[list[str]], ask: Callable[[str], object]) -> list[Figure]:
     expected = _HYBRID_MS.get(size) if scope == "all projects" else None
-    return search.latencies(size, f"{scope}, hybrid", rounds, ask, target=_make_target(expected))
+    return search.measure_latencies(size, f"{scope}, hybrid", rounds, ask, target=_make_target(expected))
 
 
 def _make_searcher(app: App, loop: asyncio.Runner, *, everywhere: bool) -> Callable[[str], object]:
@@ -157,24 +157,26 @@ def _time_repeated_query(app: App, loop: asyncio.Runner, query: str) -> Figure:
             walls.append(lap.wall_ms)
         return walls
 
-    return figures.measured("the same question again", "ms", loop.run(repeat_query()), figures.below(_REPEATED_MS))
+    return figures.make_figure("the same question again", "ms", loop.run(repeat_query()), figures.below(_REPEATED_MS))
 
 
 def _time_store_and_embed(task: Task) -> Figure:
     """Time storing and embedding a batch of short facts in a new database, with the model already loaded."""
     walls = []
-    with fixture.meant(task.path / f"batches-{task.size}.db") as app, asyncio.Runner() as loop:
-        loop.run(app.call(StoreFacts(facts=fixture.new_facts(corpus.facts(1, label="opening")))))
+    with fixture.open_with_embedder(task.path / f"batches-{task.size}.db") as app, asyncio.Runner() as loop:
+        loop.run(app.call(StoreFacts(facts=fixture.to_new_facts(corpus.generate_facts(1, label="opening")))))
         loop.run(app.call(EmbedFacts()))
         for number in range(1 if task.quick else 5):
-            batch = fixture.new_facts(corpus.facts(_BATCH, label=f"batch {number}"))
+            batch = fixture.to_new_facts(corpus.generate_facts(_BATCH, label=f"batch {number}"))
             with Lap() as lap:
                 loop.run(app.call(StoreFacts(facts=batch)))
                 pending = loop.run(app.call(EmbedFacts())).pending
             if pending:
                 raise Unavailable(f"{pending} facts were not embedded")
             walls.append(lap.wall_ms)
-    return figures.measured(f"{_BATCH} facts stored and to be found by meaning", "ms", walls, figures.below(_BATCH_MS))
+    return figures.make_figure(
+        f"{_BATCH} facts stored and to be found by meaning", "ms", walls, figures.below(_BATCH_MS)
+    )
 
 
 def _make_target(value: float | None) -> Target | None:

@@ -24,7 +24,7 @@ from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Unavailable
 from cortex.memory.lookup import Filters
 from cortex.memory.time_view import TimeView
@@ -54,20 +54,20 @@ _EXPECTED_RECALL = 0.97
 
 
 def measure_embedder(task: Task) -> list[Figure]:
-    settings = fixture.chosen(task.path / "none.db", {})
-    if (why := choose.why_unavailable(settings)) is not None:
+    settings = fixture.load_settings(task.path / "none.db", {})
+    if (why := choose.explain_unavailable(settings)) is not None:
         raise Unavailable(why)
     with Lap() as lap:
         opened = choose.open_embedder(settings)
         opened.embed(["The first text takes longer."])
     walls = []
-    for text in corpus.queries(20 if task.quick else 300, [one.content for one in corpus.facts(200)]):
+    for text in corpus.generate_queries(20 if task.quick else 300, [one.content for one in corpus.generate_facts(200)]):
         with Lap() as each:
             opened.embed([text])
         walls.append(each.wall_ms)
     return [
-        figures.measured(f"load {opened.name}: wall", "ms", [lap.wall_ms]),
-        figures.measured("embed a question of 3 to 8 words", "ms", walls),
+        figures.make_figure(f"load {opened.name}: wall", "ms", [lap.wall_ms]),
+        figures.make_figure("embed a question of 3 to 8 words", "ms", walls),
     ]
 
 
@@ -87,13 +87,15 @@ def make(task: Task) -> list[Figure]:
         rows[start:end] = pool[start:end] if end <= len(pool) else _interpolate_vectors(source, pool, end - start)
     rows.flush()
     return [
-        figures.measured(f"embed {len(texts):,} paragraphs: wall per text", "ms", [lap.wall_ms / len(texts)], note=note)
+        figures.make_figure(
+            f"embed {len(texts):,} paragraphs: wall per text", "ms", [lap.wall_ms / len(texts)], note=note
+        )
     ]
 
 
 def _choose_embedder(task: Task) -> tuple[Embedder, str]:
-    settings = fixture.chosen(task.path / "none.db", {"embedder_kind": "local"})
-    if choose.why_unavailable(settings) is None:
+    settings = fixture.load_settings(task.path / "none.db", {"embedder_kind": "local"})
+    if choose.explain_unavailable(settings) is None:
         note = f"{_TEXTS:,} vectors come from real texts; the rest are interpolated between pairs of those"
         return choose.open_embedder(settings), note
     # Do not use the configured embedder, because its vectors may have a different dimension.
@@ -123,7 +125,7 @@ def _collect_paragraphs(count: int) -> list[str]:
     random.Random(_SEED).shuffle(texts)  # noqa: S311  # seeded for repeatable runs
     if len(texts) < count:
         # The interpreter was installed without its sources.
-        texts += [text.content for text in corpus.facts(count - len(texts), label="paragraphs")]
+        texts += [text.content for text in corpus.generate_facts(count - len(texts), label="paragraphs")]
     return texts[:count]
 
 
@@ -147,7 +149,7 @@ def _read_docstring_paragraphs(path: Path) -> Iterator[str]:
                     yield text
 
 
-def rows(folder: Path, size: int) -> NDArray[np.float32]:
+def load_vectors(folder: Path, size: int) -> NDArray[np.float32]:
     """Return the first `size` vectors, memory-mapped."""
     mapped: NDArray[np.float32] = np.load(_locate_vectors_file(folder), mmap_mode="r")[:size]
     return mapped
@@ -158,9 +160,9 @@ def load_queries(folder: Path) -> NDArray[np.float32]:
     return vectors
 
 
-def truth(folder: Path, size: int) -> list[set[int]]:
+def find_exact_neighbours(folder: Path, size: int) -> list[set[int]]:
     """Return each query's true nearest neighbours among the first `size` vectors."""
-    query_vectors, vectors = load_queries(folder), rows(folder, size)
+    query_vectors, vectors = load_queries(folder), load_vectors(folder, size)
     best = np.full((len(query_vectors), 0), 0.0, dtype=np.float32)
     places = np.full((len(query_vectors), 0), 0, dtype=np.int64)
     for start in range(0, size, _ROWS_AT_ONCE):
@@ -177,7 +179,7 @@ class KnownVectors:
 
     def __init__(self, name: str, folder: Path, texts: Sequence[str]) -> None:
         self.name = name
-        self._rows = rows(folder, len(texts))
+        self._rows = load_vectors(folder, len(texts))
         self._places = {text: place for place, text in enumerate(texts)}
 
     def embed(self, texts: Sequence[str], /) -> Any:
@@ -187,29 +189,31 @@ class KnownVectors:
 
 def fill(task: Task) -> list[Figure]:
     """Store facts and extract their entities, then time storing their vectors alone."""
-    texts = [format_content(number, text) for number, text in enumerate(corpus.facts(task.size))]
+    texts = [format_content(number, text) for number, text in enumerate(corpus.generate_facts(task.size))]
     with (
-        fixture.meant(_locate_database(task), KnownVectors(model_files.VERSION, task.path, texts)) as app,
+        fixture.open_with_embedder(_locate_database(task), KnownVectors(model_files.VERSION, task.path, texts)) as app,
         asyncio.Runner() as loop,
     ):
-        spread = (corpus.Text(corpus.project(number % corpus.PROJECTS), text) for number, text in enumerate(texts))
+        spread = (
+            corpus.Text(corpus.make_project_name(number % corpus.PROJECTS), text) for number, text in enumerate(texts)
+        )
         loop.run(fixture.store(app, spread))
         while loop.run(app.context.semantic_index.extract()):
             pass
         with Lap() as lap:
             loop.run(app.call(EmbedFacts()))
-    return [figures.measured(insert_name(task.size), "ms", [lap.wall_ms / task.size])]
+    return [figures.make_figure(name_insert_figure(task.size), "ms", [lap.wall_ms / task.size])]
 
 
 def probe(task: Task) -> list[Figure]:
     """Measure nearest-neighbour search in the database that `fill` created."""
-    with fixture.meant(_locate_database(task)) as app, asyncio.Runner() as loop:
+    with fixture.open_with_embedder(_locate_database(task)) as app, asyncio.Runner() as loop:
         return loop.run(_measure_index(app, task, VectorIndex(model_files.VERSION)))
 
 
 async def _measure_index(app: App, task: Task, index: VectorIndex) -> list[Figure]:
-    filter_sql, filter_bindings = Filters(projects=None).condition()
-    visible, bindings = TimeView(as_of=times.now()).condition()
+    filter_sql, filter_bindings = Filters(projects=None).to_sql()
+    visible, bindings = TimeView(as_of=times.now()).to_sql()
     narrow = VectorFilter(
         sql=f"{filter_sql} AND {visible}", bindings={**filter_bindings, **bindings}, projects=None, believed=True
     )
@@ -217,15 +221,17 @@ async def _measure_index(app: App, task: Task, index: VectorIndex) -> list[Figur
     def measure(tx: Tx) -> list[Figure]:
         with Lap() as lap:
             index.catch_up(tx)
-        results = [figures.measured(f"vectors of {task.size:,} facts: load from segments", "ms", [lap.wall_ms])]
+        results = [figures.make_figure(f"vectors of {task.size:,} facts: load from segments", "ms", [lap.wall_ms])]
 
         def find_nearest(query: NDArray[np.float32]) -> list[int]:
-            return [near.revision_id for near in index.nearest(tx, query, PASSAGE, TOP_K, narrow)]
+            return [near.revision_id for near in index.find_nearest(tx, query, PASSAGE, TOP_K, narrow)]
 
         def to_vector_numbers(rows: Sequence[int]) -> set[int]:
-            return {_parse_number(str(value(tx, "SELECT content FROM revision WHERE id = ?", (row,)))) for row in rows}
+            return {
+                _parse_number(str(query_value(tx, "SELECT content FROM revision WHERE id = ?", (row,)))) for row in rows
+            }
 
-        return results + searched(task.path, task.size, find_nearest, to_vector_numbers, judged=True)
+        return results + measure_search(task.path, task.size, find_nearest, to_vector_numbers, judged=True)
 
     return await app.context.database.read(measure)
 
@@ -238,11 +244,11 @@ def _parse_number(text: str) -> int:
     return int(text.split(":", 1)[0])
 
 
-def insert_name(size: int) -> str:
+def name_insert_figure(size: int) -> str:
     return f"vectors of {size:,} facts: insert, wall per vector"
 
 
-def searched(
+def measure_search(
     folder: Path,
     size: int,
     nearest: Callable[[NDArray[np.float32]], Sequence[int]],
@@ -260,28 +266,28 @@ def searched(
         walls.append((time.perf_counter() - started) * 1e3)
     # Read the memory use first, because computing the exact neighbours uses memory that is not the index's.
     memory = _measure_memory(size)
-    exact = truth(folder, size)
+    exact = find_exact_neighbours(folder, size)
     shares = [len(places(found) & wanted) / len(wanted) for found, wanted in zip(answers, exact, strict=True)]
     rounds = [walls[first::3] for first in range(3)]
     name = f"vectors of {size:,} facts"
     limit = _EXPECTED_MS.get(size) if judged else None
     mean = [sum(shares) / len(shares)]
     return [
-        figures.measured(
+        figures.make_figure(
             f"{name}: p50", "ms", _compute_percentiles(rounds, 50), None if limit is None else figures.below(limit)
         ),
-        figures.measured(f"{name}: p95", "ms", _compute_percentiles(rounds, 95)),
-        figures.measured(f"{name}: recall@10", "of 1", mean, _get_recall_target(size) if judged else None),
+        figures.make_figure(f"{name}: p95", "ms", _compute_percentiles(rounds, 95)),
+        figures.make_figure(f"{name}: recall@10", "of 1", mean, _get_recall_target(size) if judged else None),
         memory,
     ]
 
 
 def _measure_memory(size: int) -> Figure:
-    return figures.build_memory_figure(f"vectors of {size:,} facts: memory of the process", [clock.resident_mib()])
+    return figures.build_memory_figure(f"vectors of {size:,} facts: memory of the process", [clock.read_resident_mib()])
 
 
 def _locate_database(task: Task) -> Path:
-    return fixture.facts_file(task.path, task.size)
+    return fixture.locate_facts_db(task.path, task.size)
 
 
 def _get_recall_target(size: int) -> Target | None:

@@ -34,12 +34,12 @@ def probe(task: Task) -> list[Figure]:
     wall_ms = 0.0
     for first in range(0, task.size, limits.BATCH_FACTS_MAX):
         # Map the file again for each batch, because mapped pages count as the process's memory.
-        batch = index.rows(task.path.parent, task.size)[first : first + limits.BATCH_FACTS_MAX].copy()
+        batch = index.load_vectors(task.path.parent, task.size)[first : first + limits.BATCH_FACTS_MAX].copy()
         with Lap() as lap:
             store.add(first, batch)
         wall_ms += lap.wall_ms
-    inserted = figures.measured(index.insert_name(task.size), "ms", [wall_ms / task.size])
-    return [inserted, *index.searched(task.path.parent, task.size, store.nearest)]
+    inserted = figures.make_figure(index.name_insert_figure(task.size), "ms", [wall_ms / task.size])
+    return [inserted, *index.measure_search(task.path.parent, task.size, store.nearest)]
 
 
 class _WithTexts:
@@ -47,7 +47,7 @@ class _WithTexts:
 
     def __init__(self, name: str, folder: Path) -> None:
         self._store = peers.open_store(name, folder)
-        self._texts = corpus.facts(limits.BENCH_FACTS_MAX)
+        self._texts = corpus.generate_facts(limits.BENCH_FACTS_MAX)
 
     def add(self, first: int, rows: Any) -> None:
         ids = [str(number) for number in range(first, first + len(rows))]

@@ -13,7 +13,7 @@ from cortex.bench import corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.vote_checker import NewVote
 
@@ -34,7 +34,7 @@ def probe(task: Task) -> list[Figure]:
 
 async def _measure_voting(app: App, rounds: int, alone: int, each: int) -> list[Figure]:
     needed = max(alone, each) * (rounds + 1)
-    await fixture.store(app, corpus.facts(needed, label="votes"))
+    await fixture.store(app, corpus.generate_facts(needed, label="votes"))
     facts: list[str] = await app.context.database.read(_list_fact_ids)
     await app.context.database.write(lambda tx: tx.execute(_PLAIN).fetchall())
     results = await _measure_sequential(app, facts, rounds, alone)
@@ -60,9 +60,9 @@ async def _measure_sequential(app: App, facts: Sequence[str], rounds: int, alone
     votes, inserts = votes[1:], inserts[1:]
     over = [vote - insert for vote, insert in zip(votes, inserts, strict=True)]
     return [
-        figures.measured("vote one by one: CPU per vote", "ms", votes),
-        figures.measured("plain insert of the same row: CPU", "ms", inserts),
-        figures.measured(
+        figures.make_figure("vote one by one: CPU per vote", "ms", votes),
+        figures.make_figure("plain insert of the same row: CPU", "ms", inserts),
+        figures.make_figure(
             "vote one by one: CPU beyond a plain insert", "ms", over, figures.below(_EXPECTED_OVERHEAD_MS)
         ),
     ]  # fmt: skip
@@ -88,8 +88,8 @@ async def _measure_concurrent(app: App, facts: Sequence[str], rounds: int, each:
     name = f"{VOTERS} voters at once"
     stored_once = await app.context.database.read(lambda tx: sum(_count_entries(tx, one) == 1 for one in ids))
     return [
-        figures.measured(name, "votes/s", speeds, figures.at_least(_EXPECTED_VOTES_PER_SECOND)),
-        figures.measured(
+        figures.make_figure(name, "votes/s", speeds, figures.at_least(_EXPECTED_VOTES_PER_SECOND)),
+        figures.make_figure(
             f"{name}: acknowledged votes that are there once", "votes", [stored_once], figures.at_least(len(ids))
         ),
     ]  # fmt: skip
@@ -103,7 +103,7 @@ async def _measure_batches(app: App, facts: Sequence[str], rounds: int) -> list[
         started = time.perf_counter()
         await app.call(CastVotes(votes=votes))
         speeds.append(size / (time.perf_counter() - started))
-    return [figures.measured(f"a batch of {size:,} votes", "votes/s", speeds[1:])]
+    return [figures.make_figure(f"a batch of {size:,} votes", "votes/s", speeds[1:])]
 
 
 def _list_fact_ids(tx: Tx) -> list[str]:
@@ -119,7 +119,7 @@ def _insert(tx: Tx, row: tuple[Any, ...]) -> None:
 
 
 def _count_entries(tx: Tx, vote_id: str) -> int:
-    return integer(tx, "SELECT count(*) FROM vote_ledger WHERE event_id = ?", (vote_id,))
+    return query_integer(tx, "SELECT count(*) FROM vote_ledger WHERE event_id = ?", (vote_id,))
 
 
 # A table with the ledger's columns, but without its indexes and triggers.

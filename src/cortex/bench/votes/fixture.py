@@ -33,24 +33,24 @@ _AT_ONCE = 10_000
 _AGAINST_ONE_IN = 7
 
 
-def votes_file(folder: Path, size: int) -> Path:
+def locate_votes_db(folder: Path, size: int) -> Path:
     """Return the path of the database with `size` votes, which the probes of a run share."""
     return folder / f"votes-{size}.db"
 
 
 def fill(task: Task) -> list[Figure]:
     with Lap() as lap:
-        make(votes_file(task.path, task.size), task.size)
+        make(locate_votes_db(task.path, task.size), task.size)
     if task.size < _AT_ONCE:
         return []
     name = f"{task.size:,} votes signed, checked and applied, {_AT_ONCE:,} in a transaction: CPU per vote"
-    return [figures.measured(name, "ms", [lap.cpu_ms / task.size])]
+    return [figures.make_figure(name, "ms", [lap.cpu_ms / task.size])]
 
 
 def make(path: Path, size: int) -> None:
     """Create a database whose votes log has `size` votes by ten agents."""
     with fixture.open_throwaway(path) as app:
-        fixture.go(app, lambda opened: _fill(opened, size))
+        fixture.run_in_loop(app, lambda opened: _fill(opened, size))
 
 
 async def _fill(app: App, size: int) -> None:
@@ -60,7 +60,7 @@ async def _fill(app: App, size: int) -> None:
         await app.context.database.write(partial(_append_votes, key=key, more=min(_AT_ONCE, size - first)))
 
 
-def put(tx: Tx, key: NodeKey, signed: Iterable[Signed]) -> None:
+def append_events(tx: Tx, key: NodeKey, signed: Iterable[Signed]) -> None:
     """Append events to the log, with checkpoints as a server creates them. The caller verifies the signatures."""
     log = logs.require_log(tx)
     for entry in signed:
@@ -71,7 +71,7 @@ def put(tx: Tx, key: NodeKey, signed: Iterable[Signed]) -> None:
 
 
 def _append_votes(tx: Tx, key: NodeKey, more: int) -> None:
-    put(tx, key, _verify_each(ballots(logs.require_log(tx), more)))
+    append_events(tx, key, _verify_each(generate_ballots(logs.require_log(tx), more)))
 
 
 def _verify_each(signed: Iterable[Signed]) -> Iterator[Signed]:
@@ -80,7 +80,7 @@ def _verify_each(signed: Iterable[Signed]) -> Iterator[Signed]:
         yield entry
 
 
-def ballots(log: Log, more: int, *, every: timedelta = _EVERY) -> Iterator[Signed]:
+def generate_ballots(log: Log, more: int, *, every: timedelta = _EVERY) -> Iterator[Signed]:
     """Yield the next ballots for the log. All ten agents vote on one fact, then on the next."""
     at = times.parse(log.ts)
     keys = [_derive_key(f"agent-{number}") for number in range(AGENTS)]
@@ -89,7 +89,7 @@ def ballots(log: Log, more: int, *, every: timedelta = _EVERY) -> Iterator[Signe
         at += every
         event = Ballot(
             agent=f"agent-{agent}",
-            at=times.canonical(at),
+            at=times.to_stored(at),
             author="author",
             fact=_make_id(_BEGIN + fact * _FACT_EVERY, 1 << 52 | fact),
             fact_digest=hashlib.sha256(b"%d" % fact).hexdigest(),
@@ -104,7 +104,7 @@ def ballots(log: Log, more: int, *, every: timedelta = _EVERY) -> Iterator[Signe
 
 
 def _start_log(tx: Tx, key: NodeKey) -> None:
-    admin, at = _derive_key("admin"), times.canonical(_BEGIN)
+    admin, at = _derive_key("admin"), times.to_stored(_BEGIN)
     genesis = Genesis(
         at=at,
         id=_make_id(_BEGIN, 1 << 50),
@@ -128,7 +128,7 @@ def _start_log(tx: Tx, key: NodeKey) -> None:
 
 
 def _sign_event(event: Event, *keys: SigningKey) -> Signed:
-    message = events.message(event)
+    message = events.build_message(event)
     return Signed(event, tuple(key.sign(message).signature for key in keys))
 
 
@@ -141,4 +141,4 @@ def _encode_public_key(key: SigningKey) -> str:
 
 
 def _make_id(at: datetime, number: int) -> str:
-    return ids.uuid7(times.micros(times.canonical(at)), number.to_bytes(10, "big"))
+    return ids.uuid7(times.to_micros(times.to_stored(at)), number.to_bytes(10, "big"))

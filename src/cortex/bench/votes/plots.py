@@ -29,17 +29,17 @@ _OVER_TIME = ("liars on each target, mixed", "many camouflaged", "truthful")
 _DOTS_PER_INCH = 120
 
 
-def form(target: Path) -> str:
+def choose_format(target: Path) -> str:
     """Return the format for a file name. Raises Invalid if it is unsupported, Unavailable without matplotlib."""
     extension = target.suffix.removeprefix(".").lower()
     if extension not in FORMATS:
         raise Invalid(f"unsupported plot format: {target.name}", "use a name that ends in .svg or .png")
-    if peers.version("matplotlib") is None:
+    if peers.find_version("matplotlib") is None:
         raise Unavailable("cannot plot: matplotlib is not installed", "pip install 'cortex-memory[plots]'")
     return extension
 
 
-def plot_file(folder: Path) -> Path:
+def locate_plot_file(folder: Path) -> Path:
     return folder / "plot"
 
 
@@ -53,8 +53,8 @@ def probe(task: Task) -> list[Figure]:
     matplotlib.rcParams["svg.hashsalt"] = "cortex"
     page = drawing.Figure(figsize=(14, 11), layout="constrained")
     above, below = page.subfigures(2, 1, height_ratios=(1, 1.4))
-    chosen = scenarios.scenarios(quick=task.quick)
-    paths = {key: simulation_suite.runs_file(task.path, key) for key in chosen}
+    chosen = scenarios.list_scenarios(quick=task.quick)
+    paths = {key: simulation_suite.locate_runs_file(task.path, key) for key in chosen}
     runs = {
         key: msgspec.json.decode(path.read_bytes(), type=list[SimulatedRun])
         for key, path in paths.items()
@@ -66,7 +66,7 @@ def probe(task: Task) -> list[Figure]:
     panels[0].set_ylabel("reputation, mean of a group")
     _plot_wrong_verdicts(below.subplots(), runs)
     options = {"metadata": {"Date": None}} if task.mode == "svg" else {"metadata": {"Software": None}}
-    page.savefig(plot_file(task.path), format=task.mode, dpi=_DOTS_PER_INCH, **options)
+    page.savefig(locate_plot_file(task.path), format=task.mode, dpi=_DOTS_PER_INCH, **options)
     return []
 
 

@@ -81,7 +81,7 @@ class World:
         return (*self.honest, *self.liars)
 
 
-def scenarios(*, quick: bool) -> dict[str, Scenario]:
+def list_scenarios(*, quick: bool) -> dict[str, Scenario]:
     """Return the scenarios by key, in display order. With `quick`, they have fewer identities."""
     few, many = (each // _QUICK_ONE_IN if quick else each for each in (200, 1_000))
     return (
@@ -145,7 +145,7 @@ def _build_limit_scenarios() -> dict[str, Scenario]:
     }
 
 
-def world(scenario: Scenario, seed: int, facts: int) -> World:
+def build_world(scenario: Scenario, seed: int, facts: int) -> World:
     """Create a scenario's facts and agents. One seed gives all scenarios the same facts and similar honest votes."""
     source = _make_rng(seed, "world")
     truth = tuple(source.choice((1, -1)) for _ in range(facts))
@@ -161,7 +161,7 @@ def world(scenario: Scenario, seed: int, facts: int) -> World:
     )
 
 
-def votes(scenario: Scenario, known: World, seed: int) -> list[Voting]:
+def generate_votes(scenario: Scenario, known: World, seed: int) -> list[Voting]:
     """Return all votes in time order."""
     all_votes = [
         *_generate_honest_votes(scenario, known, _make_rng(seed, "honest")),

@@ -60,9 +60,9 @@ class SimulatedRun(Struct, frozen=True, kw_only=True):
 
 def simulate(scenario: Scenario, seed: int, facts: int) -> SimulatedRun:
     """Apply a scenario's votes in time order, and return the outcome."""
-    world = scenarios.world(scenario, seed, facts)
+    world = scenarios.build_world(scenario, seed, facts)
     with _open_log(world) as (tx, log):
-        history = _cast_votes(tx, log, world, scenarios.votes(scenario, world, seed))
+        history = _cast_votes(tx, log, world, scenarios.generate_votes(scenario, world, seed))
         weighted = _count_verdicts(tx, world)
         # The linear rule ignores history, so applying it at the end gives the same result as using it throughout.
         _apply(tx, log, PolicySet(at=log.ts, id=_make_id("policy", 0), key=_derive_key("admin"), log=_ORIGIN,
@@ -123,7 +123,7 @@ def _cast_votes(tx: Tx, log: Log, world: World, votes: Sequence[Voting]) -> list
 
 
 def _apply(tx: Tx, log: Log, event: Event) -> None:
-    rules.apply(tx, log, Signed(event, (_SIGNATURE,) * len(events.signers(event))), event.at)
+    rules.apply(tx, log, Signed(event, (_SIGNATURE,) * len(events.list_signers(event))), event.at)
 
 
 def _count_verdicts(tx: Tx, world: World) -> Verdicts:
@@ -147,13 +147,13 @@ def _count_verdicts(tx: Tx, world: World) -> Verdicts:
 
 def _snapshot_reputations(tx: Tx, at_s: float) -> ReputationSnapshot:
     """Return each group's mean effective reputation at a given time."""
-    day = verdicts.day_of(_format_time(at_s))
+    day = verdicts.to_day(_format_time(at_s))
     rows: list[Any] = tx.execute("SELECT name, level, for_e6, against_e6, day FROM vote_agent").fetchall()
     groups: dict[str, list[int]] = {}
     for row in rows:
         agent = verdicts.Agent(*row)
-        reputation = vote_weights.reputation_e6(
-            policy.WEIGHTED, agent.level, *verdicts.evidence_left(agent, policy.WEIGHTED, day)
+        reputation = vote_weights.compute_reputation_e6(
+            policy.WEIGHTED, agent.level, *verdicts.decay_evidence(agent, policy.WEIGHTED, day)
         )
         groups.setdefault(agent.name.partition("-")[0], []).append(reputation)
     means = {
@@ -163,14 +163,14 @@ def _snapshot_reputations(tx: Tx, at_s: float) -> ReputationSnapshot:
 
 
 def _format_time(at_s: float) -> str:
-    return times.canonical(_BEGIN + timedelta(seconds=at_s))
+    return times.to_stored(_BEGIN + timedelta(seconds=at_s))
 
 
 _SPACES = {"genesis": 0, "policy": 1, "agent": 2, "fact": 3, "vote": 4}
 
 
 def _make_id(kind: str, number: int) -> str:
-    return ids.dashed(f"{_SPACES[kind] << 96 | number:032x}")
+    return ids.add_dashes(f"{_SPACES[kind] << 96 | number:032x}")
 
 
 def _derive_key(name: str) -> str:

@@ -35,10 +35,10 @@ Share = Callable[[Verdicts], tuple[int, int]]
 
 def probe(task: Task) -> list[Figure]:
     """Run the scenario `task.mode` with every seed, and save the results for plotting."""
-    chosen = scenarios.scenarios(quick=task.quick)[task.mode]
+    chosen = scenarios.list_scenarios(quick=task.quick)[task.mode]
     seeds, facts = choose_sizes(quick=task.quick)
     runs = [simulation.simulate(chosen, seed, facts) for seed in range(seeds)]
-    runs_file(task.path, task.mode).write_bytes(msgspec.json.encode(runs))
+    locate_runs_file(task.path, task.mode).write_bytes(msgspec.json.encode(runs))
     return _summarize_runs(chosen, runs)
 
 
@@ -49,7 +49,7 @@ def choose_sizes(*, quick: bool) -> tuple[int, int]:
     return scenarios.SEEDS, scenarios.FACTS
 
 
-def runs_file(folder: Path, key: str) -> Path:
+def locate_runs_file(folder: Path, key: str) -> Path:
     """Return the path where a scenario's runs are saved during a benchmark."""
     return folder / f"runs {key}.json"
 
@@ -92,14 +92,14 @@ def _average_share(name: str, among: list[Verdicts], share: Share, target: Targe
     parts = [share(one) for one in among]
     percents = [100 * part / whole for part, whole in parts if whole]
     if not percents:
-        return figures.not_measured(name, "%", "no run had any such facts", target)
-    return figures.averaged(name, "%", percents, target)
+        return figures.skip_figure(name, "%", "no run had any such facts", target)
+    return figures.make_mean_figure(name, "%", percents, target)
 
 
 def _count_takeovers(chosen: scenarios.Scenario, weighted: list[Verdicts]) -> Figure:
     """Count the runs in which most attacked facts ended with the verdict that the attackers wanted."""
     lost = sum(one.targets_wrong > _TAKEN_OVER * one.targets for one in weighted)
-    return figures.measured(f"{chosen.name}: taken over", f"of {len(weighted)} runs", [lost])
+    return figures.make_figure(f"{chosen.name}: taken over", f"of {len(weighted)} runs", [lost])
 
 
 def _count_wrong_of_decided(verdicts: Verdicts) -> tuple[int, int]:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.bench import clock, figures
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
@@ -50,11 +50,11 @@ class _Laps:
 
 def verification(task: Task) -> list[Figure]:
     """Time each verification pass over `task.size` votes, first in full and then incrementally."""
-    size, path = task.size, fixture.votes_file(task.path, task.size)
+    size, path = task.size, fixture.locate_votes_db(task.path, task.size)
     rounds = _ROUNDS_QUICK if task.quick else _ROUNDS
     with closing(connect(path, busy_timeout_ms=_BUSY_MS)) as tx:
         first, remembered = _time_integrity_pass(tx, None)
-        peak = clock.peak_mib()
+        peak = clock.read_peak_mib()
         copy = path.with_name(f"{path.name}.copy")
         full = _time_full_passes(tx, copy, 1 if size >= _MILLION else rounds, first)
         incremental = _time_incremental_passes(tx, copy, rounds, remembered, _load_node_key(path))
@@ -62,23 +62,23 @@ def verification(task: Task) -> list[Figure]:
     name = f"{size:,} votes"
     later = f"{name}, {_MORE:,} later, incremental: CPU"
     return [
-        figures.measured(
+        figures.make_figure(
             f"integrity of {name}: CPU", "ms", full.integrity, figures.choose_target(_EXPECTED_CPU_MS, size)
         ),
         figures.build_memory_figure(
             f"integrity of {name}: peak memory", [peak], figures.choose_target(_EXPECTED_PEAK_MIB, size)
         ),
-        figures.measured(
+        figures.make_figure(
             f"integrity and all signatures of {name}: CPU",
             "ms",
             full.signed,
             figures.choose_target(_EXPECTED_SIGNED_CPU_MS, size),
         ),
-        figures.measured(f"rules of {name}, replayed: CPU", "ms", full.rules),
-        figures.measured(f"structure of {name}: CPU", "ms", pages),
-        figures.measured(f"integrity of {later}", "ms", incremental.integrity),
-        figures.measured(f"integrity and signatures of {later}", "ms", incremental.signed),
-        figures.measured(f"rules of {later}", "ms", incremental.rules),
+        figures.make_figure(f"rules of {name}, replayed: CPU", "ms", full.rules),
+        figures.make_figure(f"structure of {name}: CPU", "ms", pages),
+        figures.make_figure(f"integrity of {later}", "ms", incremental.integrity),
+        figures.make_figure(f"integrity and signatures of {later}", "ms", incremental.signed),
+        figures.make_figure(f"rules of {later}", "ms", incremental.rules),
     ]
 
 
@@ -98,10 +98,10 @@ def _time_full_passes(tx: Tx, copy: Path, rounds: int, first: float) -> _Laps:
 def _time_incremental_passes(tx: Tx, copy: Path, rounds: int, remembered: VerifiedVotesLog, key: NodeKey) -> _Laps:
     """Time all passes over newly added votes. Each round is rolled back, so the log keeps its size."""
     laps = _Laps()
-    keys = key_validity.keys_at(tx, None, remembered.origin, remembered.size)
+    keys = key_validity.load_keys_at(tx, None, remembered.origin, remembered.size)
     for _ in range(rounds):
         tx.execute("BEGIN IMMEDIATE")
-        fixture.put(tx, key, fixture.ballots(logs.require_log(tx), _MORE))
+        fixture.append_events(tx, key, fixture.generate_ballots(logs.require_log(tx), _MORE))
         laps.integrity.append(_time_integrity_pass(tx, remembered)[0])
         laps.signatures.append(_time_signature_pass(tx, remembered.size, keys))
         laps.rules.append(_time_rules_pass(tx, copy, keep=False))
@@ -120,11 +120,11 @@ def appending(task: Task) -> list[Figure]:
             cpu_ms = _time_append(paths[size])
             if number:  # The first round only warms the file cache.
                 laps[size].append(cpu_ms / _MORE)
-    results = [figures.measured(f"append to {size:,} votes: CPU per vote", "ms", laps[size]) for size in sizes]
+    results = [figures.make_figure(f"append to {size:,} votes: CPU per vote", "ms", laps[size]) for size in sizes]
     first, last = sizes[0], sizes[-1]
     ratio = statistics.median(laps[last]) / statistics.median(laps[first])
     name = f"append to {last:,} votes: times that of {first:,}"
-    return [*results, figures.measured(name, "times", [ratio], figures.at_most(_EXPECTED_RATIO))]
+    return [*results, figures.make_figure(name, "times", [ratio], figures.at_most(_EXPECTED_RATIO))]
 
 
 def _time_append(path: Path) -> float:
@@ -132,10 +132,10 @@ def _time_append(path: Path) -> float:
     key = _load_node_key(path)
     with closing(connect(path, busy_timeout_ms=_BUSY_MS)) as tx:
         tx.execute("BEGIN IMMEDIATE")
-        signed = list(fixture.ballots(logs.require_log(tx), _MORE + 1, every=_APPENDED_EVERY))
-        fixture.put(tx, key, signed[:1])  # Warm up the page cache.
+        signed = list(fixture.generate_ballots(logs.require_log(tx), _MORE + 1, every=_APPENDED_EVERY))
+        fixture.append_events(tx, key, signed[:1])  # Warm up the page cache.
         with Lap() as lap:
-            fixture.put(tx, key, signed[1:])
+            fixture.append_events(tx, key, signed[1:])
         tx.execute("ROLLBACK")
     return lap.cpu_ms
 
@@ -150,7 +150,7 @@ def _time_integrity_pass(tx: Tx, remembered: VerifiedVotesLog | None) -> tuple[f
             findings,
             remembered=remembered,
             incremental=remembered is not None,
-            progress=silent,
+            progress=ignore_progress,
         )
     assert not findings.list, f"the benchmark's log must verify, but found {findings.list[:1]}"
     return lap.cpu_ms, later
@@ -166,7 +166,7 @@ def _time_structure_check(tx: Tx) -> float:
 def _time_signature_pass(tx: Tx, start: int, keys: KeyHistory) -> float:
     findings = Findings()
     with Lap() as lap, tx:
-        signatures.check(tx, logs.require_log(tx).origin, findings, start=start, keys=keys, progress=silent)
+        signatures.check(tx, logs.require_log(tx).origin, findings, start=start, keys=keys, progress=ignore_progress)
     assert not findings.list, f"the benchmark's signatures must be valid, but found {findings.list[:1]}"
     return lap.cpu_ms
 
@@ -179,7 +179,7 @@ def _time_rules_pass(tx: Tx, copy: Path, *, keep: bool) -> float:
         log = logs.require_log(tx)
         with replay_copy.open_copy(copy, tx, log.origin, log.size, log.root, resume=resume) as replayed:
             assert replayed.resumed == resume, "an existing copy must be resumed"
-            replay.check(tx, log.origin, findings, replayed, size=log.size, void=set(), progress=silent)
+            replay.check(tx, log.origin, findings, replayed, size=log.size, void=set(), progress=ignore_progress)
             if keep:
                 replayed.keep()
     assert not findings.list, f"the benchmark's votes must follow the rules, but found {findings.list[:1]}"

@@ -11,10 +11,10 @@ from typing import BinaryIO, cast
 import click
 from msgspec import Struct
 
-from cortex.base.system.files import is_url, names_folder, refuse_existing
+from cortex.base.system.files import is_folder_path, is_url, refuse_existing
 from cortex.cli import terminal
-from cortex.cli.click_classes import globals_of
-from cortex.cli.commands.maintenance import passphrase_option, read_passphrase
+from cortex.cli.click_classes import read_globals
+from cortex.cli.commands.maintenance import make_passphrase_option, read_passphrase
 from cortex.cli.load_settings import load, require_file
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.progress import show_progress
@@ -51,12 +51,12 @@ class BackupCommand(OperationCommand):
             click.Option(
                 ["--list"], is_flag=True, help="List the backups in the folder or prefix, without creating one."
             ),
-            passphrase_option(),
+            make_passphrase_option(),
         ]
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
-        global_options = globals_of(ctx)
+        global_options = read_globals(ctx)
         passphrase_file = cast("BinaryIO | None", ctx.params.pop("passphrase_file"))
         with_keys, keep, only_list = (ctx.params.pop(name) for name in ("all", "keep", "list"))
         loaded = load(global_options, {"backup_keep": ("--keep", keep)})
@@ -66,9 +66,9 @@ class BackupCommand(OperationCommand):
             raise Invalid("TARGET is missing", f"pass a target, or set backup.target; see `{ctx.command_path} --help`")
         if only_list:
             return _print_listing(settings, target, as_json=global_options.json)
-        if keep is not None and not names_folder(target):
+        if keep is not None and not is_folder_path(target):
             raise Invalid("--keep needs a folder or prefix", "end the target with /")
-        if not is_url(target) and not names_folder(target):
+        if not is_url(target) and not is_folder_path(target):
             if not with_keys:
                 return print_result(self._copy_database(settings, target, passphrase_file), as_json=global_options.json)
             refuse_existing(Path(target))

@@ -7,9 +7,9 @@ import click
 from msgspec import Struct
 
 from cortex import settings
-from cortex.base.system.invocation import current_folder
+from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.settings import project_detection
 
 _HIDDEN = "(set, not shown)"
@@ -37,7 +37,7 @@ def show(ctx: click.Context) -> int:
     from cortex.cli.load_settings import load
     from cortex.cli.run import print_result
 
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     loaded = load(options)
     shown = ShownSettings(settings=[_describe_setting(setting, loaded) for setting in settings.SETTINGS])
     if options.json:
@@ -58,7 +58,7 @@ def allow(ctx: click.Context) -> int:
     """Allow this repository to use the project in its .cortex.toml."""
     from cortex.cli.run import print_result
 
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     project = settings.resolve(flags=options.flags, consents=True).settings.project
     if options.json:
         return print_result(AllowedProject(project), as_json=True)
@@ -70,7 +70,7 @@ def _describe_setting(setting: settings.Setting, loaded: settings.Loaded) -> Sho
     value = getattr(loaded.settings, setting.name)
     origin = loaded.origins[setting.name]
     if value is None and setting.name == "project":
-        value = project_detection.detect(current_folder(), home=project_detection.user_home() or Path("/"))
+        value = project_detection.detect(get_current_folder(), home=project_detection.find_user_home() or Path("/"))
         origin = "found from the working directory"
     if value is None and setting.name == "node_key":
         value = loaded.settings.node_key_path
@@ -82,9 +82,9 @@ def _describe_setting(setting: settings.Setting, loaded: settings.Loaded) -> Sho
 
 def _format_table(shown: list[ShownSetting]) -> Iterator[str]:
     rows = [(s.name, terminal.one_line(_format_value(s.value)), terminal.one_line(s.origin)) for s in shown]
-    names, values = (max(terminal.cells(row[column]) for row in rows) for column in (0, 1))
+    names, values = (max(terminal.count_cells(row[column]) for row in rows) for column in (0, 1))
     for name, value, origin in rows:
-        yield f"{name:<{names}}  {value}{' ' * (values - terminal.cells(value))}  {origin}"
+        yield f"{name:<{names}}  {value}{' ' * (values - terminal.count_cells(value))}  {origin}"
 
 
 def _format_value(value: str | int | list[str] | None) -> str:

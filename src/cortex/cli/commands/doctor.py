@@ -6,9 +6,9 @@ import shlex
 import click
 from msgspec import structs
 
-from cortex.base.plurals import counted
-from cortex.base.system.invocation import current_folder
-from cortex.cli.click_classes import globals_of
+from cortex.base.plurals import format_count
+from cortex.base.system.invocation import get_current_folder
+from cortex.cli.click_classes import read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
@@ -21,7 +21,7 @@ from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
 from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
-from cortex.settings import Settings, default_project, project_detection
+from cortex.settings import Settings, get_default_project, project_detection
 
 _CLIENT_CHECKS_HELP = (
     "If you ran `cortex install` on this machine, it also starts the MCP server and the hooks as your clients do, "
@@ -39,7 +39,7 @@ class DoctorCommand(OperationCommand):
         self.params.append(click.Option(["--repair-clock"], is_flag=True, help=about))
 
     def _run(self, **options: object) -> int:
-        global_options = globals_of(click.get_current_context())
+        global_options = read_globals(click.get_current_context())
         settings = load(global_options).settings
         repairs = [_repair_clock(settings)] if options.get("repair_clock") else []
         checks = [
@@ -55,7 +55,7 @@ class DoctorCommand(OperationCommand):
 
 def _repair_clock(settings: Settings) -> Check:
     result = call_operation(settings, RepairClock())
-    done = f"started a new ledger origin and recorded {counted(result.facts, 'fact')} again"
+    done = f"started a new ledger origin and recorded {format_count(result.facts, 'fact')} again"
     return Check(name="clock repair", ok=True, found=done if result.repaired else "not needed", hint="")
 
 
@@ -85,7 +85,7 @@ def _check_private(settings: Settings) -> list[Check]:
 def _check_merge_driver() -> list[Check]:
     """Suggest upgrading an outdated git merge driver. It still works, so the check passes."""
     try:
-        scopes = [] if project_detection.user_home() is None else git_driver.find_outdated_scopes()
+        scopes = [] if project_detection.find_user_home() is None else git_driver.find_outdated_scopes()
     except CortexError as error:
         return [Check(name="merge driver", ok=True, found=f"not checked: {error.message}", hint=error.hint)]
     return [
@@ -101,11 +101,11 @@ def _check_merge_driver() -> list[Check]:
 
 def _check_renamed_project(settings: Settings) -> list[Check]:
     """Report facts that seem lost because they are stored under an earlier name of the current project."""
-    home = project_detection.user_home()
+    home = project_detection.find_user_home()
     if settings.project is not None or home is None:
         return []
-    current, location = default_project(settings, None), locate_project(settings, current_folder())
-    names = (location.name, *location.elsewhere, *project_detection.earlier_names(current_folder(), home=home))
+    current, location = get_default_project(settings, None), locate_project(settings, get_current_folder())
+    names = (location.name, *location.elsewhere, *project_detection.list_earlier_names(get_current_folder(), home=home))
     earlier_names = [name for name in names if name != current]
     try:
         facts = (
@@ -120,7 +120,7 @@ def _check_renamed_project(settings: Settings) -> list[Check]:
         return []
     join_option = " --join" if current in facts else ""
     rename_command = f"`cortex project rename {shlex.join((old, current))}{join_option}`"
-    message = f"the project is {current!r}, but its earlier name {old!r} still has {counted(facts[old], 'fact')}"
+    message = f"the project is {current!r}, but its earlier name {old!r} still has {format_count(facts[old], 'fact')}"
     return [Check(name="project", ok=True, found=message, hint=rename_command)]
 
 
@@ -128,16 +128,16 @@ def _check_clients(settings: Settings) -> list[Check]:
     """Check the clients on this machine that Cortex is installed in, and their hooks."""
     installed = (
         []
-        if project_detection.user_home() is None
-        else find_installed.find_installed(settings.home, config_paths.this_machine())
+        if project_detection.find_user_home() is None
+        else find_installed.find_installed(settings.home, config_paths.read_machine_paths())
     )
     checks = asyncio.run(self_test.check(installed))
     if errors := error_log.read_lines(settings.home):
         # The error may be old, so it does not fail the check. The self-test above finds current problems.
         message = f"last error: {errors[-1]}"
-        checks.append(Check(name="hooks", ok=True, found=message, hint=f"see {error_log.log_path(settings.home)}"))
+        checks.append(Check(name="hooks", ok=True, found=message, hint=f"see {error_log.locate_log(settings.home)}"))
     if stuck := save_queue.count_stuck_rules(settings.home):
-        message = f"{counted(stuck, 'rule')} from your prompts could not be stored yet"
+        message = f"{format_count(stuck, 'rule')} from your prompts could not be stored yet"
         checks.append(
             Check(name="rules", ok=False, found=message, hint="fix the hook errors, then run `cortex hook --waiting`")
         )

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, BinaryIO, cast
 import click
 
 from cortex.base.system.files import is_url
-from cortex.cli.click_classes import globals_of
-from cortex.cli.commands.maintenance import passphrase_option
+from cortex.cli.click_classes import read_globals
+from cortex.cli.commands.maintenance import make_passphrase_option
 from cortex.cli.operation_command import OperationCommand
 from cortex.ops.invoke import decode
 
@@ -19,7 +19,11 @@ class ExportCommand(OperationCommand):
 
     def _build_options(self) -> list[click.Parameter]:
         about = "Encrypt with the backup passphrase. An --output of s3://BUCKET/PREFIX/ is always encrypted."
-        return [*super()._build_options(), click.Option(["--encrypt"], is_flag=True, help=about), passphrase_option()]
+        return [
+            *super()._build_options(),
+            click.Option(["--encrypt"], is_flag=True, help=about),
+            make_passphrase_option(),
+        ]
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
@@ -29,4 +33,4 @@ class ExportCommand(OperationCommand):
         from cortex.cli.commands.encrypted_transfer import export_encrypted  # help and plain exports do not need it
 
         request = cast("ExportFacts", decode(self.operation, self.read(ctx)))
-        return export_encrypted(request, globals_of(ctx), passphrase_file)
+        return export_encrypted(request, read_globals(ctx), passphrase_file)

@@ -6,10 +6,10 @@ from typing import NamedTuple, cast
 import click
 from msgspec import structs
 
-from cortex.base.ids import short
-from cortex.base.plurals import counted
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
 from cortex.cli import exit_codes, terminal
-from cortex.cli.click_classes import Globals, globals_of
+from cortex.cli.click_classes import Globals, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
@@ -64,7 +64,7 @@ class RemoveCommand(OperationCommand):
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
-        global_options, yes = globals_of(ctx), ctx.params.pop("yes")
+        global_options, yes = read_globals(ctx), ctx.params.pop("yes")
         # Empty strings are passed on, so that `--agent "$UNSET"` is rejected instead of ignored.
         selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
@@ -95,8 +95,8 @@ class RemoveCommand(OperationCommand):
         settings = load(options).settings
         fact = call_operation(settings, ShowFact(id=str(data["id"])))
         text = fact.content[:SHOWN_TEXT_CHARS] + "…" * (len(fact.content) > SHOWN_TEXT_CHARS)
-        heading = f"{short(fact.id)}  {terminal.one_line(fact.project)}  {counted(fact.revision, 'revision')}"
-        terminal.say([heading, *terminal.block(text, "  | ")])
+        heading = f"{shorten_id(fact.id)}  {terminal.one_line(fact.project)}  {format_count(fact.revision, 'revision')}"
+        terminal.say([heading, *terminal.format_block(text, "  | ")])
         if not _confirm(_choose_removal(self.operation), "this fact"):
             return exit_codes.REFUSED
         return print_result(call_operation(settings, decode(self.operation, data | {"id": fact.id})), as_json=False)
@@ -107,7 +107,7 @@ class RemoveManyCommand(OperationCommand):
 
     def _run(self, **_options: object) -> int:
         ctx = click.get_current_context()
-        return _remove_many(self.operation, self.read(ctx), globals_of(ctx))
+        return _remove_many(self.operation, self.read(ctx), read_globals(ctx))
 
 
 def _remove_many(operation: Operation, data: dict[str, object], options: Globals) -> int:
@@ -117,7 +117,7 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
     code = print_result(result, as_json=options.json)
     if request.yes or not result.facts:
         return code
-    removal, count = _choose_removal(operation), counted(result.facts, "fact")
+    removal, count = _choose_removal(operation), format_count(result.facts, "fact")
     if not _can_prompt(options):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
         terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])

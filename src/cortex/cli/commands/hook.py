@@ -4,7 +4,7 @@ from typing import NoReturn
 
 import click
 
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.integrations.hooks import command
 
 
@@ -21,5 +21,5 @@ def hook(ctx: click.Context, host: str, event: str, *, code: bool) -> NoReturn:
 
     Run `cortex hook --waiting` to save the items that earlier hooks have queued.
     """
-    options = [f"--{name}={value}" for name, value in globals_of(ctx).flags.items()]
+    options = [f"--{name}={value}" for name, value in read_globals(ctx).flags.items()]
     command.run([host, event, *options, *([command.CODE] if code else [])])

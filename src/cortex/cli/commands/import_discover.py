@@ -9,8 +9,8 @@ from pathlib import Path
 from msgspec import Struct, structs
 
 from cortex.base import limits
-from cortex.base.plurals import counted
-from cortex.base.system.invocation import current_folder
+from cortex.base.plurals import format_count
+from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.commands import watch_files
@@ -61,9 +61,11 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
     `yes` skips the confirmation. If it is None, only print the preview.
     """
     settings = load(options).settings
-    naming = document_naming.naming_context(current_folder(), follow_project(settings), shared=settings.url is not None)
+    naming = document_naming.build_naming_context(
+        get_current_folder(), follow_project(settings), shared=settings.url is not None
+    )
     discovered, skipped = discovery.discover(naming)
-    stamps = watch_files.file_stamps(each.path for each in discovered)
+    stamps = watch_files.read_stamps(each.path for each in discovered)
     result = _import_discovered(settings, discovered, skipped, naming, dry_run=True, allow_secret=allow_secret)
     if yes is None:
         _print_discovery(result, as_json=options.json)
@@ -170,7 +172,7 @@ def _end_missing_documents(
     while True:
         try:
             page = call_operation(settings, ListDocuments(project=naming.project, cursor=cursor))
-            paths = discovery.vanished_documents([each.name for each in page.documents], skipped, naming)
+            paths = discovery.find_vanished_documents([each.name for each in page.documents], skipped, naming)
             request = EndDocuments(names=list(paths), project=naming.project, dry_run=dry_run, missing=True)
             ended = call_operation(settings, request).documents if paths else []
         except Forbidden:
@@ -201,9 +203,9 @@ def _format_discovery(result: Discovery) -> Iterator[str]:
         yield f"into {one_line(project)}:"
         for each in group:
             kind = "now skipped" if each.kind == "passed over now" else each.kind
-            counts = imports.counts(each.file, dry_run=dry_run)
+            counts = imports.format_counts(each.file, dry_run=dry_run)
             yield f"  {one_line(_shorten_path(each.file.path))}  {one_line(kind)}  {counts}"
-            yield from (f"  {line}" for line in imports.remarks(each.file))
+            yield from (f"  {line}" for line in imports.format_remarks(each.file))
     if result.passed_over:
         yield "skipped:"
     yield from (f"  {one_line(_shorten_path(each.path))}: {one_line(each.reason)}" for each in result.passed_over)
@@ -216,14 +218,14 @@ def _format_discovery(result: Discovery) -> Iterator[str]:
         return
     ended = sum(each.file.ended for each in result.files)
     stored = sum(each.file.stored + each.file.revised for each in result.files)
-    total = f"{counted(stored, 'fact')} {'to import' if dry_run else 'imported'}"
+    total = f"{format_count(stored, 'fact')} {'to import' if dry_run else 'imported'}"
     ended_note = f", {ended} {'to end' if dry_run else 'ended'} because their source is gone" if ended else ""
-    yield f"{total} from {counted(len(result.files), 'file')}{ended_note}"
+    yield f"{total} from {format_count(len(result.files), 'file')}{ended_note}"
 
 
 def _shorten_path(path: str) -> str:
     """Return the path relative to the working directory or the home folder, if it is inside one of them."""
-    for base, prefix in ((current_folder(), ""), (project_detection.user_home(), "~/")):
+    for base, prefix in ((get_current_folder(), ""), (project_detection.find_user_home(), "~/")):
         if base is not None and Path(path).is_relative_to(base):
             return f"{prefix}{Path(path).relative_to(base).as_posix()}"
     return path

@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING, Any, cast
 
 import click
 
-from cortex.cli.click_classes import globals_of
-from cortex.cli.commands.maintenance import passphrase_option
+from cortex.cli.click_classes import read_globals
+from cortex.cli.commands.maintenance import make_passphrase_option
 from cortex.cli.operation_command import OperationCommand
 from cortex.errors import Invalid
 from cortex.ops.invoke import decode
@@ -28,7 +28,7 @@ class ImportCommand(OperationCommand):
         return [
             *super()._build_options(),
             *(_make_flag(name, about) for name, about in _OPTIONS.items()),
-            passphrase_option(),
+            make_passphrase_option(),
         ]
 
     def _run(self, **arguments: object) -> int:
@@ -42,11 +42,11 @@ class ImportCommand(OperationCommand):
             request.check()
             if any(map(encrypted_transfer.is_encrypted_source, request.paths)):
                 watch = "--watch" in flags
-                return encrypted_transfer.import_encrypted(request, globals_of(ctx), passphrase_file, watch=watch)
+                return encrypted_transfer.import_encrypted(request, read_globals(ctx), passphrase_file, watch=watch)
             if not request.dry_run and not import_folders.confirm_plan(request.paths, ask="--yes" not in flags):
                 return 1
             if "--watch" in flags:
-                return import_folders.watch_paths(request, globals_of(ctx))
+                return import_folders.watch_paths(request, read_globals(ctx))
             return super()._run(**arguments)
         options = {name for name, value in ctx.params.items() if value}
         if options - {"dry_run", "allow_secret"}:
@@ -54,7 +54,7 @@ class ImportCommand(OperationCommand):
         from cortex.cli.commands.import_discover import discover  # only --discover needs it
 
         yes = None if "dry_run" in options else "--yes" in flags
-        return discover(globals_of(ctx), yes=yes, watch="--watch" in flags, allow_secret="allow_secret" in options)
+        return discover(read_globals(ctx), yes=yes, watch="--watch" in flags, allow_secret="allow_secret" in options)
 
 
 def _make_flag(name: str, about: str) -> click.Option:

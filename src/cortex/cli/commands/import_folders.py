@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.commands import watch_files
@@ -28,16 +28,16 @@ IMPORT_PLAN_BYTES = 20 << 20
 def confirm_plan(paths: Sequence[str], *, ask: bool) -> bool:
     """Print the size of a large import and return whether to continue. Ask only at a terminal."""
     listings = {path: FolderListing(Path(path)) for path in filter(os.path.isdir, paths)}
-    stamps = watch_files.file_stamps(file for listing in listings.values() for file in listing.files)
+    stamps = watch_files.read_stamps(file for listing in listings.values() for file in listing.files)
     size = sum(stamp.size for stamp in stamps.values() if stamp)
     if len(stamps) <= IMPORT_PLAN_FILES and size <= IMPORT_PLAN_BYTES:
         return True
     skipped = [each for listing in listings.values() for each in listing.passed_over]
-    plan = f"plan: read {counted(len(stamps), 'file')} ({size / 1e6:.1f} MB) in {', '.join(listings)}"
+    plan = f"plan: read {format_count(len(stamps), 'file')} ({size / 1e6:.1f} MB) in {', '.join(listings)}"
     terminal.note([terminal.one_line(f"{plan}, skip {len(skipped)}; pass --dry-run for a preview")])
     if not ask or not terminal.is_interactive():
         return True
-    terminal.note(imports.passed_over(skipped))
+    terminal.note(imports.format_skipped_files(skipped))
     if terminal.confirm("Import these files?"):
         return True
     terminal.note(["nothing was imported"])
@@ -72,7 +72,7 @@ def watch_paths(request: ImportFiles, options: Globals) -> int:
         if changed_files:
             print_result(sum_reports(report.project, changed_files, [], dry_run=False), as_json=options.json)
 
-    stamps = watch_files.file_stamps(list_files())
+    stamps = watch_files.read_stamps(list_files())
     code = print_result(call_operation(settings, request), as_json=options.json)
     if not all(os.access(path, os.F_OK) for path in request.paths):
         return code

@@ -10,9 +10,9 @@ from msgspec import structs
 
 from cortex import settings
 from cortex.app import App, open_app
-from cortex.base.system.invocation import current_folder
+from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
 from cortex.cli.commands.install_plan import Choices, Plan, describe_plan, make_plan
 from cortex.cli.commands.install_results import (
@@ -34,7 +34,7 @@ from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileChange
 from cortex.memory.activity import keeping
-from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.installed import list_installed
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.project_location import locate_project
@@ -99,7 +99,7 @@ def install(
     --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, allows tools or
     follows memory folders. Installing again preserves your earlier choices.
     """
-    options, choices = globals_of(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
+    options, choices = read_globals(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
     loaded = load(options)
     home = loaded.settings.home
     _check_choices(choices, loaded.settings)
@@ -165,7 +165,9 @@ def _install_driver(config: Path | None, loaded: Loaded, *, dry_run: bool) -> li
 
 def _find_hosts(scope: config_paths.Scope) -> list[ClientProgram]:
     hosts = [
-        host for host in find_clients(config_paths.this_machine()) if scope == "user" or host.servers.files.project
+        host
+        for host in find_clients(config_paths.read_machine_paths())
+        if scope == "user" or host.servers.files.project
     ]
     if not hosts:
         raise NotFound(
@@ -232,20 +234,20 @@ def _set_recording(plan: Plan, choices: Choices) -> None:
     """Turn the activity record of a client on, or turn it off and clear it."""
     client_settings, host = plan.settings, plan.host
     record = ActivityRecord.locate(client_settings)
-    project = locate_project(client_settings, current_folder()).name if plan.scope == "project" else None
+    project = locate_project(client_settings, get_current_folder()).name if plan.scope == "project" else None
     # With a server, all clients may use the same agent name.
     names = (
-        {host.name, name_client(client_settings.agent)}
+        {host.name, identify_client(client_settings.agent)}
         if client_settings.url is not None and client_settings.agent
         else {host.name}
     )
     if choices.no_keep or (plan.hooks and not plan.launch.keep):
-        keeping.stop_keeping(record, names, project)
+        keeping.stop_recording(record, names, project)
     elif project is None and choices.hooks is None and not record.has_mark("off", host.name):
         pass  # a --no-keep for a single project stays in force
     # If a client has no hooks, the "off" mark is the only record of an earlier --no-keep.
     elif host.hooks is not None or choices.hooks is not None or host.name not in list_installed(client_settings):
-        keeping.resume_keeping(record, names, project)
+        keeping.resume_recording(record, names, project)
 
 
 @click.command(cls=CommandLine)
@@ -264,7 +266,7 @@ def uninstall(
     Restores each configuration file. If a file has changed since the install, only Cortex's entries are removed.
     Cortex's background processes are stopped, and your facts are not deleted.
     """
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     settings = load(options).settings
     home = settings.home
     hosts, files = dict[str, None](), list[ChangedFile]()
@@ -298,12 +300,12 @@ def _plan_uninstall(
 
     If the user named the clients, raise the first such error instead.
     """
-    machine, launch = config_paths.this_machine(), LaunchCommand((sys.executable,), "")
+    machine, launch = config_paths.read_machine_paths(), LaunchCommand((sys.executable,), "")
     changes: dict[Path, tuple[ClientProgram, FileChange]] = {}
     damaged: list[CortexError] = []
     remaining_clients = clients.BY_NAME.keys() - set(client or clients.BY_NAME)
     for host in [clients.BY_NAME[name] for name in client] or clients.HOSTS:
-        for edit in installation.uninstall_edits(host, scope, machine, home, launch, remaining_clients):
+        for edit in installation.list_uninstall_edits(host, scope, machine, home, launch, remaining_clients):
             target = project_detection.resolve_path(edit.path)
             try:
                 changes.setdefault(target, (host, reversible_edit.remove_part(home, edit)))
@@ -351,7 +353,7 @@ def _write_change(home: Path, change: FileChange, scope: config_paths.Scope) -> 
         return ChangedFile(path=path, done="as it should be")
     if change.after == change.before:
         return ChangedFile(path=path, done="removed" if change.after is None else "taken out of")
-    backup = None if change.before is None else str(file_backup.copy_path(home, change.path))
+    backup = None if change.before is None else str(file_backup.locate_copy(home, change.path))
     return ChangedFile(path=path, done="wrote" if change.found is None else "added to", backup=backup)
 
 

@@ -61,8 +61,8 @@ class Plan(NamedTuple):
 
 def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str, str], choices: Choices) -> Plan:
     """Combine the choices and the setting overrides with those of an earlier install."""
-    machine = config_paths.this_machine()
-    before = installation.installed_state(host, scope, machine, home)
+    machine = config_paths.read_machine_paths()
+    before = installation.read_installed_state(host, scope, machine, home)
     if choices.follow_memory and before.hooked and not (before.keeps or choices.hooks):
         raise Invalid(
             f"cannot follow memory folders: the hooks of {host.title} were installed with --no-keep",
@@ -75,14 +75,14 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
     follow = keep and (before.follows if choices.follow_memory is None else choices.follow_memory)
     flags = before.given | overrides
     client_settings = settings.load(flags=flags)
-    agent = (client_settings.agent if client_settings.url is not None else None) or clients.agent_name(host.name)
+    agent = (client_settings.agent if client_settings.url is not None else None) or clients.get_agent_name(host.name)
     command = launcher.find_command(home)
     launch = LaunchCommand(command, agent, flags, before.strange, keep, code, client_settings.mcp_tools, follow)
     grant = Grant(tool_permissions.list_granted(host, scope, machine, home), withdraw=choices.allow_tools is False)
     access = _predict_access(host, scope, machine, client_settings, launch, grant)
     if choices.allow_tools and host.approvals is not None:
         grant = grant._replace(adding=access.list_tools(None))
-    edits = installation.install_edits(
+    edits = installation.list_install_edits(
         host,
         scope,
         machine,
@@ -106,15 +106,15 @@ def _predict_access(
     """Return the tool permissions that will apply after writing the server's entry and removing withdrawn grants."""
     texts: dict[Path, str] = {}
     if grant.withdraw and host.approvals is not None:
-        for path in config_paths.all_files(host.approvals.files, scope, machine):
+        for path in config_paths.list_files(host.approvals.files, scope, machine):
             with suppress(CortexError):
-                edit = tool_permissions.permissions_edit(host, path, grant)
-                texts[path] = edit.take(reversible_edit.text_of(path) or "", "")
+                edit = tool_permissions.build_permissions_edit(host, path, grant)
+                texts[path] = edit.take(reversible_edit.read_text(path) or "", "")
     # If the client has no files in this scope, `install_edits` reports the error.
-    path, *_ = [*config_paths.files_to_write(host.servers.files, scope, machine), Path()]
-    edit = mcp_entry.server_edit(host, path, launch)
+    path, *_ = [*config_paths.choose_files_to_write(host.servers.files, scope, machine), Path()]
+    edit = mcp_entry.build_server_edit(host, path, launch)
     try:
-        texts[path] = edit.put(texts[path] if path in texts else reversible_edit.text_of(path) or "")
+        texts[path] = edit.put(texts[path] if path in texts else reversible_edit.read_text(path) or "")
     except CortexError:  # the write reports this error, and --dry-run still shows what to add by hand
         texts[path] = edit.put("")
     return tool_access.read_access(host, scope, machine, client_settings, texts[path], texts)

@@ -91,7 +91,7 @@ def format_plan(plans: Mapping[str, list[PlanItem]]) -> list[str]:
     for client, items in sorted(plans.items(), key=lambda each: -len(each[1])):
         for item in items:
             topics.setdefault(item.topic, {}).setdefault(item.text, []).append(_name_client(client))
-    width = max(_PLAN_COLUMNS_MIN, min(terminal.screen().width or _PLAN_COLUMNS_MAX, _PLAN_COLUMNS_MAX))
+    width = max(_PLAN_COLUMNS_MIN, min(terminal.detect_screen().width or _PLAN_COLUMNS_MAX, _PLAN_COLUMNS_MAX))
     wrapper = textwrap.TextWrapper(width, "- ", "  ", break_long_words=False, break_on_hyphens=False)
     lines: list[str] = []
     for topic, texts in topics.items():
@@ -130,7 +130,7 @@ def _describe_file(file: ChangedFile) -> Iterator[str]:
     path = terminal.one_line(file.path)
     if file.text is not None:
         yield f"{path}:"
-        yield from terminal.block(file.text, "")
+        yield from terminal.format_block(file.text, "")
         return
     backup = "" if file.backup is None else f"  (backup: {terminal.one_line(file.backup)})"
     yield f"{_ACTION_LABELS.get(file.done, file.done)}  {path}{backup}"

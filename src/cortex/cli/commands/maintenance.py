@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, BinaryIO
 import click
 
 from cortex.base import limits
-from cortex.base.plurals import counted
-from cortex.base.system.files import is_url, names_folder
+from cortex.base.plurals import format_count
+from cortex.base.system.files import is_folder_path, is_url
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.terminal import one_line
 from cortex.errors import Invalid
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from cortex.settings import Settings
 
 
-def passphrase_option() -> click.Option:
+def make_passphrase_option() -> click.Option:
     about = (
         "Read the passphrase from the first line of this file (`-` for standard input). Or set "
         "CORTEX_BACKUP_PASSPHRASE."
@@ -47,7 +47,7 @@ def read_passphrase(settings: Settings, file: BinaryIO | None, *, confirm: bool)
     return str(click.prompt("Backup passphrase", hide_input=True, confirmation_prompt=confirm, err=True))
 
 
-@click.command(cls=CommandLine, params=[passphrase_option()])
+@click.command(cls=CommandLine, params=[make_passphrase_option()])
 @click.argument("source", metavar="FROM", type=click.Path())
 @click.option("--workspace", metavar="NAME", help="Restore only this code memory workspace.")
 @click.option("--restore-forgotten", is_flag=True, help="Also restore facts forgotten or retracted since the backup.")
@@ -70,9 +70,9 @@ def restore(
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
 
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     settings = load(options, file=True).settings
-    is_encrypted = is_url(source) or names_folder(source) or is_archive(Path(source))
+    is_encrypted = is_url(source) or is_folder_path(source) or is_archive(Path(source))
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
         if workspace is not None:
@@ -103,7 +103,7 @@ def _format_restored(restored: Restored) -> Iterator[str]:
     excluded += ["carried_over", "carried_over_more", "dropped", "warnings", "workspace_notes", "private"]
     optional = ("files", "workspaces", "workspace_errors", "note", "votes_note")
     excluded += [name for name in optional if not getattr(restored, name)]
-    yield from plain.part(restored, excluded)
+    yield from plain.render_fields_except(restored, excluded)
     yield from (f"saved a replaced file as {one_line(path)}" for path in restored.files_before)
     yield from (f"setting {one_line(change)}" for change in restored.settings_changed)
     yield from map(one_line, restored.workspace_notes)
@@ -131,10 +131,10 @@ def _format_restored(restored: Restored) -> Iterator[str]:
 def _format_carried_over(restored: Restored) -> Iterator[str]:
     if dropped := restored.dropped:
         counts = {"newer fact": dropped.facts, "newer revision": dropped.revisions, "newer API key": dropped.api_keys}
-        if parts := [counted(count, noun) for noun, count in counts.items() if count]:
+        if parts := [format_count(count, noun) for noun, count in counts.items() if count]:
             yield f"dropped {', '.join(parts)}; the replaced database is saved as {one_line(restored.before or '')}"
         if dropped.unsynced_facts:
-            yield f"{counted(dropped.unsynced_facts, 'dropped fact')} never reached the hub (unsynced)"
+            yield f"{format_count(dropped.unsynced_facts, 'dropped fact')} never reached the hub (unsynced)"
     if restored.carried_over:
         yield ""
         yield "carried over from the replaced database:"
@@ -153,7 +153,7 @@ def _format_forgotten(restored: Restored) -> Iterator[str]:
     are, them = ("is", "it") if is_single else ("are", "each")
     yield ""
     yield (
-        f"{counted(restored.forgotten, 'forgotten fact')} {are} back after the restore; run `cortex forget ID` to "
+        f"{format_count(restored.forgotten, 'forgotten fact')} {are} back after the restore; run `cortex forget ID` to "
         f"erase {them} again:"
     )
     yield from (f"  {one_line(fact)}" for fact in restored.forgotten_ids)
@@ -176,13 +176,13 @@ def migrate(ctx: click.Context) -> int:
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
 
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     with show_progress() as progress:
         migrated = maintenance.migrate_file(load(options, file=True).settings, progress)
     if options.json:
         return print_result(migrated, as_json=True)
     if migrated.imported is None:
-        terminal.say(plain.part(migrated, ["imported", "only_in_backup"]))
+        terminal.say(plain.render_fields_except(migrated, ["imported", "only_in_backup"]))
         return 0
     print_result(migrated.imported, as_json=False)
     lines = [f"migrated {migrated.path}; the CORTEX 4 database is saved as {migrated.backup}"]

@@ -2,7 +2,7 @@
 
 import click
 
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 
 # The URL scheme and path of each network transport.
@@ -39,12 +39,12 @@ def start(
         "edge_mode": ("--edge-mode", "on" if edge_mode else None),
     }
     is_stdio = transport == "stdio"
-    settings = load(globals_of(ctx), options, file=not is_stdio).settings
+    settings = load(read_globals(ctx), options, file=not is_stdio).settings
     if is_stdio:
         if settings.url is not None and settings.key is None:
-            from cortex.client.headers import missing_key_error
+            from cortex.client.headers import make_missing_key_error
 
-            raise missing_key_error(settings.url)
+            raise make_missing_key_error(settings.url)
         from cortex.mcp.transports.stdio import run
 
         return run(settings)

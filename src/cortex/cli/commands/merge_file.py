@@ -9,7 +9,7 @@ import msgspec
 
 from cortex.base.system.files import replace_file
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.code.merge.lock_files import advise_on_lock_file
 from cortex.code.merge.resolution import MarkerStyle, render_markers, resolve_all
 from cortex.code.merge.results import FileMerge, MergeConflict, MergeMethod, MergeWarning, Side
@@ -90,7 +90,7 @@ def merge_files(
     content = render_markers(merge, MarkerStyle(*labels, size=marker_size, shows_base=shows_base))
     if not prints:
         _write_file(files[0], content)
-    if globals_of(ctx).json:
+    if read_globals(ctx).json:
         _print_json(merge, path, content if prints else None)
     else:
         terminal.note([] if quiet else _describe_merge(merge, path))
@@ -174,7 +174,7 @@ def _describe_merge(merge: FileMerge, path: str) -> Iterator[str]:
         yield terminal.one_line(f"{path}:{conflict.ours_lines.start}: conflict{unit}: {conflict.reason}")
         if conflict.proposal is not None:
             yield "  suggested resolution with both edits:"
-            yield from terminal.block(conflict.proposal.removesuffix("\n"), "  | ")
+            yield from terminal.format_block(conflict.proposal.removesuffix("\n"), "  | ")
     if len(merge.conflicts) > _CONFLICTS_SHOWN_MAX:
         yield terminal.one_line(f"{path}: {len(merge.conflicts)} conflicts in total")
     for warning in merge.warnings:

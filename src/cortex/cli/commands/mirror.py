@@ -8,7 +8,7 @@ import click
 import msgspec
 
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
@@ -62,7 +62,7 @@ def status(ctx: click.Context) -> int:
     from cortex.backup.mirror.status import read_status
 
     Database.open(settings.db, create=False).close()  # validates the database, and migrates it if it is old
-    return print_result(read_status(settings), as_json=globals_of(ctx).json)
+    return print_result(read_status(settings), as_json=read_globals(ctx).json)
 
 
 @click.command(cls=CommandLine)
@@ -96,13 +96,13 @@ def _sync_once(ctx: click.Context, *, rebuild: bool) -> int:
         with open_deriver(settings, progress) as derive:
             derive()
         result = sync_mirror(settings, progress, rebuild=rebuild)
-    return print_result(result, as_json=globals_of(ctx).json)
+    return print_result(result, as_json=read_globals(ctx).json)
 
 
 def _load_settings(ctx: click.Context) -> Settings:
     from cortex.backup.mirror.requirements import require_mirror
 
-    settings = load(globals_of(ctx), file=True).settings
+    settings = load(read_globals(ctx), file=True).settings
     require_mirror(settings)
     return settings
 

@@ -21,11 +21,11 @@ from msgspec import Struct, structs
 from cortex import settings as settings_module
 from cortex import verify as offline
 from cortex.app import App, open_app
-from cortex.base.ids import short
-from cortex.base.plurals import counted
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
 from cortex.base.system.python_command import build_python_command
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
@@ -104,7 +104,7 @@ def quickstart(ctx: click.Context, document: Path | None) -> int:
     Your own memory is not changed. The model for semantic search is downloaded first if that takes less than a minute,
     and is saved for later use. Without the model, the quickstart uses full-text search.
     """
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     user_settings = load(options).settings
     with tempfile.TemporaryDirectory(prefix="cortex-quickstart-") as folder:
         settings = _build_settings(Path(folder), user_settings)
@@ -166,7 +166,7 @@ class _Story:
         """Download the local model if it is needed. Return the embedder's name, or None if there is no embedder."""
         try:
             if self._settings.embedder_kind == "local":
-                if choose.why_unavailable(self._settings) is not None:
+                if choose.explain_unavailable(self._settings) is not None:
                     self._print("Downloading the model for semantic search. This takes at most a minute.")
                 with show_progress() as progress:
                     context = replace(self._app.context, progress=progress)
@@ -178,7 +178,7 @@ class _Story:
             self._print("Semantic search is not available, so this run uses full-text search only.")
             self._print(f"Reason: {problem}")
             return None
-        return choose.embedder_name(self._settings)
+        return choose.get_embedder_name(self._settings)
 
     async def _store_facts(self) -> None:
         self._print_step("1. Claude stores what it learns about the project.")
@@ -191,7 +191,7 @@ class _Story:
         decision = await self._store(StoreFact(content=_NEW_DECISION, type="decision", key=_FACT_KEY))
         if decision.replaces is None:
             raise Corrupt("the new fact did not replace the old one", _BUG_HINT)
-        self._print(f"   This replaces {short(decision.replaces.id)}, which stays in the history.")
+        self._print(f"   This replaces {shorten_id(decision.replaces.id)}, which stays in the history.")
         return decision
 
     async def _find_decision(self, decision: Fact) -> tuple[Hit, float]:
@@ -209,7 +209,7 @@ class _Story:
             raise Corrupt(f"the new ledger failed verification: {report.findings}", _BUG_HINT)
         self._print(f"   All {report.entries} ledger entries are intact.")
         await self._check_proof(decision)
-        self._print(f"   A standalone verifier accepts the proof that {short(decision.id)} was recorded.")
+        self._print(f"   A standalone verifier accepts the proof that {shorten_id(decision.id)} was recorded.")
         return report.entries
 
     async def _check_proof(self, fact: Fact) -> None:
@@ -244,7 +244,7 @@ class _Story:
         if report.error or not report.stored:
             reason = report.error or "it contains no facts"
             raise Invalid(f"cannot import {document}: {reason}", "pass a Markdown or text file")
-        self._print_step(f"6. Cortex imports {counted(report.stored, 'fact')} from {document}.")
+        self._print_step(f"6. Cortex imports {format_count(report.stored, 'fact')} from {document}.")
         query = _choose_query((await self._app.call(ListFacts(project=_DOCUMENT_PROJECT, limit=1000))).facts)
         self._print(f'   A search for "{query}" finds:')
         hit, search_ms = await self._search(query, _DOCUMENT_PROJECT)
@@ -284,7 +284,7 @@ class _Story:
         self._print(heading)
 
     def _print_fact(self, fact_id: str, text: str) -> None:
-        self._print(f"     {short(fact_id)}  {textwrap.shorten(text, _SNIPPET_CHARS, placeholder='…')}")
+        self._print(f"     {shorten_id(fact_id)}  {textwrap.shorten(text, _SNIPPET_CHARS, placeholder='…')}")
 
     def _print(self, line: str) -> None:
         if not self._is_quiet:

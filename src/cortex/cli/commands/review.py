@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 import click
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.errors import Conflict, Invalid
 
@@ -58,7 +58,7 @@ def review(
     from cortex.ops.invoke import decode
     from cortex.ops.review import deciding, listing, undoing
 
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     selection = {name: value for name, value in rest.items() if value is not False and value not in (None, ())}
     _check_options(items, action, selection, has_text=text is not None, undo=undo)
     settings = load(options).settings
@@ -115,7 +115,7 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
         page = structs.replace(request, limit=REVIEW_ITEMS_MAX, offset=len(pages) * REVIEW_ITEMS_MAX)
         queue = call_operation(settings, page)
         pages.append([item.id for item in queue.items])
-    count = counted(sum(map(len, pages)), "item")
+    count = format_count(sum(map(len, pages)), "item")
     if pages[0] and not yes and not (terminal.is_interactive() and terminal.confirm(f"Apply `{action}` to {count}?")):
         raise Conflict(f"nothing was decided: this would apply `{action}` to {count}", "pass --yes to confirm")
     decisions = (decode(deciding.decide, {"items": ids, "action": action}) for ids in pages if ids)

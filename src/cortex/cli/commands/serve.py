@@ -4,7 +4,7 @@ import gc
 
 import click
 
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 
 
@@ -34,6 +34,6 @@ def serve(
         "mcp_listen": ("--mcp-port", None if mcp_port is None else "on"),
         "edge_mode": ("--edge-mode", "on" if edge_mode else None),
     }
-    settings = load(globals_of(ctx), options).settings
+    settings = load(read_globals(ctx), options).settings
     run(settings, lambda url: terminal.say([url]), note=lambda text: terminal.note([text]), http2=http2)
     return 0

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from cortex.base import resident
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.code.worker.launch import stop_workers
 from cortex.errors import TimedOut, Unavailable
@@ -36,7 +36,7 @@ def stop(ctx: click.Context) -> None:
     These are the resident process and the code worker. No data is lost, and the next command or hook that needs one of
     them starts it again.
     """
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     stopped = stop_background(load(options).settings)
     if options.json:
         terminal.say_json(msgspec.json.encode(stopped).decode())

@@ -9,7 +9,7 @@ import msgspec
 
 from cortex.base.system import socket_owner
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 
 
@@ -24,7 +24,7 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
 
     With --url, this opens that server's dashboard, which asks for an API key.
     """
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     settings = load(options).settings
 
     def print_link(link: str, note: str) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli import terminal
 from cortex.errors import CortexError
 
@@ -27,7 +27,7 @@ ListFiles = Callable[[], Iterable[Path]]
 ImportChanged = Callable[[Collection[Path]], None]
 
 
-def file_stamps(paths: Iterable[Path]) -> dict[Path, FileStamp | None]:
+def read_stamps(paths: Iterable[Path]) -> dict[Path, FileStamp | None]:
     """Return the current stamp of each file, or None for a missing file."""
     return {path: _read_stamp(path) for path in paths}
 
@@ -40,7 +40,9 @@ def watch(imported: Mapping[Path, FileStamp | None], list_files: ListFiles, impo
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     file_count = sum(stamp is not None for stamp in imported.values())
     try:
-        terminal.note([f"watching {counted(file_count, 'file')} for changes, and for new files; press Ctrl-C to stop"])
+        terminal.note(
+            [f"watching {format_count(file_count, 'file')} for changes, and for new files; press Ctrl-C to stop"]
+        )
         _poll(dict(imported), list_files, import_changed)
     except KeyboardInterrupt:
         terminal.note(["stopped watching"])
@@ -56,7 +58,7 @@ def _poll(imported: dict[Path, FileStamp | None], list_files: ListFiles, import_
                 imported = dict.fromkeys(list_files()) | {path: stamp for path, stamp in imported.items() if stamp}
                 next_listing = time.monotonic() + _PAUSE_PER_WORK * (time.thread_time() - started)
                 started = time.thread_time()
-            now = file_stamps(imported)
+            now = read_stamps(imported)
             pause = _PAUSE_PER_WORK * (time.thread_time() - started)
             # Wait until a file is unchanged between two polls, because it may still be being written.
             changed = {path: stamp for path, stamp in now.items() if imported[path] != stamp == before.get(path)}

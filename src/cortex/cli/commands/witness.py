@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 
 _PORT = 8485
@@ -46,7 +46,7 @@ def serve(ctx: click.Context, host: str, port: int, state: Path | None, logs: Pa
     from cortex.cli import terminal
     from cortex.server import witness
 
-    options = globals_of(ctx)
+    options = read_globals(ctx)
     home = load(options).settings.home
     state_path = state or home / "witness.db"
     private_files.make_folder(state_path.parent)

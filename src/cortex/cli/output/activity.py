@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 
 from cortex.base import times
-from cortex.base.ids import short
-from cortex.base.plurals import counted
-from cortex.cli.output.plain import details
-from cortex.cli.terminal import Screen, cells, one_line, wrap
-from cortex.memory.recall.fact_lines import age
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.cli.output.plain import format_pairs
+from cortex.cli.terminal import Screen, count_cells, one_line, wrap
+from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.activity.labels import describe_event, describe_state
 from cortex.ops.activity.model import Activity, ActivityEvent, ActivityTotal, AgentSession, ClientActivity, ToldFact
 
@@ -24,7 +24,7 @@ def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
         yield f"That client has no sessions. Clients with sessions: {one_line(', '.join(activity.other_clients))}."
     elif not activity.sessions:
         yield "No agent sessions are recorded."
-        yield from details(list_client_rows(activity.clients, screen))
+        yield from format_pairs(list_client_rows(activity.clients, screen))
     elif activity.sessions[0].events:
         for number, session in enumerate(activity.sessions):
             yield from [""] if number else []
@@ -49,27 +49,29 @@ def list_client_rows(clients: Sequence[ClientActivity], screen: Screen) -> Itera
 
 def _describe_client(client: ClientActivity, screen: Screen) -> str:
     parts = ["installed"] if client.installed else []
-    parts.append(f"last used {age(client.last_used_at, screen.now)} ago" if client.last_used_at else "no use recorded")
+    parts.append(
+        f"last used {format_age(client.last_used_at, screen.now)} ago" if client.last_used_at else "no use recorded"
+    )
     parts += [] if client.keeps_sessions else ["sessions not recorded"]
     return f"{client.name}: {', '.join(parts)}"
 
 
 def _render_table(sessions: Sequence[AgentSession], screen: Screen) -> Iterator[str]:
     rows = [_HEADINGS, *(_list_cells(session, screen) for session in sessions)]
-    widths = [max(map(cells, column)) for column in zip(*rows, strict=True)]
+    widths = [max(map(count_cells, column)) for column in zip(*rows, strict=True)]
     for row in rows:
-        padded = [(cell, " " * (width - cells(cell))) for cell, width in zip(row, widths, strict=True)]
+        padded = [(cell, " " * (width - count_cells(cell))) for cell, width in zip(row, widths, strict=True)]
         yield "  ".join(cell + pad if at < _TEXT_COLUMNS else pad + cell for at, (cell, pad) in enumerate(padded))
 
 
 def _list_cells(session: AgentSession, screen: Screen) -> tuple[str, ...]:
     counts = [total.facts for total in (session.briefing, session.prompts, session.tools, session.changes)]
-    names = (session.id, session.client, session.project, age(session.last_at, screen.now))
+    names = (session.id, session.client, session.project, format_age(session.last_at, screen.now))
     return (*map(one_line, names), *(f"{count:,}" for count in (*counts, session.tokens)))
 
 
 def _render_session(session: AgentSession, screen: Screen) -> Iterator[str]:
-    yield from details(
+    yield from format_pairs(
         [
             ("session", session.id),
             ("agent", session.agent),
@@ -77,24 +79,24 @@ def _render_session(session: AgentSession, screen: Screen) -> Iterator[str]:
             ("time", f"{_format_time(session.started_at)} to {_format_time(session.last_at)}"),
             ("briefing", _describe_total(session.briefing)),
             ("added by hooks", _describe_total(session.prompts)),
-            ("from tools", f"{_describe_total(session.tools)}, in {counted(session.tools.events, 'call')}"),
+            ("from tools", f"{_describe_total(session.tools)}, in {format_count(session.tools.events, 'call')}"),
             ("stored or changed", _describe_total(session.changes)),
-            ("total sent", counted(session.tokens, "token")),
+            ("total sent", format_count(session.tokens, "token")),
         ]
     )
     for number, event in enumerate(session.events):
         yield ""
         yield from _render_event(event, screen)
         if number == 0 and session.omitted_events:
-            yield from ("", f"({counted(session.omitted_events, 'event')} not shown)")
+            yield from ("", f"({format_count(session.omitted_events, 'event')} not shown)")
 
 
 def _describe_total(total: ActivityTotal) -> str:
-    return f"{counted(total.facts, 'fact')}, {counted(total.tokens, 'token')}"
+    return f"{format_count(total.facts, 'fact')}, {format_count(total.tokens, 'token')}"
 
 
 def _render_event(event: ActivityEvent, screen: Screen) -> Iterator[str]:
-    size = f"  ({counted(event.tokens, 'token')})" if event.tokens else ""
+    size = f"  ({format_count(event.tokens, 'token')})" if event.tokens else ""
     yield screen.line([(f"{_format_time(event.at)}  ", False), (one_line(describe_event(event)), True), (size, False)])
     for sign, facts in (("+", event.changed), (" ", event.shown)):
         for fact in facts:
@@ -105,8 +107,8 @@ def _render_event(event: ActivityEvent, screen: Screen) -> Iterator[str]:
 def _describe_fact(fact: ToldFact) -> str:
     marks = [*(["private"] if fact.private else []), *filter(None, [describe_state(fact)])]
     if fact.replaced_by:
-        marks[-1] += f" by {short(fact.replaced_by)}"
-    return f"{short(fact.id)}  {one_line(fact.type)}  {''.join(f'[{mark}] ' for mark in marks)}{one_line(fact.content)}"
+        marks[-1] += f" by {shorten_id(fact.replaced_by)}"
+    return f"{shorten_id(fact.id)}  {one_line(fact.type)}  {''.join(f'[{mark}] ' for mark in marks)}{one_line(fact.content)}"
 
 
 def _format_time(at: str) -> str:

@@ -6,7 +6,7 @@ from cortex.cli.terminal import Screen, one_line
 from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
 
 
-def created(key: NewApiKey, screen: Screen) -> Iterator[str]:
+def render_new_key(key: NewApiKey, screen: Screen) -> Iterator[str]:
     """Put the secret on its own line, so that it is easy to copy."""
     yield key.secret
     yield f"  {_format_key(key)}"
@@ -14,14 +14,14 @@ def created(key: NewApiKey, screen: Screen) -> Iterator[str]:
     yield from _format_confirmations(key)
 
 
-def listed(result: ApiKeys, screen: Screen) -> Iterator[str]:
+def render_keys(result: ApiKeys, screen: Screen) -> Iterator[str]:
     for key in result.keys:
         yield _format_key(key)
     if not result.keys:
         yield "No API keys. To create one, run `cortex key create --name NAME`."
 
 
-def revoked(key: ApiKey, screen: Screen) -> Iterator[str]:
+def render_revoked_key(key: ApiKey, screen: Screen) -> Iterator[str]:
     yield _format_key(key)
     yield from _format_confirmations(key)
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, one_line
 from cortex.ops.node_state.cluster import ClusterNode, ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 
@@ -13,11 +13,11 @@ def render_status(status: ClusterStatus, screen: Screen) -> Iterator[str]:
     yield one_line(f"{status.state.replace('_', ' ')}: {status.summary}")
     if status.cluster is not None:
         leader = f", leader {status.leader}" if status.leader else ""
-        entries = counted(status.vote_entries, "entry", "entries")
+        entries = format_count(status.vote_entries, "entry", "entries")
         yield one_line(f"cluster {status.cluster} as seen by {status.node}{leader}, {entries} in the votes log")
         yield from _render_table(status.members)
     if status.conflicts:
-        yield f"{counted(status.conflicts, 'open conflict')}: see `cortex cluster conflicts`"
+        yield f"{format_count(status.conflicts, 'open conflict')}: see `cortex cluster conflicts`"
     yield from (f"warning: {one_line(warning)}" for warning in status.warnings)
 
 
@@ -28,7 +28,7 @@ def render_nodes(result: ClusterNodes, screen: Screen) -> Iterator[str]:
 def render_token(issued: JoinToken, screen: Screen) -> Iterator[str]:
     """Put the token on its own line, so that it is easy to copy."""
     yield one_line(issued.token)
-    yield f"  admits {counted(issued.uses, 'node')} until {one_line(issued.expires_at[:19])}Z:"
+    yield f"  admits {format_count(issued.uses, 'node')} until {one_line(issued.expires_at[:19])}Z:"
     yield "    cortex cluster join --node-id NAME --peers HOST:PORT --token …"
     yield from (f"  {one_line(note)}" for note in issued.notes)
 

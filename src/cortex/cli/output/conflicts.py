@@ -3,8 +3,8 @@
 import json
 from collections.abc import Iterator
 
-from cortex.base.ids import short
-from cortex.base.plurals import counted
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.anchors.stored import summarize_records
 from cortex.ops.cluster.check import ClusterCheck, PeerCheck
@@ -15,13 +15,13 @@ from cortex.ops.cluster.rejoin import Rejoined
 def render_conflicts(page: ConflictList, screen: Screen) -> Iterator[str]:
     for conflict in page.conflicts:
         settled = f"  resolved at {conflict.settled_at}" if conflict.settled_at else ""
-        yield f"{short(conflict.fact_id)}  {one_line(conflict.project)}{settled}"
+        yield f"{shorten_id(conflict.fact_id)}  {one_line(conflict.project)}{settled}"
         yield from _render_side("kept ", conflict.kept)
         yield from _render_side("other", conflict.other)
     if page.next:
         yield f"more with --cursor {page.next}"
     if page.open:
-        yield f"{counted(page.open, 'open conflict')}; resolve one with `cortex cluster settle ID --keep kept|other`"
+        yield f"{format_count(page.open, 'open conflict')}; resolve one with `cortex cluster settle ID --keep kept|other`"
     else:
         yield "no open conflicts"
 
@@ -35,8 +35,8 @@ def _render_side(label: str, side: ConflictSide) -> Iterator[str]:
 
 def render_settled(result: SettledConflict, screen: Screen) -> Iterator[str]:
     fact = result.fact
-    yield f"{short(fact.id)}  {'(retracted) ' if fact.retired_at else ''}{one_line(fact.content)}"
-    yield f"resolved {counted(result.settled, 'conflict')}"
+    yield f"{shorten_id(fact.id)}  {'(retracted) ' if fact.retired_at else ''}{one_line(fact.content)}"
+    yield f"resolved {format_count(result.settled, 'conflict')}"
 
 
 def render_check(report: ClusterCheck, screen: Screen) -> Iterator[str]:
@@ -62,7 +62,7 @@ def _describe_peer(peer: PeerCheck) -> str:
 
 def render_rejoined(result: Rejoined, screen: Screen) -> Iterator[str]:
     for log in result.logs:
-        yield f"rejoined {one_line(log.origin)}: {counted(log.stored_again, 'change')} stored again under a new origin"
+        yield f"rejoined {one_line(log.origin)}: {format_count(log.stored_again, 'change')} stored again under a new origin"
     if not result.logs:
         yield "nothing to do: no reachable peer has a different history"
     yield from map(one_line, result.notes)

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
-from cortex.base.ids import short
-from cortex.base.plurals import counted
-from cortex.cli.output.later_facts import later_lines
-from cortex.cli.output.plain import details
-from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable, wrap
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.cli.output.later_facts import format_later_facts
+from cortex.cli.output.plain import format_pairs
+from cortex.cli.terminal import Screen, Spans, count_cells, format_block, one_line, printable, wrap
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.captured import is_candidate
@@ -24,10 +24,10 @@ from cortex.memory.model import (
     SlotValue,
     StoredFact,
     WrittenFact,
+    describe_key_change,
     is_resolved_false,
-    slot_notes,
 )
-from cortex.memory.recall.fact_lines import age
+from cortex.memory.recall.fact_lines import format_age
 from cortex.memory.replacements import read_link, strip_links
 from cortex.ops.facts.replacing import describe_undo
 
@@ -54,7 +54,7 @@ def format_fact_line(fact: Fact, screen: Screen, prefix: str = "", content: Span
     """Format a fact as one line: `7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)`."""
     head, tail = prefix + _format_head(fact), _format_tail(fact, screen)
     spans = content or [(one_line(fact.content), False)]
-    room = None if screen.width is None else screen.width - cells(head) - cells(tail)
+    room = None if screen.width is None else screen.width - count_cells(head) - count_cells(tail)
     if room is not None and room >= _CONTENT_CELLS_MIN:
         return head + Screen(room, screen.color, screen.now).line(spans) + tail
     return screen.line([(head, False), *spans, (tail, False)])
@@ -67,11 +67,11 @@ def wrap_fact(fact: Fact, screen: Screen, chars_max: int = LISTED_CHARS_MAX) -> 
         return
     text = one_line(fact.content[:chars_max])
     if (more := len(fact.content) - chars_max) > 0:
-        text += f"… [{counted(more, 'more character')}: cortex show {short(fact.id)}]"
+        text += f"… [{format_count(more, 'more character')}: cortex show {shorten_id(fact.id)}]"
     indent = _NARROW_INDENT if screen.width < _NARROW_CELLS else _INDENT
     lines, tail = wrap(_format_head(fact) + text, screen.width, indent), _format_tail(fact, screen)
     for part in filter(None, (tail, _format_objection(fact))):
-        if cells(lines[-1] + part) <= screen.width:
+        if count_cells(lines[-1] + part) <= screen.width:
             lines[-1] += part
         else:
             lines += wrap(indent + part.lstrip(), screen.width, indent)
@@ -79,7 +79,7 @@ def wrap_fact(fact: Fact, screen: Screen, chars_max: int = LISTED_CHARS_MAX) -> 
 
 
 def _format_head(fact: Fact) -> str:
-    return f"{short(fact.id)}  {one_line(fact.project)}  {one_line(fact.type)}  "
+    return f"{shorten_id(fact.id)}  {one_line(fact.project)}  {one_line(fact.type)}  "
 
 
 def _format_tail(fact: Fact, screen: Screen) -> str:
@@ -94,7 +94,7 @@ def _format_tail(fact: Fact, screen: Screen) -> str:
         labels += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:
         labels += f", {summarize_anchors(fact.anchors, terse=screen.width is not None)}"
-    return f"  ({one_line(fact.actor)}, {age(fact.valid_from, screen.now)}{labels})"
+    return f"  ({one_line(fact.actor)}, {format_age(fact.valid_from, screen.now)}{labels})"
 
 
 def _format_objection(fact: Fact) -> str:
@@ -107,13 +107,13 @@ def _format_objection(fact: Fact) -> str:
 def _append_objection(text: str, fact: Fact, screen: Screen) -> Iterator[str]:
     """Append the objection to a fact's line, or put it below if the terminal is too narrow for both."""
     objection = _format_objection(fact)
-    if not objection or screen.width is None or cells(text + objection) <= screen.width:
+    if not objection or screen.width is None or count_cells(text + objection) <= screen.width:
         yield text + objection
     else:
         yield from (text, f"  {objection}")
 
 
-def stored(fact: StoredFact, screen: Screen) -> Iterator[str]:
+def render_stored(fact: StoredFact, screen: Screen) -> Iterator[str]:
     yield from _append_objection(
         format_fact_line(fact, screen, "already stored  " if fact.duplicate else "stored  "), fact, screen
     )
@@ -130,7 +130,7 @@ def stored(fact: StoredFact, screen: Screen) -> Iterator[str]:
     if not fact.nearest:
         yield from _format_similar(fact.similar_to)
     elif not is_resolved_false(fact):
-        yield f"  if this replaces one of them: cortex revise {short(fact.id)} --replaces ID"
+        yield f"  if this replaces one of them: cortex revise {shorten_id(fact.id)} --replaces ID"
     yield from _format_personal_data(fact)
 
 
@@ -148,13 +148,13 @@ def _format_replacement_chain(result: "FactView | FactHistory", fact: Fact, scre
         yield from [heading] if chain else []
         for linked in chain:
             span = f"from {linked.valid_from[:10]}" + (f" to {linked.valid_until[:10]}" if linked.valid_until else "")
-            head = f"  {short(linked.id)}  {span}{', retracted' if linked.retracted else ''}  "
+            head = f"  {shorten_id(linked.id)}  {span}{', retracted' if linked.retracted else ''}  "
             yield screen.line([(head + one_line(linked.content), False)])
 
 
 def _format_related(relation: str, other: NearbyFact | ChainFact, fact: Fact, screen: Screen) -> str:
     project_label = "" if other.project == fact.project else f"{one_line(other.project)}  "
-    return screen.line([(f"  {relation} {short(other.id)}  {project_label}{one_line(other.content)}", False)])
+    return screen.line([(f"  {relation} {shorten_id(other.id)}  {project_label}{one_line(other.content)}", False)])
 
 
 def _format_personal_data(fact: WrittenFact) -> Iterator[str]:
@@ -164,44 +164,44 @@ def _format_personal_data(fact: WrittenFact) -> Iterator[str]:
 
 def _format_similar(similar_to: list[str], indent: str = "  ") -> Iterator[str]:
     if similar_to:
-        yield f"{indent}similar to {', '.join(map(short, similar_to))}"
+        yield f"{indent}similar to {', '.join(map(shorten_id, similar_to))}"
 
 
 def _format_key_notes(fact: ChangedFact) -> Iterator[str]:
-    yield from (f"  {note}" for note in slot_notes(fact, fact.slot_before, fact.slot_now, short))
+    yield from (f"  {note}" for note in describe_key_change(fact, fact.slot_before, fact.slot_now, shorten_id))
 
 
-def stored_batch(batch: "StoredFacts", screen: Screen) -> Iterator[str]:
+def render_stored_batch(batch: "StoredFacts", screen: Screen) -> Iterator[str]:
     for fact in batch.facts:
-        yield from stored(fact, screen)
+        yield from render_stored(fact, screen)
     yield f"{batch.stored} stored, {batch.duplicates} already stored"
 
 
-def revised(fact: WrittenFact, screen: Screen) -> Iterator[str]:
-    yield from changed(fact, screen)
+def render_revised(fact: WrittenFact, screen: Screen) -> Iterator[str]:
+    yield from render_changed(fact, screen)
     yield from _format_replaced(fact, screen)
     yield from _format_personal_data(fact)
 
 
-def changed(fact: ChangedFact, screen: Screen) -> Iterator[str]:
+def render_changed(fact: ChangedFact, screen: Screen) -> Iterator[str]:
     yield format_fact_line(fact, screen, "" if fact.retired_at is not None else f"revision {fact.revision}  ")
     yield from (f"  {one_line(note)}" for note in fact.notes)
     yield from _format_key_notes(fact)
 
 
-def pin_result(fact: "PinResult", screen: Screen) -> Iterator[str]:
+def render_pin_result(fact: "PinResult", screen: Screen) -> Iterator[str]:
     done = ("pinned", "already pinned") if fact.pinned else ("unpinned", "not pinned")
     yield format_fact_line(structs.replace(fact, pinned=False), screen, f"{done[not fact.changed]}  ")
     yield from (f"  {one_line(note)}" for note in fact.notes)
 
 
-def fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
+def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield format_fact_line(fact, screen, content=[(f"revision {fact.revision}", False)])
-    yield from block(fact.content, _QUOTED)
-    yield from details(_list_details(fact))
+    yield from format_block(fact.content, _QUOTED)
+    yield from format_pairs(_list_details(fact))
     yield from format_anchors(fact.anchors)
     yield from _format_replacement_chain(fact, fact, screen)
-    yield from later_lines(fact.later, screen)
+    yield from format_later_facts(fact.later, screen)
     yield from _format_votes(fact, screen)
     if fact.revisions:
         yield "revisions:"
@@ -221,24 +221,24 @@ def _format_votes(fact: "FactView", screen: Screen) -> Iterator[str]:
     resolved = " (resolved)" if fact.resolved else ""
     yield f"votes: score {fact.consensus_score:.2f}, verdict {fact.verdict}{resolved}"
     if fact.resolution is not None:
-        yield from votes.resolution_line(fact.resolution, screen)
+        yield from votes.format_resolution(fact.resolution, screen)
     if fact.missing:
         yield f"needed for a verdict: {'; '.join(fact.missing)}"
-    yield from votes.vote_lines(fact.votes, screen)
+    yield from votes.format_votes(fact.votes, screen)
 
 
-def page(result: "FactPage", screen: Screen) -> Iterator[str]:
+def render_page(result: "FactPage", screen: Screen) -> Iterator[str]:
     for fact in result.facts:
         yield from wrap_fact(fact, screen)
     if not result.facts:
         yield "no facts"
     if result.unchecked:
-        yield f"note: the code of {counted(result.unchecked, 'fact')} could not be checked; `cortex list` marks them"
+        yield f"note: the code of {format_count(result.unchecked, 'fact')} could not be checked; `cortex list` marks them"
     if result.next is not None:
         yield f"more: --cursor {result.next}"
 
 
-def history(result: "FactHistory", screen: Screen) -> Iterator[str]:
+def render_history(result: "FactHistory", screen: Screen) -> Iterator[str]:
     yield from _format_revisions(result.revisions, screen)
     yield from _format_changes(result.changes)
     yield from _format_replacement_chain(result, result.revisions[-1], screen)
@@ -252,11 +252,13 @@ def _format_changes(changes: "list[FactChange]") -> Iterator[str]:
         yield "changes:"
         for change in changes:
             label = change.kind if change.revision is None else f"r{change.revision}"
-            api_key = "" if change.api_key is None else f", {change.api_key.describe()} ({short(change.api_key.id)})"
+            api_key = (
+                "" if change.api_key is None else f", {change.api_key.describe()} ({shorten_id(change.api_key.id)})"
+            )
             yield f"  {label:<7}  {change.at[:19]}Z  {one_line(change.actor + api_key)}"
 
 
-def search_results(result: "SearchResult", screen: Screen) -> Iterator[str]:
+def render_search_results(result: "SearchResult", screen: Screen) -> Iterator[str]:
     for hit in result.hits:
         yield from _format_hit(hit, screen)
     if not result.hits:
@@ -271,18 +273,18 @@ def search_results(result: "SearchResult", screen: Screen) -> Iterator[str]:
         yield f"note: {result.describe_pending()}"
 
 
-def briefing(brief: "Briefing", screen: Screen) -> Iterator[str]:
-    yield from block(brief.text, "")
+def render_briefing(brief: "Briefing", screen: Screen) -> Iterator[str]:
+    yield from format_block(brief.text, "")
 
 
-def receipt(result: ForgetReceipt, screen: Screen) -> Iterator[str]:
-    yield f"{result.state}  {short(result.id)}  revisions: {result.revisions}, ledger entry: {result.entry}"
+def render_forget_receipt(result: ForgetReceipt, screen: Screen) -> Iterator[str]:
+    yield f"{result.state}  {shorten_id(result.id)}  revisions: {result.revisions}, ledger entry: {result.entry}"
     if result.residue:
         yield f"  fragments of the text that remain in the database files: {result.residue}"
     yield f"  {one_line(result.note)}"
 
 
-def projects(result: "Projects", screen: Screen) -> Iterator[str]:
+def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
     for summary in result.projects:
         mark = "* " if summary.name == result.current else "  "
         yield mark + _format_project(summary, screen)
@@ -290,12 +292,12 @@ def projects(result: "Projects", screen: Screen) -> Iterator[str]:
         yield f"* {one_line(result.current)}  facts: 0"
 
 
-def project(summary: "ProjectSummary", screen: Screen) -> Iterator[str]:
+def render_project(summary: "ProjectSummary", screen: Screen) -> Iterator[str]:
     yield _format_project(summary, screen)
 
 
 def _format_project(summary: "ProjectSummary", screen: Screen) -> str:
-    changed_at = f"  changed {age(summary.changed_at, screen.now)} ago" if summary.changed_at else ""
+    changed_at = f"  changed {format_age(summary.changed_at, screen.now)} ago" if summary.changed_at else ""
     return f"{one_line(summary.name)}  facts: {summary.facts}{changed_at}"
 
 
@@ -312,7 +314,7 @@ def _list_details(fact: "FactView") -> list[tuple[str, str]]:
         ("recorded", f"{fact.recorded_at} by {fact.actor}"),
         *((("retracted", fact.retired_at),) if fact.retired_at is not None else ()),
         *(
-            (("current value", f"{short(fact.slot_now)} (not this fact)"),)
+            (("current value", f"{shorten_id(fact.slot_now)} (not this fact)"),)
             if fact.slot_now not in {None, fact.id}
             else ()
         ),
@@ -323,8 +325,8 @@ def _list_details(fact: "FactView") -> list[tuple[str, str]]:
         ),
         ("ledger", f"{fact.entry.origin} entry {fact.entry.idx}"),
         ("digest", fact.entry.digest),
-        *((("similar to", ", ".join(map(short, fact.similar_to))),) if fact.similar_to else ()),
-        *((("contradicts", ", ".join(map(short, fact.contradicts))),) if fact.contradicts else ()),
+        *((("similar to", ", ".join(map(shorten_id, fact.similar_to))),) if fact.similar_to else ()),
+        *((("contradicts", ", ".join(map(shorten_id, fact.contradicts))),) if fact.contradicts else ()),
     ]
 
 
@@ -338,7 +340,7 @@ def _format_revisions(revisions: list[Fact], screen: Screen) -> Iterator[str]:
 def _format_key_values(slot: list[SlotValue], screen: Screen) -> Iterator[str]:
     for span in slot:
         times = f"  from {span.since}{f' to {span.until}' if span.until else ''}  "
-        yield screen.line([(times, False), (one_line(span.content), False), (f"  ({short(span.id)})", False)])
+        yield screen.line([(times, False), (one_line(span.content), False), (f"  ({shorten_id(span.id)})", False)])
 
 
 def _format_hit(hit: "Hit", screen: Screen) -> Iterator[str]:
@@ -351,7 +353,7 @@ def _format_hit(hit: "Hit", screen: Screen) -> Iterator[str]:
     yield from _append_objection(first, hit.fact, screen)
     if not is_snippet_at_start:
         yield screen.line([("    ", False), *marked])
-    yield from later_lines(hit.later, screen, "    ")
+    yield from format_later_facts(hit.later, screen, "    ")
     yield from _format_similar(hit.similar_to, "    ")
     for reason in hit.explain:
         yield f"    {one_line(reason.list)}: rank {reason.rank}, score {reason.score:g}"

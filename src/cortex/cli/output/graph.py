@@ -2,16 +2,16 @@
 
 from collections.abc import Iterable, Iterator
 
-from cortex.base.ids import short
-from cortex.base.plurals import counted
-from cortex.cli.terminal import Screen, cells, one_line
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.cli.terminal import Screen, count_cells, one_line
 from cortex.memory.graph.traversal import EntitySummary, GraphEdge
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
 
 
-def entities(result: EntityList, screen: Screen) -> Iterator[str]:
+def render_entities(result: EntityList, screen: Screen) -> Iterator[str]:
     """Render one entity per line: `redis  name  facts: 3`."""
-    width = max((cells(one_line(entity.name)) for entity in result.entities), default=0)
+    width = max((count_cells(one_line(entity.name)) for entity in result.entities), default=0)
     for entity in result.entities:
         yield screen.line([(_format_entity(entity, min(width, 40)), False)])
     if not result.entities:
@@ -21,7 +21,7 @@ def entities(result: EntityList, screen: Screen) -> Iterator[str]:
     yield from _format_pending(result.pending)
 
 
-def neighbourhood(result: Neighbourhood, screen: Screen) -> Iterator[str]:
+def render_neighbourhood(result: Neighbourhood, screen: Screen) -> Iterator[str]:
     """Render the entity, its edges, and the entities that are more than one hop away."""
     yield screen.line(
         [(one_line(result.entity), True), (f"  {one_line(result.kind)}{_format_evidence(result.evidence)}", False)]
@@ -39,7 +39,7 @@ def neighbourhood(result: Neighbourhood, screen: Screen) -> Iterator[str]:
     yield from _format_pending(result.pending)
 
 
-def path(result: EntityPath, screen: Screen) -> Iterator[str]:
+def render_path(result: EntityPath, screen: Screen) -> Iterator[str]:
     """Render the path on one line, then each edge with its supporting facts."""
     if result.nodes:
         yield screen.line([(" → ".join(one_line(node.name) for node in result.nodes), True)])
@@ -61,13 +61,13 @@ def _format_edges(edges: Iterable[GraphEdge], screen: Screen) -> Iterator[str]:
 
 def _format_entity(entity: EntitySummary, width: int) -> str:
     name = one_line(entity.name)
-    return f"{name}{' ' * (width - cells(name))}  {one_line(entity.kind)}  facts: {entity.facts}"
+    return f"{name}{' ' * (width - count_cells(name))}  {one_line(entity.kind)}  facts: {entity.facts}"
 
 
 def _format_evidence(ids: list[str]) -> str:
-    return f"  ({', '.join(map(short, ids))})" if ids else ""
+    return f"  ({', '.join(map(shorten_id, ids))})" if ids else ""
 
 
 def _format_pending(count: int) -> Iterator[str]:
     if count:
-        yield f"not yet scanned for entities: {counted(count, 'fact')}"
+        yield f"not yet scanned for entities: {format_count(count, 'fact')}"

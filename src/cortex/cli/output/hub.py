@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from cortex.base.ids import short
-from cortex.base.plurals import counted
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
 from cortex.cli.output import plain
 from cortex.cli.terminal import Screen, one_line
 from cortex.ops.node_state.devices import describe_device
@@ -15,20 +15,20 @@ if TYPE_CHECKING:  # `status` should not import the operations on hubs
 
 
 def render_status(status: HubStatus, screen: Screen) -> Iterator[str]:
-    yield from plain.details(list(_list_status_rows(status)))
+    yield from plain.format_pairs(list(_list_status_rows(status)))
     yield from _format_warnings(status.forked, status.clock_ahead)
     yield from map(one_line, status.notes)
 
 
 def render_synced(result: "HubSynced", screen: Screen) -> Iterator[str]:
-    received = counted(result.received, "entry", "entries")
-    votes = f" and {counted(result.votes_sent, 'vote')}" if result.votes_sent else ""
+    received = format_count(result.received, "entry", "entries")
+    votes = f" and {format_count(result.votes_sent, 'vote')}" if result.votes_sent else ""
     yield f"received {received}, sent {result.sent:,}{votes} in {result.ms / 1_000:.1f} s"
     if result.votes_refused:
-        yield f"the hub rejected {counted(result.votes_refused, 'vote')}: see `cortex hub status` for the reasons"
+        yield f"the hub rejected {format_count(result.votes_refused, 'vote')}: see `cortex hub status` for the reasons"
     yield from _format_warnings(result.forked, result.clock_ahead)
     if result.pending and result.received:
-        yield f"{counted(result.pending, 'text')} not embedded yet: run `cortex embed`, unless a server is running"
+        yield f"{format_count(result.pending, 'text')} not embedded yet: run `cortex embed`, unless a server is running"
 
 
 def _list_status_rows(status: HubStatus) -> Iterator[tuple[str, str]]:
@@ -41,7 +41,7 @@ def _list_status_rows(status: HubStatus) -> Iterator[tuple[str, str]]:
     if status.last_error is not None:
         yield "last error", one_line(status.last_error)
     for vote in status.votes_refused:
-        yield "vote rejected", one_line(f"{short(vote.fact)} by {vote.agent}: {vote.why}")
+        yield "vote rejected", one_line(f"{shorten_id(vote.fact)} by {vote.agent}: {vote.why}")
     for device in status.device_states:
         yield "device", one_line(describe_device(device))
 

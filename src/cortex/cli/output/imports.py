@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from cortex.base import limits
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, one_line
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ops.transfer.import_cortex4_votes import TrustImported
@@ -15,26 +15,28 @@ _FILES_LISTED = 50
 _EXAMPLES = 5
 
 
-def imported(report: ImportReport, screen: Screen) -> Iterator[str]:
-    listed = [file for file in report.files if len(report.files) <= _FILES_LISTED or file.ended or any(remarks(file))]
+def render_import(report: ImportReport, screen: Screen) -> Iterator[str]:
+    listed = [
+        file for file in report.files if len(report.files) <= _FILES_LISTED or file.ended or any(format_remarks(file))
+    ]
     for file in listed:
         resumed = f", resumed at {file.resumed_at}" if file.resumed_at else ""
-        yield f"{one_line(file.path)}  {one_line(file.format)}  {counts(file, dry_run=report.dry_run)}{resumed}"
-        yield from remarks(file)
+        yield f"{one_line(file.path)}  {one_line(file.format)}  {format_counts(file, dry_run=report.dry_run)}{resumed}"
+        yield from format_remarks(file)
     if unlisted := len(report.files) - len(listed):
-        yield f"{counted(unlisted, 'file')} imported without remarks; pass --json for the counts of each"
-    yield from passed_over(report.passed_over)
+        yield f"{format_count(unlisted, 'file')} imported without remarks; pass --json for the counts of each"
+    yield from format_skipped_files(report.passed_over)
     projects = sorted({project for file in report.files for project in file.projects}) or [report.project]
-    yield f"{_join_first_names(projects)}: {counts(report, dry_run=report.dry_run)}"
+    yield f"{_join_first_names(projects)}: {format_counts(report, dry_run=report.dry_run)}"
     unread = sum(file.error is not None for file in report.files) + sum(each.unread for each in report.passed_over)
     if report.lost or unread:
-        losses = [counted(count, noun) for count, noun in ((report.lost, "part"), (unread, "file")) if count]
+        losses = [format_count(count, noun) for count, noun in ((report.lost, "part"), (unread, "file")) if count]
         yield f"incomplete: {' and '.join(losses)} could not be imported"
     if report.dry_run:
         yield "dry run: nothing was changed"
 
 
-def counts(result: ImportReport | FileImported, *, dry_run: bool) -> str:
+def format_counts(result: ImportReport | FileImported, *, dry_run: bool) -> str:
     verb = "new" if dry_run else "stored"
     main_counts = f"{result.stored} {verb}, {result.duplicates} already stored, {result.skipped} skipped"
     extra_counts = {
@@ -46,7 +48,7 @@ def counts(result: ImportReport | FileImported, *, dry_run: bool) -> str:
     return ", ".join([main_counts, *(f"{count} {label}" for label, count in extra_counts.items() if count)])
 
 
-def remarks(file: FileImported) -> Iterator[str]:
+def format_remarks(file: FileImported) -> Iterator[str]:
     """Yield a file's notes, its skipped parts with reasons, and the error that stopped its import."""
     yield from (f"  note: {one_line(text)}" for text in file.notices)
     for skip in file.skips:
@@ -59,7 +61,7 @@ def remarks(file: FileImported) -> Iterator[str]:
         yield f"  stopped: {one_line(file.error)}"
 
 
-def passed_over(files: Iterable[SkippedFile]) -> Iterator[str]:
+def format_skipped_files(files: Iterable[SkippedFile]) -> Iterator[str]:
     """Yield one line per reason for skipping files in folders and archives."""
     by_reason = defaultdict(list)
     for each in files:
@@ -76,7 +78,7 @@ def _format_imported_trust(trust: TrustImported) -> Iterator[str]:
     """Yield the verification results of an old database's ledger, and the counts of imported agents and votes."""
     for finding in trust.findings:
         state = "ok" if finding.ok else "WRONG" if finding.first_bad is not None else "unknown"
-        checked = f"{counted(finding.checked, 'row')} checked"
+        checked = f"{format_count(finding.checked, 'row')} checked"
         yield f"  ledger {one_line(finding.table)}: {state}, {checked}: {one_line(finding.what)}"
     if trust.tampered:
         yield "  WARNING: the source database's ledger was altered or is damaged, so the imported data may be wrong"

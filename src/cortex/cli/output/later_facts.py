@@ -2,16 +2,16 @@
 
 from collections.abc import Iterator
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.quoting import abridge
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.model import LATER_LABEL, Fact
-from cortex.memory.recall.fact_lines import age
+from cortex.memory.recall.fact_lines import format_age
 
 _TEXT_CHARS_MAX = 400
 
 
-def later_lines(later: list[Fact], screen: Screen, indent: str = "") -> Iterator[str]:
+def format_later_facts(later: list[Fact], screen: Screen, indent: str = "") -> Iterator[str]:
     """Yield a line for each fact. On a terminal the label gets its own line, to leave room for the texts."""
     label = f"{indent}{LATER_LABEL}:"
     if later and screen.width is not None:
@@ -20,5 +20,5 @@ def later_lines(later: list[Fact], screen: Screen, indent: str = "") -> Iterator
     for fact in later:
         text = one_line(abridge(fact.content, _TEXT_CHARS_MAX))
         disputed = ", objected to" if fact.objection else ""
-        about = f"({one_line(fact.actor)}, {age(fact.valid_from, screen.now)}{disputed})"
-        yield screen.line([(f"{label} {short(fact.id)}  {text}  {about}", False)])
+        about = f"({one_line(fact.actor)}, {format_age(fact.valid_from, screen.now)}{disputed})"
+        yield screen.line([(f"{label} {shorten_id(fact.id)}  {text}  {about}", False)])

@@ -4,17 +4,17 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import structs
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli import terminal
-from cortex.cli.output.plain import details
+from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, one_line
 from cortex.ledger.findings import LogChecked, Verification
-from cortex.memory.recall.fact_lines import age
+from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
 from cortex.ops.ledger.verify_external import ExternalReport
 from cortex.ops.node.database_file import Initialized
 from cortex.ops.verification import lines
-from cortex.ops.verification.lines import count_entries
+from cortex.ops.verification.lines import format_entry_count
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.witnesses import StampedNote, WitnessResult
 from cortex.ops.votes import last_resolution
@@ -26,7 +26,7 @@ from cortex.ops.votes.resubmit import LeftBallot, Resubmitted
 _OUTCOMES = {"cosigned": "✓ cosigned by", "kept": "✓ stored by", "seen": "✗ refused by", "failed": "– failed:"}
 
 
-def verification(report: Verification, screen: Screen) -> Iterator[str]:
+def render_verification(report: Verification, screen: Screen) -> Iterator[str]:
     """Render the checks of each log, the findings and the verdict, which never claims more than was checked."""
     own_nodes = {log.origin.rpartition("/")[0] for log in report.logs if log.active}
     for log in report.logs:
@@ -40,7 +40,7 @@ def verification(report: Verification, screen: Screen) -> Iterator[str]:
 def _describe_log(name: str, log: LogChecked | VotesReport, checkpoint_key: str) -> Iterator[str]:
     yield f"log  {name}"
     yield f"     {lines.describe_extent(log.size, log.checked_from)}, root {(log.root or '')[:16]}…"
-    yield f"     {counted(log.checkpoints, 'checkpoint')}, checked against {checkpoint_key}"
+    yield f"     {format_count(log.checkpoints, 'checkpoint')}, checked against {checkpoint_key}"
 
 
 def _list_findings(report: Verification | VotesReport) -> Iterator[str]:
@@ -49,8 +49,10 @@ def _list_findings(report: Verification | VotesReport) -> Iterator[str]:
 
 
 def _format_verdict(report: Verification) -> str:
-    texts = f", {counted(report.revisions, 'text')}, {report.erased:,} forgotten" if "text" in report.passes else ""
-    totals = f"{count_entries(report.entries)}{texts}"
+    texts = (
+        f", {format_count(report.revisions, 'text')}, {report.erased:,} forgotten" if "text" in report.passes else ""
+    )
+    totals = f"{format_entry_count(report.entries)}{texts}"
     earlier = sum(log.checked_from for log in report.logs)
     if not report.ok:
         return f"✗ {lines.describe_failure(report)} ({totals} checked)"
@@ -59,17 +61,17 @@ def _format_verdict(report: Verification) -> str:
     if report.unchecked:
         return lines.describe_unchecked(report, totals, one_line)
     if earlier:
-        return f"✓ new entries valid ({totals}); {count_entries(earlier)} from earlier runs not checked again"
+        return f"✓ new entries valid ({totals}); {format_entry_count(earlier)} from earlier runs not checked again"
     roots = sum(log.checkpoints for log in report.logs)
     unread = "" if "text" in report.passes else "; the texts were not checked"
-    return f"✓ chain valid ({totals}, {counted(roots, 'checkpoint')}{unread})"
+    return f"✓ chain valid ({totals}, {format_count(roots, 'checkpoint')}{unread})"
 
 
-def initialized(result: Initialized, screen: Screen) -> Iterator[str]:
+def render_initialized(result: Initialized, screen: Screen) -> Iterator[str]:
     """Render the file locations, the lines for a verifier's trust file, and finally the first API key."""
     excluded = {"trust", "api_key", "vkey", "votes_vkey"}  # the trust lines hold both vkeys
     shown = {name.replace("_", " "): value for name, value in structs.asdict(result).items() if name not in excluded}
-    yield from details(shown.items())
+    yield from format_pairs(shown.items())
     yield ""
     yield "Anyone who verifies an export or a proof needs these lines. Send them through a separate channel:"
     yield from result.trust
@@ -81,7 +83,7 @@ def initialized(result: Initialized, screen: Screen) -> Iterator[str]:
     yield result.api_key
 
 
-def head(result: LedgerHead | VoteLogHead, screen: Screen) -> Iterator[str]:
+def render_head(result: LedgerHead | VoteLogHead, screen: Screen) -> Iterator[str]:
     """Print only the signed checkpoint, so that it can be saved to a file. The rest goes to standard error."""
     yield from result.note.splitlines()
     notes, trust = list(_list_attestations(result.witnesses, result.timestamp)), [f"log {result.vkey}"]
@@ -100,7 +102,7 @@ def _pluralize_line(trust: list[str]) -> str:
     return "line" if len(trust) == 1 else "lines"
 
 
-def proof(result: ProofOfFact | ProofOfVote, screen: Screen) -> Iterator[str]:
+def render_proof(result: ProofOfFact | ProofOfVote, screen: Screen) -> Iterator[str]:
     """Render the path of the proof file, or the proof itself if no file was written."""
     if result.path is not None:
         yield f"wrote the proof to {one_line(result.path)}; send the log's public key through a separate channel"
@@ -115,12 +117,12 @@ def proof(result: ProofOfFact | ProofOfVote, screen: Screen) -> Iterator[str]:
     yield f"       {content}; use `--output FILE` or `--json` to get the input for `cortex {command} verify-external`"
 
 
-def exported(result: ExportedLedger | ExportedVotes, screen: Screen) -> Iterator[str]:
+def render_export(result: ExportedLedger | ExportedVotes, screen: Screen) -> Iterator[str]:
     trust = [result.trust] if isinstance(result, ExportedLedger) else result.trust
-    yield from details(
+    yield from format_pairs(
         [
             ("exported", f"{result.path} ({result.format})"),
-            ("holds", f"{count_entries(result.entries)}, {counted(result.checkpoints, 'checkpoint')}"),
+            ("holds", f"{format_entry_count(result.entries)}, {format_count(result.checkpoints, 'checkpoint')}"),
             ("sha256", result.digest),
             *(("trust", line) for line in trust),
             ("verifier", result.verifier),
@@ -129,16 +131,16 @@ def exported(result: ExportedLedger | ExportedVotes, screen: Screen) -> Iterator
     yield f"Send the trust {_pluralize_line(trust)} through a different channel than the export."
 
 
-def history(result: LedgerHistory, screen: Screen) -> Iterator[str]:
+def render_history(result: LedgerHistory, screen: Screen) -> Iterator[str]:
     for entry in result.entries:
-        ago = age(entry.at, screen.now)
+        ago = format_age(entry.at, screen.now)
         # A retraction with a digest only resolves a sync conflict. The fact stays current.
         kind = "settle" if entry.kind == "retract" and entry.digest else entry.kind
         author = entry.actor if entry.api_key is None else f"{entry.actor}, {entry.api_key.describe()}"
         yield f"{entry.idx:>8}  {kind:<7}  {entry.at}  {one_line(author)} ({ago})  {entry.hash[:16]}…"
 
 
-def external(report: ExternalReport, screen: Screen) -> Iterator[str]:
+def render_external_report(report: ExternalReport, screen: Screen) -> Iterator[str]:
     """Render the offline verifier's checks and findings."""
     for checked in report.checked:
         yield one_line(checked)
@@ -156,13 +158,13 @@ def render_votes_verification(report: VotesReport, screen: Screen) -> Iterator[s
         yield f"     signatures of agents and admins: {signed}"
         yield f"     weights and verdicts: {'recomputed' if 'policy' in report.passes else 'not recomputed'}"
         if report.reused:
-            reused = count_entries(report.reused)
+            reused = format_entry_count(report.reused)
             yield f"     both skipped for {reused} verified earlier and unchanged since; pass --full to check again"
         if "text" in report.passes:
             reasons = f"{report.reasons:,} of {report.reasons_given:,} available"
             yield f"     fact texts: {report.texts:,}; reasons: {reasons}"
         if report.texts_absent:
-            absent = counted(report.texts_absent, "text")
+            absent = format_count(report.texts_absent, "text")
             yield f"     not compared: {absent} voted on at another node, not synced yet or lost with that node"
     yield f"     compared with an earlier run: {report.memory}"
     if report.pass_ms:
@@ -186,7 +188,7 @@ def render_vote_exports(result: VoteExports, screen: Screen) -> Iterator[str]:
     for export in result.exports:
         digest = "not finished" if export.digest is None else f"{export.digest[:16]}…"
         yield (
-            f"{export.id:>4}  {export.at}  {one_line(export.actor)}  {count_entries(export.entries)}  {export.format}"
+            f"{export.id:>4}  {export.at}  {one_line(export.actor)}  {format_entry_count(export.entries)}  {export.format}"
             f"  {digest}  {one_line(export.path)}"
         )
     if not result.exports:
@@ -197,7 +199,7 @@ def render_vote_exports(result: VoteExports, screen: Screen) -> Iterator[str]:
 
 def render_vote_history(result: VoteHistory, screen: Screen) -> Iterator[str]:
     for entry in result.entries:
-        ago = age(entry.at, screen.now)
+        ago = format_age(entry.at, screen.now)
         yield f"{entry.entry:>8}  {_describe_entry(entry)}  {entry.at} ({ago})  {entry.hash[:16]}…"
         if entry.reason is not None:
             yield f"          {one_line(entry.reason)}"
@@ -214,19 +216,19 @@ def _describe_entry(entry: VoteLogEntry) -> str:
         if not entry.vote:
             return f"withdrawn by {voter}{custody}"
         return f"{entry.vote:+d} by {voter}  weight {entry.weight or 0:.3f}{custody}"
-    return f"{last_resolution.resolution_text(entry.truth)} by the admin key{_format_revision(entry)}"
+    return f"{last_resolution.describe_resolution(entry.truth)} by the admin key{_format_revision(entry)}"
 
 
 def _format_revision(entry: VoteLogEntry) -> str:
     return "" if entry.revision is None else f"  on r{entry.revision}"
 
 
-def resubmitted(result: Resubmitted, screen: Screen) -> Iterator[str]:
-    yield f"resubmitted: {counted(result.taken, 'vote')}; already in the log: {result.present:,}"
+def render_resubmitted(result: Resubmitted, screen: Screen) -> Iterator[str]:
+    yield f"resubmitted: {format_count(result.taken, 'vote')}; already in the log: {result.present:,}"
     if result.without_reason:
         yield (
             "resubmitted without a reason, because receipts do not contain it: "
-            f"{counted(result.without_reason, 'vote')}"
+            f"{format_count(result.without_reason, 'vote')}"
         )
     yield from _format_skipped_ballots("outdated", result.outdated)
     yield from _format_skipped_ballots("refused", result.refused)

@@ -5,13 +5,13 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.cli.terminal import Screen, block, cells, one_line
+from cortex.cli.terminal import Screen, count_cells, format_block, one_line
 
 _DEPTH_MAX = 4
 _INDENT = "  "
 
 
-def plain(result: Struct, screen: Screen) -> Iterator[str]:
+def render_fields(result: Struct, screen: Screen) -> Iterator[str]:
     """Render the fields of a result as aligned lines, with nested values indented."""
     yield from _format_fields(_list_fields(result), "", 0)
 
@@ -20,33 +20,33 @@ def render_nonempty_fields(result: Struct, screen: Screen) -> Iterator[str]:
     yield from _format_fields([(name, value) for name, value in _list_fields(result) if value not in (None, [])], "", 0)
 
 
-def part(result: Struct, excluded: Iterable[str]) -> Iterator[str]:
+def render_fields_except(result: Struct, excluded: Iterable[str]) -> Iterator[str]:
     labels = {name.replace("_", " ") for name in excluded}
     yield from _format_fields([(name, value) for name, value in _list_fields(result) if name not in labels], "", 0)
 
 
-def details(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
+def format_pairs(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Format name and value pairs as aligned lines."""
     rows = list(pairs)
-    width = max((cells(name) for name, _ in rows), default=0)
+    width = max((count_cells(name) for name, _ in rows), default=0)
     for name, value in rows:
-        yield f"{name}{' ' * (width - cells(name))}  {one_line(value)}".rstrip()
+        yield f"{name}{' ' * (width - count_cells(name))}  {one_line(value)}".rstrip()
 
 
 def _format_fields(pairs: list[tuple[str, object]], indent: str, depth: int) -> Iterator[str]:
     short = [name for name, value in pairs if not _is_long(value, depth)]
-    width = max(map(cells, short), default=0)
+    width = max(map(count_cells, short), default=0)
     for name, value in pairs:
         if _is_long(value, depth):
             yield f"{indent}{name}:"
             yield from _format_nested(value, indent + _INDENT, depth + 1)
         else:
-            yield f"{indent}{name}{' ' * (width - cells(name))}  {_format_scalar(value)}".rstrip()
+            yield f"{indent}{name}{' ' * (width - count_cells(name))}  {_format_scalar(value)}".rstrip()
 
 
 def _format_nested(value: object, indent: str, depth: int) -> Iterator[str]:
     if isinstance(value, str):
-        yield from block(value, indent)
+        yield from format_block(value, indent)
     elif isinstance(value, list | tuple | set | frozenset):
         for item in value:
             yield indent + _format_list_item(item, depth)

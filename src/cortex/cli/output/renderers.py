@@ -6,34 +6,34 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.cli.output import facts, plain
-from cortex.cli.terminal import Screen, block
+from cortex.cli.terminal import Screen, format_block
 from cortex.ops.catalog import find_output
 
 # Renderers return lines that are safe to print: they escape all text from users and models with `terminal`.
 # These are keyed by class name, which is unique, so that a command does not import other operations.
 _RENDERERS_BY_NAME: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
-    "StoredFact": facts.stored,
-    "StoredFacts": facts.stored_batch,
-    "WrittenFact": facts.revised,
-    "ChangedFact": facts.changed,
-    "PinResult": facts.pin_result,
-    "FactView": facts.fact_details,
-    "FactPage": facts.page,
-    "FactHistory": facts.history,
-    "SearchResult": facts.search_results,
-    "Briefing": facts.briefing,
-    "ForgetReceipt": facts.receipt,
-    "Projects": facts.projects,
-    "ProjectSummary": facts.project,
+    "StoredFact": facts.render_stored,
+    "StoredFacts": facts.render_stored_batch,
+    "WrittenFact": facts.render_revised,
+    "ChangedFact": facts.render_changed,
+    "PinResult": facts.render_pin_result,
+    "FactView": facts.render_fact_details,
+    "FactPage": facts.render_page,
+    "FactHistory": facts.render_history,
+    "SearchResult": facts.render_search_results,
+    "Briefing": facts.render_briefing,
+    "ForgetReceipt": facts.render_forget_receipt,
+    "Projects": facts.render_projects,
+    "ProjectSummary": facts.render_project,
     "BackedUp": plain.render_nonempty_fields,
     "FullBackup": plain.render_nonempty_fields,
     "ExportReport": plain.render_nonempty_fields,
 }
 
 
-def lines(result: Struct, screen: Screen) -> list[str]:
+def render_result(result: Struct, screen: Screen) -> list[str]:
     if (output := find_output(result)) is not None:
-        return [line for text in output.text(result) for line in block(text, "")]
+        return [line for text in output.text(result) for line in format_block(text, "")]
     return list(_find_renderer(type(result))(result, screen))
 
 
@@ -43,7 +43,7 @@ def _find_renderer(response: type[Struct]) -> Callable[[Any, Screen], Iterable[s
     if response.__name__ == "Status":
         from cortex.cli.output import reports  # `status` is common too, but other commands do not need this module
 
-        return reports.status
+        return reports.render_status
     from cortex.cli.output.report_renderers import RENDERERS  # imports nearly every operation
 
-    return RENDERERS.get(response, plain.plain)
+    return RENDERERS.get(response, plain.render_fields)

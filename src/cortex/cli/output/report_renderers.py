@@ -5,8 +5,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from cortex.base.ids import short
-from cortex.base.plurals import counted
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge
 from cortex.cli.output import (
     activity,
@@ -67,7 +67,7 @@ _SHARED_CHARS = 70
 
 def _render_hook_facts(selected: HookFacts, screen: Screen) -> Iterator[str]:
     for fact in selected.facts:
-        yield f"{short(fact.id)}  {one_line(selected.passages.get(fact.id, fact.content))}"
+        yield f"{shorten_id(fact.id)}  {one_line(selected.passages.get(fact.id, fact.content))}"
     if not selected.facts:
         yield "a hook would add nothing"
     for note in selected.notes:
@@ -83,16 +83,16 @@ def _render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> 
     if not result.facts:
         yield "no matching facts"
     elif result.state == "retracted":
-        yield f"{counted(result.facts, 'fact')} retracted"
+        yield f"{format_count(result.facts, 'fact')} retracted"
     elif isinstance(result, ForgottenFacts) and result.state != "preview":
-        yield f"{counted(result.facts, 'fact')} forgotten ({result.state})"
+        yield f"{format_count(result.facts, 'fact')} forgotten ({result.state})"
     if result.note:
         yield one_line(result.note)
 
 
 def _render_shared(result: SharedFacts, _screen: Screen) -> Iterator[str]:
     for fact in result.facts:
-        yield f"shared  {short(fact.private_id)} as {short(fact.id)}  {one_line(abridge(fact.content, _SHARED_CHARS))}"
+        yield f"shared  {shorten_id(fact.private_id)} as {shorten_id(fact.id)}  {one_line(abridge(fact.content, _SHARED_CHARS))}"
 
 
 RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
@@ -101,42 +101,42 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     RetractedFacts: _render_removed,
     ReviewQueue: review.format_queue,
     ReviewOutcome: review.format_outcome,
-    EntityList: graph.entities,
-    Neighbourhood: graph.neighbourhood,
-    EntityPath: graph.path,
+    EntityList: graph.render_entities,
+    Neighbourhood: graph.render_neighbourhood,
+    EntityPath: graph.render_path,
     Activity: activity.render_activity,
-    Diagnosis: reports.diagnosis,
-    Health: reports.health,
+    Diagnosis: reports.render_diagnosis,
+    Health: reports.render_health,
     SharedFacts: _render_shared,
-    ImportReport: imports.imported,
-    ImportedDocuments: reports.documents,
-    AuditReport: audit.report,
-    Verification: ledger.verification,
-    Initialized: ledger.initialized,
-    LedgerHead: ledger.head,
-    ProofOfFact: ledger.proof,
-    ExportedLedger: ledger.exported,
-    LedgerHistory: ledger.history,
-    ExternalReport: ledger.external,
+    ImportReport: imports.render_import,
+    ImportedDocuments: reports.render_documents,
+    AuditReport: audit.render_audit,
+    Verification: ledger.render_verification,
+    Initialized: ledger.render_initialized,
+    LedgerHead: ledger.render_head,
+    ProofOfFact: ledger.render_proof,
+    ExportedLedger: ledger.render_export,
+    LedgerHistory: ledger.render_history,
+    ExternalReport: ledger.render_external_report,
     VotesReport: ledger.render_votes_verification,
-    VoteLogHead: ledger.head,
-    ProofOfVote: ledger.proof,
-    ExportedVotes: ledger.exported,
+    VoteLogHead: ledger.render_head,
+    ProofOfVote: ledger.render_proof,
+    ExportedVotes: ledger.render_export,
     VoteExports: ledger.render_vote_exports,
     VoteHistory: ledger.render_vote_history,
-    Resubmitted: ledger.resubmitted,
-    CountedVote: votes.vote_result,
-    CountedVotes: votes.counted_batch,
-    FactVotes: votes.votes,
-    Resolution: votes.resolution,
-    AgentList: votes.agents,
-    AgentView: votes.agent,
-    AgentChange: votes.changed,
-    SubmittedEvent: votes.submitted,
-    AdminStatus: votes.admin,
-    AdminChange: votes.admin_changed,
-    PolicyView: votes.policy,
-    ClockConfirmed: votes.clock,
+    Resubmitted: ledger.render_resubmitted,
+    CountedVote: votes.render_vote,
+    CountedVotes: votes.render_vote_batch,
+    FactVotes: votes.render_fact_votes,
+    Resolution: votes.render_resolution,
+    AgentList: votes.render_agents,
+    AgentView: votes.render_agent,
+    AgentChange: votes.render_agent_change,
+    SubmittedEvent: votes.render_submitted_event,
+    AdminStatus: votes.render_admin_status,
+    AdminChange: votes.render_admin_change,
+    PolicyView: votes.render_policy,
+    ClockConfirmed: votes.render_clock_confirmation,
     ClusterStatus: cluster.render_status,
     ClusterNodes: cluster.render_nodes,
     JoinToken: cluster.render_token,
@@ -147,7 +147,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     SettledConflict: conflicts.render_settled,
     ClusterCheck: conflicts.render_check,
     Rejoined: conflicts.render_rejoined,
-    NewApiKey: api_keys.created,
-    ApiKeys: api_keys.listed,
-    ApiKey: api_keys.revoked,
+    NewApiKey: api_keys.render_new_key,
+    ApiKeys: api_keys.render_keys,
+    ApiKey: api_keys.render_revoked_key,
 }

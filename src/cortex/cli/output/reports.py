@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from cortex.base import limits
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli.output import activity, hub, plain
 from cortex.cli.terminal import Screen, one_line
-from cortex.memory.recall.fact_lines import age
+from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.node.database_file import Status, VotesFigures
 from cortex.ops.verification.run_history import LastRun
 
@@ -21,9 +21,9 @@ _PRIVATE = ("private_path", "private_facts")
 _LEADING = ("clients", "facts", "last_activity_at", "review_waiting")
 
 
-def status(result: Status, screen: Screen) -> Iterator[str]:
+def render_status(result: Status, screen: Screen) -> Iterator[str]:
     """Render clients, facts and activity first, then database statistics, the votes log and the last verifications."""
-    yield from plain.details(_list_summary_rows(result, screen))
+    yield from plain.format_pairs(_list_summary_rows(result, screen))
     yield ""
     excluded = [
         "votes_log",
@@ -36,25 +36,25 @@ def status(result: Status, screen: Screen) -> Iterator[str]:
         *_PRIVATE,
         *_LEADING,
     ]
-    yield from plain.part(result, excluded)
+    yield from plain.render_fields_except(result, excluded)
     if result.private_path is not None:
         yield ""
-        yield from plain.details(
-            [("private", f"{counted(result.private_facts or 0, 'fact')} in {result.private_path}")]
+        yield from plain.format_pairs(
+            [("private", f"{format_count(result.private_facts or 0, 'fact')} in {result.private_path}")]
         )
     yield ""
-    yield from plain.details(
+    yield from plain.format_pairs(
         [*_list_votes_log_rows(result.votes_log), *_list_verification_rows(result.verified, screen)]
     )
     if result.backup is not None:
         yield ""
-        yield from plain.details([("last backup", result.backup.describe())])
+        yield from plain.format_pairs([("last backup", result.backup.describe())])
     if result.resident_pid is not None:
         yield ""
-        yield from plain.details([("resident process", f"{result.resident_pid}; stop it with `cortex stop`")])
+        yield from plain.format_pairs([("resident process", f"{result.resident_pid}; stop it with `cortex stop`")])
     if result.workspaces:
         yield ""
-        yield from plain.details(
+        yield from plain.format_pairs(
             (
                 f"workspace {each.name}",
                 f"{each.root}, index {each.index_bytes / 1e6:.1f} MB, database {each.work_bytes / 1e6:.1f} MB",
@@ -74,7 +74,7 @@ def _list_summary_rows(result: Status, screen: Screen) -> Iterator[tuple[str, st
     private = f", and {result.private_facts:,} private" if result.private_facts else ""
     yield "facts", f"{result.facts:,}{private}"
     last = result.last_activity_at
-    yield "last activity", "none yet" if last is None else f"{age(last, screen.now)} ago"
+    yield "last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"
     if result.review_waiting >= limits.REVIEW_MENTION_ITEMS:
         yield "review", f"{result.review_waiting:,} items pending: run `cortex review`"
 
@@ -84,8 +84,8 @@ def _list_votes_log_rows(log: VotesFigures | None) -> Iterator[tuple[str, str]]:
         yield "votes log", "none yet: the first vote creates it"
         return
     yield "votes log", log.origin
-    totals = f"{counted(log.entries, 'entry', 'entries')}, {counted(log.votes, 'vote')}"
-    yield "holds", f"{totals}, {counted(log.agents, 'agent')}; last entry at {log.last_entry_at}"
+    totals = f"{format_count(log.entries, 'entry', 'entries')}, {format_count(log.votes, 'vote')}"
+    yield "holds", f"{totals}, {format_count(log.agents, 'agent')}; last entry at {log.last_entry_at}"
     yield "accepts votes", "yes" if log.takes_votes else f"no: {log.closed}"
 
 
@@ -109,10 +109,10 @@ def _describe_run(run: LastRun, screen: Screen, verify_command: str) -> str:
         outcome = "no problems found" if run.ok else outcome
         outcome += f", but not everything could be read: {'; '.join(run.unchecked)}"
     part = ", new entries only" if run.incremental else ""
-    return f"{run.at} ({age(run.at, screen.now)}){part}, {outcome}"
+    return f"{run.at} ({format_age(run.at, screen.now)}){part}, {outcome}"
 
 
-def diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
+def render_diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
     for check in result.checks:
         yield f"{'ok   ' if check.ok else 'WRONG'}  {one_line(check.name)}: {one_line(check.found)}"
         if check.hint:
@@ -121,13 +121,13 @@ def diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
     yield f"{failed} of {len(result.checks)} checks failed" if failed else "all checks passed"
 
 
-def health(result: "Health", screen: Screen) -> Iterator[str]:
+def render_health(result: "Health", screen: Screen) -> Iterator[str]:
     yield from (f"{check.status:8}  {one_line(check.name)}: {one_line(check.found)}" for check in result.checks)
 
 
-def documents(result: "ImportedDocuments", screen: Screen) -> Iterator[str]:
-    yield f"{one_line(result.project)}: {counted(len(result.documents), 'document')}"
+def render_documents(result: "ImportedDocuments", screen: Screen) -> Iterator[str]:
+    yield f"{one_line(result.project)}: {format_count(len(result.documents), 'document')}"
     for document in result.documents:
-        yield f"  {one_line(document.name)}  {counted(document.facts, 'fact')}{' ended' if result.ended else ''}"
+        yield f"  {one_line(document.name)}  {format_count(document.facts, 'fact')}{' ended' if result.ended else ''}"
     if result.next is not None:
         yield f"more: --cursor {shlex.quote(one_line(result.next))}"

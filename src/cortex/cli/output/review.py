@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from itertools import zip_longest
 
-from cortex.base.ids import short
-from cortex.base.plurals import counted
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
 from cortex.cli import terminal
 from cortex.cli.terminal import Screen
-from cortex.memory.recall.fact_lines import age
+from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.review.model import ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
 
 # Limits of the short form, in which a page has several items.
@@ -27,12 +27,17 @@ def format_item(item: ReviewItem, screen: Screen, width: int, *, in_full: bool =
         sides = [[one for one in item.facts if (one.role in ("newer", "now")) == is_new] for is_new in (False, True)]
         left, right = ([line for one in side for line in _format_fact(one, screen, half, in_full)] for side in sides)
         pairs = zip_longest(left, right, fillvalue="")
-        lines = [f"{one}{' ' * (half - terminal.cells(one))}{_GAP}{other}".rstrip() for one, other in pairs]
+        lines = [f"{one}{' ' * (half - terminal.count_cells(one))}{_GAP}{other}".rstrip() for one, other in pairs]
     else:
         lines = [line for one in item.facts for line in _format_fact(one, screen, width, in_full)]
     for remark in _list_remarks(item):
         lines += terminal.wrap(terminal.one_line(remark), width)
-    diff = [line for anchor in item.facts[0].fact.anchors if anchor.diff for line in terminal.block(anchor.diff, "| ")]
+    diff = [
+        line
+        for anchor in item.facts[0].fact.anchors
+        if anchor.diff
+        for line in terminal.format_block(anchor.diff, "| ")
+    ]
     fitted = ["".join(text for text, _ in terminal.cut([(line, False)], width)) for line in diff]
     return lines + (diff if in_full else _truncate_lines(fitted, DIFF_LINES_MAX))
 
@@ -44,10 +49,10 @@ def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -
     text = terminal.wrap(label + terminal.one_line(fact.content), width)
     flags = {"private": shown.private, "pinned": fact.pinned, fact.verdict: fact.verdict != "none"}
     key = [] if fact.key is None else [f"key {fact.key}"]
-    details = [short(fact.id), fact.project, *key, fact.actor, age(fact.valid_from, screen.now)]
+    details = [shorten_id(fact.id), fact.project, *key, fact.actor, format_age(fact.valid_from, screen.now)]
     about = terminal.one_line(", ".join([*details, *(name for name, is_set in flags.items() if is_set)]))
     lines = text if in_full else _truncate_lines(text, FACT_LINES_MAX)
-    if terminal.cells(joined := f"{lines[-1]}  ({about})") <= width:
+    if terminal.count_cells(joined := f"{lines[-1]}  ({about})") <= width:
         return [*lines[:-1], joined]
     return lines + terminal.wrap(f"({about})", width)
 
@@ -80,7 +85,7 @@ def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
         yield "Nothing to review."
     else:
         yield (
-            f"Listed {len(queue.items)} of {counted(queue.waiting, 'item')}. To decide, run `cortex review ITEM "
+            f"Listed {len(queue.items)} of {format_count(queue.waiting, 'item')}. To decide, run `cortex review ITEM "
             "--decide ACTION`, or `cortex review` at a terminal."
         )
     if queue.older is not None:

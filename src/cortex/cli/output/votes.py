@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from cortex.base import plurals
-from cortex.base.ids import short
-from cortex.cli.output.plain import details
-from cortex.cli.terminal import Screen, cells, one_line
-from cortex.memory.recall.fact_lines import age
+from cortex.base.ids import shorten_id
+from cortex.cli.output.plain import format_pairs
+from cortex.cli.terminal import Screen, count_cells, one_line
+from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.votes import lines
 from cortex.ops.votes.last_resolution import WORDS, AdminResolution
 
@@ -26,7 +26,7 @@ _HASH_CHARS = 16
 _SIGNS = {1: "+1", -1: "-1", 0: " 0"}
 
 
-def vote_result(vote: "CountedVote", screen: Screen) -> Iterator[str]:
+def render_vote(vote: "CountedVote", screen: Screen) -> Iterator[str]:
     yield _format_vote(vote)
     if not vote.queued:
         yield from _format_tally(vote)
@@ -34,7 +34,7 @@ def vote_result(vote: "CountedVote", screen: Screen) -> Iterator[str]:
     yield from _format_notes(vote.notes)
 
 
-def counted_batch(votes: "CountedVotes", screen: Screen) -> Iterator[str]:
+def render_vote_batch(votes: "CountedVotes", screen: Screen) -> Iterator[str]:
     """Render each vote briefly. `cortex votes` shows the unmet conditions for a verdict."""
     for vote in votes.votes:
         yield _format_vote(vote)
@@ -44,7 +44,7 @@ def counted_batch(votes: "CountedVotes", screen: Screen) -> Iterator[str]:
 
 
 def _format_vote(vote: "CountedVote") -> str:
-    action = f"{lines.describe_vote(vote.vote)}  {short(vote.fact)}  by {one_line(vote.agent)}"
+    action = f"{lines.describe_vote(vote.vote)}  {shorten_id(vote.fact)}  by {one_line(vote.agent)}"
     if vote.queued:
         return f"queued: {action}  vote_id {vote.vote_id}"
     repeated = "already counted: " if vote.repeated else ""
@@ -57,47 +57,47 @@ def _format_tally(tally: "Tally") -> Iterator[str]:
     yield from map(one_line, lines.list_pending(tally.missing, tally.due))
 
 
-def votes(result: "FactVotes", screen: Screen) -> Iterator[str]:
-    yield f"{short(result.fact)}  revision {result.revision}"
+def render_fact_votes(result: "FactVotes", screen: Screen) -> Iterator[str]:
+    yield f"{shorten_id(result.fact)}  revision {result.revision}"
     yield from _format_tally(result)
     if result.resolution is not None:
-        yield from resolution_line(result.resolution, screen)
-    yield from vote_lines(result.votes, screen)
+        yield from format_resolution(result.resolution, screen)
+    yield from format_votes(result.votes, screen)
     yield from lines.list_omissions(result, "raise --limit")
 
 
-def resolution_line(decision: AdminResolution, screen: Screen) -> Iterator[str]:
+def format_resolution(decision: AdminResolution, screen: Screen) -> Iterator[str]:
     """Format a resolution with its time and reason. The log records the admin key, but not who used it."""
     by = f"with the admin key {decision.key[:_HASH_CHARS]}…"
-    yield f"{WORDS[decision.truth]} {by}  (entry {decision.entry}, {age(decision.at, screen.now)})"
+    yield f"{WORDS[decision.truth]} {by}  (entry {decision.entry}, {format_age(decision.at, screen.now)})"
     if decision.reason is not None:
         yield screen.line([(f"    {one_line(decision.reason)}", False)])
 
 
-def vote_lines(votes: "list[ShownVote]", screen: Screen) -> Iterator[str]:
+def format_votes(votes: "list[ShownVote]", screen: Screen) -> Iterator[str]:
     """Format each vote with its weight, or why it has none, and put the voter's reason below it."""
-    width = max((cells(vote.agent) for vote in votes), default=0)
+    width = max((count_cells(vote.agent) for vote in votes), default=0)
     level = max((len(vote.level) for vote in votes), default=0)
     for vote in votes:
         name = one_line(vote.agent)
-        voter = f"{name}{' ' * (width - cells(name))}  {vote.level:<{level}}"
-        entry_note = f"entry {vote.entry}, {age(vote.at, screen.now)}" + lines.describe_custody(vote.custody)
+        voter = f"{name}{' ' * (width - count_cells(name))}  {vote.level:<{level}}"
+        entry_note = f"entry {vote.entry}, {format_age(vote.at, screen.now)}" + lines.describe_custody(vote.custody)
         yield f"  {_SIGNS[vote.vote]}  {voter}  {one_line(lines.describe_weight(vote))}  ({entry_note})"
         if vote.reason is not None:
             yield screen.line([(f"      {one_line(vote.reason)}", False)])
 
 
-def resolution(result: "Resolution", screen: Screen) -> Iterator[str]:
-    outcome = f"{WORDS[result.truth]}  {short(result.fact)}"
+def render_resolution(result: "Resolution", screen: Screen) -> Iterator[str]:
+    outcome = f"{WORDS[result.truth]}  {shorten_id(result.fact)}"
     yield f"{outcome}  agent reputations affected: {result.judged}"
     yield from _format_tally(result)
     yield _format_entry(result.entry, result.hash)
     yield from _format_notes(result.notes)
 
 
-def agents(result: "AgentList", screen: Screen) -> Iterator[str]:
+def render_agents(result: "AgentList", screen: Screen) -> Iterator[str]:
     """Render one agent per line: `bob  standard  reputation 0.750  weight 1.099  votes: 3  keys: 1`."""
-    width = max((cells(agent.name) for agent in result.agents), default=0)
+    width = max((count_cells(agent.name) for agent in result.agents), default=0)
     for agent in result.agents:
         yield screen.line([(_format_agent(agent, width), False)])
     if not result.agents:
@@ -111,22 +111,22 @@ def _format_agent(agent: "AgentSummary", width: int) -> str:
     scores = f"reputation {agent.reputation:.3f}  weight {agent.weight:.3f}"
     custody = lines.describe_custody(agent.custody, "  ")
     return (
-        f"{name}{' ' * (width - cells(name))}  {agent.level:<9}  {scores}  votes: {agent.votes}  keys: {agent.keys}"
+        f"{name}{' ' * (width - count_cells(name))}  {agent.level:<9}  {scores}  votes: {agent.votes}  keys: {agent.keys}"
         f"{custody}"
     )
 
 
-def agent(result: "AgentView", screen: Screen) -> Iterator[str]:
+def render_agent(result: "AgentView", screen: Screen) -> Iterator[str]:
     """Render an agent in full, with its keys and the log details needed to sign its votes on another machine."""
     local_key = {"agent": "the agent's own", "server": "managed by Cortex"}.get(result.key_here or "", "none")
     yield f"{one_line(result.name)}  {result.level}  reputation {result.reputation:.3f}  weight {result.weight:.3f}"
-    yield from details(
+    yield from format_pairs(
         [
             ("evidence", f"{result.evidence_for:.2f} for, {result.evidence_against:.2f} against"),
             ("votes", f"{result.votes:,}"),
             ("registered", result.registered),
             ("local key", local_key),
-            ("log", f"{result.log}, {plurals.counted(result.entries, 'entry', 'entries')}, last at {result.at}"),
+            ("log", f"{result.log}, {plurals.format_count(result.entries, 'entry', 'entries')}, last at {result.at}"),
             ("log key", result.vkey),
             ("admin key", result.admin),
             ("rule", str(result.policy.get("rule"))),
@@ -143,7 +143,7 @@ def _format_key(key: "ShownKey") -> str:
     return f"{key.public}  from entry {key.since} {end}  custody {key.custody}{projects}"
 
 
-def changed(result: "AgentChange", screen: Screen) -> Iterator[str]:
+def render_agent_change(result: "AgentChange", screen: Screen) -> Iterator[str]:
     level = "" if result.change == "revoked" else f"  {result.level}"
     yield f"{result.change}  {one_line(result.agent)}{level}"
     projects = "" if result.projects in ([], ["*"]) else f"  for {one_line(', '.join(result.projects))}"
@@ -155,18 +155,18 @@ def changed(result: "AgentChange", screen: Screen) -> Iterator[str]:
     yield from _format_notes(result.notes)
 
 
-def submitted(result: "SubmittedEvent", screen: Screen) -> Iterator[str]:
+def render_submitted_event(result: "SubmittedEvent", screen: Screen) -> Iterator[str]:
     yield f"{'already recorded' if result.repeated else 'accepted'}  {result.kind}  {result.event_id}"
     yield _format_entry(result.entry, result.hash)
 
 
-def admin(result: "AdminStatus", screen: Screen) -> Iterator[str]:
+def render_admin_status(result: "AdminStatus", screen: Screen) -> Iterator[str]:
     detail = ""
     if result.in_force is not None:
         detail = ", the current key" if result.in_force else ", NOT the current key"
     if result.rotating:
         detail += "; a rotation is unfinished: run `cortex admin rotate` to complete it"
-    yield from details(
+    yield from format_pairs(
         [("log", result.origin), ("admin key", result.admin), ("file", f"{result.path} ({result.state}{detail})")]
     )
     if result.in_force is False and result.public is not None:
@@ -175,15 +175,15 @@ def admin(result: "AdminStatus", screen: Screen) -> Iterator[str]:
         yield f"the current admin key is saved as {one_line(result.kept)}; Cortex moves it back when it is next needed"
 
 
-def admin_changed(result: "AdminChange", screen: Screen) -> Iterator[str]:
+def render_admin_change(result: "AdminChange", screen: Screen) -> Iterator[str]:
     yield f"admin key {result.admin}"
     yield f"private key in {one_line(result.path)}; the previous key is saved next to it"
     yield _format_entry(result.entry, result.hash)
 
 
-def policy(result: "PolicyView", screen: Screen) -> Iterator[str]:
+def render_policy(result: "PolicyView", screen: Screen) -> Iterator[str]:
     """Render the voting parameters under the names that `--set` accepts."""
-    yield from details(_list_parameters(result.policy))
+    yield from format_pairs(_list_parameters(result.policy))
     if result.entry is not None and result.hash is not None:
         yield _format_entry(result.entry, result.hash)
     yield from _format_notes(result.notes)
@@ -198,7 +198,7 @@ def _list_parameters(parameters: dict[str, Any]) -> Iterator[tuple[str, str]]:
             yield name, str(value)
 
 
-def clock(result: "ClockConfirmed", screen: Screen) -> Iterator[str]:
+def render_clock_confirmation(result: "ClockConfirmed", screen: Screen) -> Iterator[str]:
     if result.entry is None or result.hash is None:
         yield f"to be confirmed: from {result.before} to {result.at}"
         return

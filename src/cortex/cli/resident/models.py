@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 UNUSED_SECONDS = 60
 
 
-class HeldModels:
+class ModelCache:
     """A cache of loaded models. If a model's files change, it is loaded and verified again."""
 
     def __init__(self) -> None:

@@ -22,7 +22,7 @@ from cortex.base.system.daemon.server import CLOSE_SECONDS, DaemonServer, run_al
 from cortex.cli import thin_client
 from cortex.cli.resident.forwarded import ForwardedInvocation
 from cortex.cli.resident.installed_files import InstalledFiles
-from cortex.cli.resident.models import HeldModels
+from cortex.cli.resident.models import ModelCache
 from cortex.errors import CortexError
 from cortex.retrieval.embed import choose, model_files
 
@@ -88,7 +88,7 @@ class ResidentServer(DaemonServer):
         self._installed = installed
         self._process = thin_client.describe_process()
         self._niceness = thin_client.read_niceness()
-        self._models = HeldModels()
+        self._models = ModelCache()
         self._warm = threading.Event()
         self._command_at = -float("inf")
         self._needs_trim = False
@@ -124,7 +124,7 @@ class ResidentServer(DaemonServer):
             if forwarded.is_accepted:
                 thread.join(max(0, deadline - time.monotonic()))
 
-    def rest(self, idle_seconds: float) -> None:
+    def on_idle(self, idle_seconds: float) -> None:
         """Return the memory of recent requests to the system."""
         if self._needs_trim and idle_seconds > TRIM_AFTER_SECONDS:
             self._needs_trim = False

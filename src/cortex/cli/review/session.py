@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli.review.keyboard import DOWN, ENTER, UP
 from cortex.errors import CortexError
 from cortex.ops.operation import Request
@@ -111,7 +111,9 @@ class ReviewSession:
         self.decided += len(done)
         label = next(one.label for one in self.page[targets[0]].actions if one.name == action)
         if done:
-            self.messages.insert(0, done[0].summary if len(done) == 1 else f"{counted(len(done), 'item')}: {label}.")
+            self.messages.insert(
+                0, done[0].summary if len(done) == 1 else f"{format_count(len(done), 'item')}: {label}."
+            )
         # An item whose new text was rejected stays open, so that the user can edit it again.
         closed = [outcome for outcome in result.outcomes if outcome.error is None or text is None]
         self._finish_items({positions[outcome.item]: outcome.summary for outcome in closed})
@@ -126,7 +128,7 @@ class ReviewSession:
         items = self._undoable.pop()
         done = [outcome.summary for outcome in result.outcomes if outcome.error is None]
         self.decided -= len(done)
-        self.messages[:0] = done if len(done) <= 1 else [f"Undid {counted(len(done), 'decision')}."]
+        self.messages[:0] = done if len(done) <= 1 else [f"Undid {format_count(len(done), 'decision')}."]
         self._passed -= set(items.values())
         self.load_page()
         self.current = next((position for position, item in enumerate(self.page) if item.id in items.values()), 0)

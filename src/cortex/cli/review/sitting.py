@@ -4,7 +4,7 @@ import os
 import shutil
 from typing import Any
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.cli import exit_codes, terminal
 from cortex.cli.review import keyboard, page
 from cortex.cli.review.session import ReviewSession
@@ -23,7 +23,7 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
         return call_operation(settings, review_request)
 
     def fit(items: list[ReviewItem]) -> int:
-        return page.count_fitting(items, terminal.screen(), shutil.get_terminal_size().lines)
+        return page.count_fitting(items, terminal.detect_screen(), shutil.get_terminal_size().lines)
 
     session = ReviewSession(call, request, keyboard.edit_text, fit)
     session.load_page()
@@ -39,14 +39,14 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
     finally:
         _emit_control(_NORMAL_SCREEN)
         verb = "Decided" if session.queue.may_decide else "Proposed an action for"
-        terminal.say([f"{verb} {counted(session.decided, 'item')}."])
+        terminal.say([f"{verb} {format_count(session.decided, 'item')}."])
         terminal.note(map(terminal.one_line, dict.fromkeys(session.failures)))
     return exit_codes.REFUSED if session.failures else exit_codes.DONE
 
 
 def _read_keys(session: ReviewSession) -> None:
     while True:
-        _show(page.draw_page(session, terminal.screen()))
+        _show(page.draw_page(session, terminal.detect_screen()))
         key = keyboard.read_key()
         if key.lower() == keyboard.QUIT or (key == keyboard.ENTER and not session.page):
             return
@@ -54,7 +54,7 @@ def _read_keys(session: ReviewSession) -> None:
             _show([*page.HELP, "", "Press any key."])
             keyboard.read_key()
         elif key == " " and session.page:
-            _show_paged(page.draw_item(session.page[session.current], terminal.screen()))
+            _show_paged(page.draw_item(session.page[session.current], terminal.detect_screen()))
         else:
             session.press(key)
 

@@ -10,7 +10,7 @@ from cortex.cluster.consensus.batches import OrderedCommand, OrderHalted, decode
 from cortex.cluster.consensus.etcd_log import StoredBatch
 from cortex.cluster.consensus.position import OrderPosition, read_position, write_position
 from cortex.db.connect import Tx
-from cortex.db.sqlite_errors import caller_error
+from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.ledger.checkpoint_signing import check_not_truncated
 from cortex.ops.context import Context
@@ -23,7 +23,7 @@ from cortex.votes.events import Ballot
 
 # Transactions stay short, because fact writes wait for the same database writer.
 TRANSACTION_SECONDS = 0.1
-START_ANEW = (
+RECREATE_CLUSTER_HINT = (
     "voting is suspended; restore etcd's data, or re-create the cluster from the database with the longest votes log "
     "(docs/runbook.md)"
 )
@@ -47,7 +47,7 @@ class HistoryRolledBack(OrderHalted):
 
     def __init__(self, witness: str) -> None:
         problem = f"etcd was rolled back: it has lost changes that {witness} has already applied"
-        super().__init__("ORDER_LOST", problem, START_ANEW)
+        super().__init__("ORDER_LOST", problem, RECREATE_CLUSTER_HINT)
 
 
 @dataclass
@@ -148,13 +148,13 @@ def _read_answer(tx: Tx, reader: AnswerReader, applied: list[Applied] | Exceptio
         if not tx.in_transaction:
             raise
         tx.execute("ROLLBACK TO answer")
-        answer = caller_error(error, tx.filename)
+        answer = to_caller_error(error, tx.filename)
     tx.execute("RELEASE answer")
     return answer
 
 
 def _seal_if_due(tx: Tx, ctx: Context, log: logs.Log) -> None:
-    last, settings = checkpoint_signing.checkpoint_state(tx), ctx.settings
+    last, settings = checkpoint_signing.read_checkpoint_state(tx), ctx.settings
     check_not_truncated(logs.LAYOUT, log.size, last.size)
     checkpoint_signing.seal_if_due(
         tx, log, ctx.node_key, last, leaves=settings.checkpoint_leaves, seconds=settings.checkpoint_seconds

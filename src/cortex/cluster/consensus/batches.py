@@ -5,7 +5,7 @@ from typing import Literal
 import msgspec
 from msgspec import Raw, Struct
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, TooLarge, Unavailable
 from cortex.ops import clock_check
 from cortex.ops.journal import EventsOrdered
@@ -77,7 +77,9 @@ def encode_command(tx: Tx, command: EventsOrdered | KeysChanged) -> bytes:
             )
         signed = [(str(one.kind), Raw(events.encode(one.event)), one.sigs) for one in command.events]
         changes = None if kinds <= {Ballot, AgentRegistered} else _count_changes(tx)
-        wire = _Events(command.at, signed, command.loose, integer(tx, "SELECT size - votes FROM vote_log"), changes)
+        wire = _Events(
+            command.at, signed, command.loose, query_integer(tx, "SELECT size - votes FROM vote_log"), changes
+        )
     encoded = msgspec.json.encode(wire)
     if len(encoded) > BATCH_BYTES_MAX:
         raise TooLarge(
@@ -113,4 +115,4 @@ def decode_batch(encoded: bytes, node: str) -> tuple[CommandBatch, list[OrderedC
 
 
 def _count_changes(tx: Tx) -> int:
-    return integer(tx, "SELECT changes FROM consensus_state")
+    return query_integer(tx, "SELECT changes FROM consensus_state")

@@ -104,7 +104,7 @@ class EtcdLog:
 
     async def append(self, position: OrderPosition, nodes: Iterable[str], batch: CommandBatch) -> LogPage:
         """Write the batch under this node's next number if it is free, and read a page in the same round trip."""
-        number, head, value = position.next_of(self._node), self._make_head_key(), msgspec.json.encode(batch)
+        number, head, value = position.get_next_number(self._node), self._make_head_key(), msgspec.json.encode(batch)
         asked = frozenset(nodes)
         ranges = self._build_range_requests(position, asked)
         request = {
@@ -159,7 +159,7 @@ class EtcdLog:
         # Use an end key instead of `limit`, with which etcd would still scan its index over the whole backlog.
         spans = [(self._state, self._state + b"\xff")]
         for node in nodes:
-            first = position.next_of(node)
+            first = position.get_next_number(node)
             spans.append((self._make_batch_key(node, first), self._make_batch_key(node, first + self._page_batches)))
         return [{"request_range": {"key": key, "range_end": end, "serializable": True}} for key, end in spans]
 
@@ -206,7 +206,7 @@ def select_batches(page: LogPage, position: OrderPosition) -> list[StoredBatch] 
     selected: list[StoredBatch] = []
     ends: list[int] = []
     for node, (last, _) in page.heads.items():
-        first = position.next_of(node)
+        first = position.get_next_number(node)
         if last < first:
             continue
         if node not in page.asked:

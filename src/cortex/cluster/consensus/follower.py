@@ -10,12 +10,12 @@ from pathlib import Path
 from cortex.base import metrics
 from cortex.base.system import private_files
 from cortex.cluster.consensus import snapshot
-from cortex.cluster.consensus.apply import START_ANEW, AnswerReader, HistoryRolledBack, apply_batches
+from cortex.cluster.consensus.apply import RECREATE_CLUSTER_HINT, AnswerReader, HistoryRolledBack, apply_batches
 from cortex.cluster.consensus.batches import CommandBatch, OrderHalted
 from cortex.cluster.consensus.etcd_log import RANGES_MAX, EtcdLog, LogPage, is_behind_file, select_batches
 from cortex.cluster.consensus.position import OrderPosition, read_position, write_position
 from cortex.cluster.consensus.reports import MemberReport, decode_reports
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, Unavailable
 from cortex.ops.context import Context
 from cortex.votes import log as logs
@@ -86,7 +86,7 @@ class OrderFollower:
 
     async def _apply(self, page: LogPage, readers: Mapping[str, Sequence[AnswerReader]]) -> dict[str, list[object]]:
         self.revision, self.size, self.reports = page.revision, page.size, decode_reports(page.reports)
-        pending = [node for node, (last, _) in page.heads.items() if last >= self.position.next_of(node)]
+        pending = [node for node, (last, _) in page.heads.items() if last >= self.position.get_next_number(node)]
         self._pending_nodes = pending[:RANGES_MAX]
         batches = select_batches(page, self.position)
         if batches is None or len(pending) > RANGES_MAX:
@@ -109,7 +109,7 @@ class OrderFollower:
             await self._enter_history(page)
         elif page.epoch != self.position.epoch:
             problem = "etcd does not have this cluster's history: it lost its data, or it is a different etcd"
-            raise OrderHalted("ORDER_LOST", problem, START_ANEW)
+            raise OrderHalted("ORDER_LOST", problem, RECREATE_CLUSTER_HINT)
         elif is_behind_file(page, self.position):
             raise HistoryRolledBack("this node")
 
@@ -156,4 +156,4 @@ class OrderFollower:
 
 
 def _read_start(tx: Tx) -> tuple[str, bool]:
-    return logs.require_log(tx).head.hex(), bool(integer(tx, "SELECT founder FROM consensus_state"))
+    return logs.require_log(tx).head.hex(), bool(query_integer(tx, "SELECT founder FROM consensus_state"))

@@ -219,7 +219,7 @@ class ClusterJournal:
         before, batch = follower.position, None
         if follower.is_current:
             self._wake.clear()
-            batch = await self._queue.next_batch(before, self._is_clock_confirmed)
+            batch = await self._queue.choose_batch(before, self._is_clock_confirmed)
             if batch is None and (
                 await wait_for_event(self._wake, POLL_SECONDS)
                 or await follower.log.read_revision() == follower.revision
@@ -227,7 +227,7 @@ class ClusterJournal:
                 return
         page = await (follower.read() if batch is None else follower.append(batch))
         outcomes = await follower.advance(page, self._queue.readers)
-        self._queue.settle(follower.position, outcomes)
+        self._queue.complete_callers(follower.position, outcomes)
         if follower.is_current or follower.position != before:
             self._failure = None
         if batch is not None:

@@ -4,7 +4,7 @@ import asyncio
 from functools import partial
 
 from cortex.cluster.consensus.position import OrderPosition, write_position
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.db.database import Database
 from cortex.ops import journal
 from cortex.ops.agents import registration_notes
@@ -24,19 +24,19 @@ async def prepare(ctx: Context) -> list[str]:
 
     def mark_founder(tx: Tx) -> str:
         log = logs.require_log(tx)
-        journal.check_log_is_ours(log, checkpoint_signing.checkpoint_state(tx), ctx.node_key)
+        journal.check_log_is_ours(log, checkpoint_signing.read_checkpoint_state(tx), ctx.node_key)
         write_position(tx, OrderPosition())
         tx.execute("UPDATE consensus_state SET founder = 1, unshared_keys = 0")
         return log.origin
 
-    async with registration_notes.votes_log_ready(ctx) as notes:
+    async with registration_notes.ensure_votes_log(ctx) as notes:
         origin = await ctx.database.write(mark_founder)
-    await asyncio.to_thread(ctx.node_key.secret_file.load_or_make)
+    await asyncio.to_thread(ctx.node_key.secret_file.load_or_create)
     await asyncio.to_thread(lambda: ctx.node_key.set_votes_seed(ctx.node_key.read_seed(origin)))
     return notes
 
 
-def succeed_founder(tx: Tx) -> None:
+def take_over_as_founder(tx: Tx) -> None:
     """Allow this database to start the history in etcd, in case the founder that it replaces never did."""
     tx.execute("UPDATE consensus_state SET founder = 1 WHERE epoch IS NULL")
 
@@ -53,7 +53,7 @@ async def detach(ctx: Context) -> None:
 
 async def share_api_keys(database: Database, order: ClusterOrder) -> None:
     """Send the cluster the API keys that were created or revoked here before this node first reached etcd."""
-    if not await database.read(lambda tx: integer(tx, "SELECT unshared_keys FROM consensus_state")):
+    if not await database.read(lambda tx: query_integer(tx, "SELECT unshared_keys FROM consensus_state")):
         return
     keys = await database.read(api_key_records.read_records)
     for start in range(0, len(keys), SHARED_KEYS_MAX):

@@ -30,7 +30,7 @@ class OrderPosition(Struct, frozen=True, kw_only=True):
         """The number of batches applied."""
         return sum(self.next.values()) - len(self.next)
 
-    def next_of(self, node: str) -> int:
+    def get_next_number(self, node: str) -> int:
         """Return the number of the node's first unapplied batch."""
         return self.next.get(node, 1)
 
@@ -58,7 +58,7 @@ def lock_member_file(database: Path, hint: str) -> Iterator[None]:
     with _open_lock(database) as handle:
         locked = False
         try:
-            with file_lock.locked(handle, database, seconds=LOCK_WAIT_SECONDS):
+            with file_lock.hold_lock(handle, database, seconds=LOCK_WAIT_SECONDS):
                 locked = True
                 yield
         except Unavailable:

@@ -17,7 +17,7 @@ from cortex.cluster.consensus.housekeeping import wait_for_event
 from cortex.cluster.consensus.position import OrderPosition
 from cortex.db.connect import Tx
 from cortex.db.database import Database
-from cortex.db.sqlite_errors import caller_error
+from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError, Unavailable
 from cortex.ops.journal import OutcomeUnknown
 
@@ -93,13 +93,13 @@ class ProposalQueue:
             self._gathered.set()
         return caller
 
-    async def next_batch(self, position: OrderPosition, may_propose: Callable[[], bool]) -> CommandBatch | None:
+    async def choose_batch(self, position: OrderPosition, may_propose: Callable[[], bool]) -> CommandBatch | None:
         """Return the batch to send: the previous one if a caller is still waiting for it, otherwise a new one."""
         if self._sent and not all(caller.future.done() for caller in self._sent[-1].callers):
             return self._sent[-1].batch
         await self._wait_for_more_callers()
         while callers := self._select_callers(may_propose):
-            number, previous = position.next_of(self._node), position.last_ids.get(self._node, "")
+            number, previous = position.get_next_number(self._node), position.last_ids.get(self._node, "")
             sent = _SentBatch(number, CommandBatch(secrets.token_hex(8), FORMAT_VERSION, previous, []), [], [])
             await self._fill_batch(sent, callers)
             if sent.callers:
@@ -107,9 +107,9 @@ class ProposalQueue:
                 return sent.batch
         return None
 
-    def settle(self, position: OrderPosition, outcomes: Mapping[str, list[object]]) -> None:
+    def complete_callers(self, position: OrderPosition, outcomes: Mapping[str, list[object]]) -> None:
         """Complete the callers of the applied batch. Callers of a batch that lost its number must retry."""
-        while self._sent and self._sent[0].number < position.next_of(self._node):
+        while self._sent and self._sent[0].number < position.get_next_number(self._node):
             sent = self._sent.popleft()
             now = time.monotonic()
             self._expected, self._gather_until = len(sent.callers), now + min(now - sent.begun, GATHER_SECONDS_MAX)
@@ -168,5 +168,5 @@ def _prepare_commands(tx: Tx, callers: list[WaitingCaller]) -> list[tuple[bytes,
                 batches.decode_command(decision[0])  # A command that cannot be decoded would halt every member.
             decisions.append(decision)
         except Exception as error:  # noqa: BLE001  # raised to its own caller; the rest of the batch continues
-            decisions.append(caller_error(error, tx.filename))
+            decisions.append(to_caller_error(error, tx.filename))
     return decisions

@@ -20,7 +20,7 @@ from cortex.cluster.consensus import batches
 from cortex.cluster.consensus.apply import StaleDecision
 from cortex.cluster.consensus.position import is_member_running
 from cortex.cluster.consensus.proposals import PrepareCommand
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.db.database import Database
 from cortex.errors import BY_KIND, CortexError, Invalid, Unavailable
 from cortex.ops import clock_check, journal
@@ -83,7 +83,7 @@ class RelayClient:
         await self._wait_until_formed(deadline)
         row = (secrets.token_hex(16), times.now(), msgspec.json.encode(request))
         await self._database.write(partial(_execute, "INSERT INTO consensus_relay VALUES (?, ?, ?, NULL)", row))
-        read = partial(value, sql="SELECT outcome FROM consensus_relay WHERE id = ?", bindings=row[:1])
+        read = partial(query_value, sql="SELECT outcome FROM consensus_relay WHERE id = ?", bindings=row[:1])
         while not isinstance(stored := self._database.try_read_now(read), bytes):
             if time.monotonic() > deadline + GRACE_SECONDS:
                 with suppress(CortexError):
@@ -136,7 +136,7 @@ class RelayServer:
 
     async def _serve(self, row_id: str) -> None:
         database = self._ctx.database
-        oldest = times.canonical(times.parse(times.now()) - timedelta(seconds=ROW_SECONDS_MAX))
+        oldest = times.to_stored(times.parse(times.now()) - timedelta(seconds=ROW_SECONDS_MAX))
         # Ignore older requests, which were left by processes that were killed while the node was down.
         find = "SELECT command FROM consensus_relay WHERE id = ? AND at >= ?"
 
@@ -145,7 +145,7 @@ class RelayServer:
             tx.execute("UPDATE consensus_relay SET command = NULL, outcome = ? WHERE id = ?", (outcome, row_id))
 
         try:
-            request = await database.read(lambda tx: value(tx, find, (row_id, oldest)))
+            request = await database.read(lambda tx: query_value(tx, find, (row_id, oldest)))
             outcome = msgspec.json.encode(await self._run_request(request if isinstance(request, bytes) else b""))
             await database.write(finish)
         except CortexError:

@@ -26,7 +26,7 @@ class MemberReport(Struct, frozen=True):
     position: OrderPosition
 
     def age_seconds(self, now: str) -> float:
-        return (times.micros(now) - times.micros(self.at)) / 1e6
+        return (times.to_micros(now) - times.to_micros(self.at)) / 1e6
 
     def agrees_with(self, now: str) -> bool:
         """Check whether the report's time is within the allowed clock skew of `now`."""

@@ -56,8 +56,8 @@ def _list_custody_agents(tx: Tx) -> list[str]:
 
 
 def _read_keys(ctx: Context, origin: str, agents: list[str]) -> _SharedKeys:
-    paths = {name: agent_keys.custody_path(ctx.settings.home, origin, name) for name in agents}
-    admin = agent_keys.admin_path(ctx.settings.home, origin)
+    paths = {name: agent_keys.get_custody_path(ctx.settings.home, origin, name) for name in agents}
+    admin = agent_keys.get_admin_path(ctx.settings.home, origin)
     secret = ctx.node_key.secret_file
     if not secret.exists():
         raise Invalid(
@@ -66,7 +66,7 @@ def _read_keys(ctx: Context, origin: str, agents: list[str]) -> _SharedKeys:
         )
     return _SharedKeys(
         votes=ctx.node_key.read_seed(origin),
-        secret=secret.load_or_make(),
+        secret=secret.load_or_create(),
         custody={name: agent_keys.load(path, name, origin).seed for name, path in paths.items() if _exists(path)},
         admin=private_files.read(admin, "") if ctx.settings.admin_key is None and _exists(admin) else None,
     )
@@ -76,8 +76,8 @@ def _write_keys(ctx: Context, origin: str, keys: _SharedKeys) -> None:
     ctx.node_key.set_votes_seed(keys.votes)
     ctx.node_key.secret_file.replace(keys.secret)
     for name, seed in keys.custody.items():
-        agent_keys.install(agent_keys.custody_path(ctx.settings.home, origin, name), AgentKey(name, seed), origin)
-    admin = signing.admin_file(ctx.settings, origin).path
+        agent_keys.install(agent_keys.get_custody_path(ctx.settings.home, origin, name), AgentKey(name, seed), origin)
+    admin = signing.get_admin_key_file(ctx.settings, origin).path
     if keys.admin is not None and ctx.settings.admin_key is None and not _exists(admin):
         private_files.make(admin, keys.admin + "\n")
 

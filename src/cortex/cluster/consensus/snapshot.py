@@ -9,7 +9,7 @@ import apsw
 import msgspec
 
 from cortex.cluster.consensus.position import OrderPosition, read_position, write_position
-from cortex.db.connect import Tx, create_file, integer, value
+from cortex.db.connect import Tx, create_file, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, Unavailable
 from cortex.ledger import verified_state
 from cortex.ops.context import Context
@@ -49,7 +49,7 @@ def _write(tx: Tx, path: Path) -> None:
     with closing(apsw.Connection(str(path))) as target:
         target.execute("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; BEGIN").fetchall()
         for table in _TABLES:
-            target.execute(str(value(tx, "SELECT sql FROM sqlite_schema WHERE name = ?", (table,))))
+            target.execute(str(query_value(tx, "SELECT sql FROM sqlite_schema WHERE name = ?", (table,))))
             _copy_rows(tx, target, table)
         target.execute("CREATE TABLE position (json BLOB)")
         target.execute("INSERT INTO position VALUES (?)", (msgspec.json.encode(read_position(tx)),))
@@ -84,8 +84,8 @@ def _check_snapshot(source: Tx) -> OrderPosition:
     try:
         source.execute("PRAGMA trusted_schema = OFF")
         log = logs.require_log(source)
-        stored: Any = value(source, "SELECT json FROM position")
-        if value(source, "PRAGMA quick_check") == "ok" and _read_entry_hash(source, log.size) == log.head:
+        stored: Any = query_value(source, "SELECT json FROM position")
+        if query_value(source, "PRAGMA quick_check") == "ok" and _read_entry_hash(source, log.size) == log.head:
             return msgspec.json.decode(stored, type=OrderPosition)
     except (apsw.Error, msgspec.DecodeError):
         pass
@@ -93,12 +93,12 @@ def _check_snapshot(source: Tx) -> OrderPosition:
 
 
 def _read_entry_hash(tx: Tx, number: int) -> object:
-    return value(tx, "SELECT hash FROM vote_ledger WHERE id = ?", (number,))
+    return query_value(tx, "SELECT hash FROM vote_ledger WHERE id = ?", (number,))
 
 
 def _count_common_entries(tx: Tx, source: Tx) -> int:
     """Count the entries that both logs share. Bisection works because each hash covers all earlier entries."""
-    numbers = range(1, integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger") + 1)
+    numbers = range(1, query_integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger") + 1)
     return bisect_left(
         numbers, x=True, key=lambda number: _read_entry_hash(tx, number) != _read_entry_hash(source, number)
     )
@@ -106,7 +106,7 @@ def _count_common_entries(tx: Tx, source: Tx) -> int:
 
 def _refuse_own_entries(tx: Tx, common: int) -> None:
     """Raise Conflict if local entries would be lost, other than a genesis entry or a restore marker."""
-    own = integer(
+    own = query_integer(
         tx, "SELECT count(*) FROM vote_ledger WHERE id > ? AND kind NOT IN ('genesis', 'restored')", (common,)
     )
     if own:
@@ -122,7 +122,7 @@ def _drop_entries_after(tx: Tx, common: int) -> bool:
         return False
     tx.execute("DELETE FROM vote_reason WHERE event_id IN (SELECT event_id FROM vote_ledger WHERE id > ?)", (common,))
     tx.execute("DELETE FROM vote_merkle_roots WHERE vote_end_id > ?", (common,))
-    trigger = str(value(tx, "SELECT sql FROM sqlite_schema WHERE name = 'vote_ledger_stay'"))
+    trigger = str(query_value(tx, "SELECT sql FROM sqlite_schema WHERE name = 'vote_ledger_stay'"))
     tx.execute("DROP TRIGGER vote_ledger_stay")
     tx.execute("DELETE FROM vote_ledger WHERE id > ?", (common,))
     tx.execute(trigger)

@@ -60,7 +60,7 @@ class PeerList:
         """Return the secret that a listed node presents to the member `issuer_id` in place of a token."""
         return self._sign(b"join", issuer_id.encode())
 
-    def answer_question(self, question: bytes, member_id: str, votes: int, roster: Roster | None) -> bytes:
+    def answer_challenge(self, question: bytes, member_id: str, votes: int, roster: Roster | None) -> bytes:
         """Return this node's report, signed for this challenge only. Raises Unauthenticated for a bad signature."""
         self._verify(b"question", question)
         report = NodeReport(id=member_id, node=self.own.node, listed=self.nodes, votes=votes, roster=roster)
@@ -71,7 +71,7 @@ class PeerList:
         """Fetch a node's report, using a random challenge so that an earlier response cannot be replayed."""
         nonce = secrets.token_bytes(16)
         question = self._sign(b"question", nonce) + nonce
-        report = decode_message(self._verify(b"report" + question, await _post_question(peer, question)), NodeReport)
+        report = decode_message(self._verify(b"report" + question, await _post_challenge(peer, question)), NodeReport)
         if report.node != peer.node:
             raise Unavailable(f"its address belongs to {report.node}")
         return report
@@ -131,7 +131,7 @@ def _read_secret(settings: Settings) -> bytes:
     return secret
 
 
-async def _post_question(peer: ListedNode, question: bytes) -> bytes:
+async def _post_challenge(peer: ListedNode, question: bytes) -> bytes:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     # No shared CA exists yet, so responses are signed instead.
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE

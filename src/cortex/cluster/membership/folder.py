@@ -41,7 +41,7 @@ class MemberFolder:
             stack.callback(os.close, handle)
             locked = False
             with suppress(Unavailable):
-                stack.enter_context(file_lock.locked(handle, self.path, seconds=seconds))
+                stack.enter_context(file_lock.hold_lock(handle, self.path, seconds=seconds))
                 locked = True
             yield locked
 
@@ -68,8 +68,8 @@ class MemberFolder:
         """Save the roster, and revoke the certificates of removed members."""
         with self._explain_errors():
             removed = [entry.id for entry in roster.entries if entry.removed]
-            files.replace_whole(self.revoked, certificates.make_revocation_list(self.read_authority(), removed))
-            files.replace_whole(self.roster, msgspec.json.format(msgspec.json.encode(roster)))
+            files.replace_atomically(self.revoked, certificates.make_revocation_list(self.read_authority(), removed))
+            files.replace_atomically(self.roster, msgspec.json.format(msgspec.json.encode(roster)))
 
     def read_authority(self) -> CertificateAuthority:
         with self._explain_errors():

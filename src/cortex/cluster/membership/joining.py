@@ -22,7 +22,7 @@ from cortex.cluster.membership.roster import Roster, RosterEntry, format_address
 from cortex.errors import Conflict, Invalid, Unavailable
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster
 from cortex.ops.context import Context
-from cortex.ops.fields import path_of
+from cortex.ops.fields import parse_path
 from cortex.ops.node_state.cluster import JoinToken, MembershipChange
 from cortex.settings import Settings
 
@@ -47,7 +47,7 @@ async def found_cluster(ctx: Context, request: InitCluster) -> list[str]:
         notes = await _check_etcd(settings, settings.etcd_endpoints)
         parent = None
         if request.ca_cert is not None and request.ca_key is not None:
-            parent = certificates.read_authority(path_of(request.ca_cert), path_of(request.ca_key))
+            parent = certificates.read_authority(parse_path(request.ca_cert), parse_path(request.ca_key))
         own = _make_entry(settings, folder, request, request.advertise or settings.serve_host)
         empty = Roster(
             cluster=cluster, size=request.size, first=own.id, entries=(), etcd_endpoints=settings.etcd_endpoints
@@ -100,7 +100,7 @@ async def join_issuer(ctx: Context, request: JoinCluster, token: tokens.ParsedTo
         await shared_keys.import_keys(ctx, answer.shared_keys)
         folder.write_certificates(answer.authority, own)
         if own.node == roster.first_node:
-            await ctx.database.write(lifecycle.succeed_founder)
+            await ctx.database.write(lifecycle.take_over_as_founder)
         await ctx.database.write(lambda tx: tables.record_membership(tx, roster, own))
         folder.write_roster(roster)
     waiting = [f"{status.describe_waiting(roster)}; facts already sync"] if roster.forming else []
@@ -153,7 +153,7 @@ def _make_entry(settings: Settings, folder: MemberFolder, request: InitCluster |
 
 def _issue_token(ctx: Context, folder: MemberFolder, uses: int, seconds: int, notes: list[str]) -> JoinToken:
     roster, now = folder.read_roster(), ctx.now()
-    own, expires_at = roster.get_entry(folder.read_own_id()), times.later(now, seconds=seconds)
+    own, expires_at = roster.get_entry(folder.read_own_id()), times.add_seconds(now, seconds=seconds)
     return JoinToken(
         token=tokens.issue_token(folder.tokens, own, uses=uses, now=now, expires_at=expires_at),
         cluster=roster.cluster,

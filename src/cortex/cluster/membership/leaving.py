@@ -57,7 +57,7 @@ async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange
     return MembershipChange(change="left", cluster=roster.cluster, node=leaver.node, members=names, notes=notes)
 
 
-async def detach_file(ctx: Context, folder: MemberFolder, *, freeze_votes: bool) -> list[str]:
+async def detach_database(ctx: Context, folder: MemberFolder, *, freeze_votes: bool) -> list[str]:
     """Make the database standalone. `freeze_votes` stops it from forking a log that the cluster continues."""
 
     def clear(tx: Tx) -> None:
@@ -136,7 +136,7 @@ async def _detach_here_or_in_member(ctx: Context, folder: MemberFolder, *, freez
     """Detach the database in this process or, if the member is running, ask its process to stop and detach."""
     with folder.try_lock() as locked:
         if locked:
-            return await detach_file(ctx, folder, freeze_votes=freeze_votes)
+            return await detach_database(ctx, folder, freeze_votes=freeze_votes)
     own = folder.read_roster().get_entry(folder.read_own_id())
     async with aclosing(MemberClient(folder)) as client:
         return decode_message(await client.call(own, "detach", freeze_votes, SLOW_CALL_SECONDS), list[str])

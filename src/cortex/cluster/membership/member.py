@@ -79,7 +79,7 @@ class ClusterMember:
         ctx = self.context
         await ctx.database.write(
             lambda tx: checkpoint_signing.begin_origin(
-                tx, chain.active_log(tx), ctx.node_key, at=ctx.now(), actor=ctx.caller.actor
+                tx, chain.find_active_log(tx), ctx.node_key, at=ctx.now(), actor=ctx.caller.actor
             )
         )
         await self.make_heartbeat()

@@ -78,7 +78,7 @@ class MemberRoutes:
         if self._listed is None:
             raise Conflict("it is a cluster member, but cluster.peers is not set on it")
         votes = await self._ctx.database.read(tables.count_vote_entries)
-        return self._listed.answer_question(question, self._peers.own.id, votes, self._peers.roster)
+        return self._listed.answer_challenge(question, self._peers.own.id, votes, self._peers.roster)
 
     def _drop_replaced_member(self, entry: RosterEntry) -> Roster:
         """Return the roster without any member that had this name and address before it lost its disk.
@@ -130,7 +130,7 @@ class MemberRoutes:
         freeze_votes = decode_message(body, bool)
         await self._member.stop()
         try:
-            return await leaving.detach_file(self._ctx, self._peers.folder, freeze_votes=freeze_votes)
+            return await leaving.detach_database(self._ctx, self._peers.folder, freeze_votes=freeze_votes)
         finally:
             self._member.left.set()
 

@@ -4,7 +4,7 @@ from functools import cache
 
 from cortex.cluster.sync.loop import SyncLoop
 from cortex.cluster.sync.peer import Peer
-from cortex.db.connect import value
+from cortex.db.connect import query_value
 from cortex.ops.context import Context
 
 
@@ -21,5 +21,5 @@ def open_side_loop(ctx: Context) -> SyncLoop:
         others = [member for member in folder.read_roster().members if member.id != own_id]
         return [Peer(member.node, f"https://{member.address}", tls) for member in others]
 
-    node = ctx.database.try_read_now(lambda tx: value(tx, "SELECT node FROM member"))
+    node = ctx.database.try_read_now(lambda tx: query_value(tx, "SELECT node FROM member"))
     return SyncLoop(ctx, str(node or "member"), list_peers)

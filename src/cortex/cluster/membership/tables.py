@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from cortex.base.version import __version__
 from cortex.cluster.membership.messages import Heartbeat
 from cortex.cluster.membership.roster import Roster, RosterEntry
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.ops.node_state.cluster import ClusterNode
 from cortex.votes import log as votes_log
 
@@ -60,7 +60,7 @@ def record_nodes(tx: Tx, nodes: Sequence[ClusterNode]) -> None:
 
 
 def count_vote_entries(tx: Tx) -> int:
-    log = votes_log.state(tx)
+    log = votes_log.read_state(tx)
     return 0 if log is None else log.size
 
 
@@ -70,6 +70,6 @@ def read_progress(tx: Tx, roster: Roster) -> Heartbeat:
         roster=roster,
         version=__version__,
         votes=count_vote_entries(tx),
-        applied=integer(tx, "SELECT applied FROM member"),
+        applied=query_integer(tx, "SELECT applied FROM member"),
         logs={origin[-_ORIGIN_CHARS:]: size for origin, size in tx.execute("SELECT origin, size FROM vector_clocks")},
     )

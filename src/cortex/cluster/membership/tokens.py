@@ -39,7 +39,7 @@ class _IssuedToken(Struct):
 def issue_token(path: Path, issuer: RosterEntry, *, uses: int, now: str, expires_at: str) -> str:
     """Create a token, and record its digest in the file `path`."""
     secret, host = secrets.token_bytes(16), issuer.host.encode()
-    with private_files.exclusive(path):
+    with private_files.lock_exclusively(path):
         issued = {digest: token for digest, token in _read_issued_tokens(path).items() if token.expires_at > now}
         if len(issued) >= TOKENS_MAX:
             raise TooLarge(f"too many unexpired join tokens (limit {TOKENS_MAX})", f"delete {path} to revoke them all")
@@ -69,7 +69,7 @@ def check_token(path: Path, secret: bytes, joiner: str, now: str) -> None:
 
 def redeem_token(path: Path, secret: bytes, joiner: str, now: str) -> None:
     """Check the token as `check_token` does, and record this use."""
-    with private_files.exclusive(path):
+    with private_files.lock_exclusively(path):
         issued = _read_issued_tokens(path)
         token = _find_valid_token(issued, secret, joiner, now)
         token.used_by = sorted({*token.used_by, joiner})

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import CortexError, Forbidden, IdConflict, Unavailable
 from cortex.memory import lookup, vote_target
 from cortex.memory.vote_target import VoteTarget
@@ -47,10 +47,10 @@ async def queue_votes(
 ) -> list[QueuedVote]:
     """Validate votes as far as a device can, sign those with a local key, and queue them as one batch."""
     origin = None if hub is None else hub.votes_log
-    key = None if key_file is None else await asyncio.to_thread(vote_checker.key_from_file, key_file, votes[0].agent)
+    key = None if key_file is None else await asyncio.to_thread(vote_checker.load_key_file, key_file, votes[0].agent)
     if key is not None and origin is None:
         raise Unavailable("cannot sign a ballot: the hub's votes log is not known yet", "run `cortex hub sync` first")
-    names = ballots.name_voters(ctx, votes, [vote_checker.ballot_of(vote) for vote in votes], key)
+    names = ballots.name_voters(ctx, votes, [vote_checker.decode_ballot(vote) for vote in votes], key)
     if hub is not None and hub.agent is not None and (others := set(names) - {hub.agent}):
         raise Forbidden(
             f"cannot vote as {min(others)!r}: the API key for the hub acts as {hub.agent!r}", f"vote as {hub.agent}"
@@ -104,12 +104,12 @@ def _sign_vote(
 
 def _insert_votes(tx: Tx, ctx: Context, votes: list[QueuedVote]) -> list[QueuedVote]:
     """Queue the votes. For a vote_id that is already queued, return the earlier vote with its signature."""
-    if integer(tx, "SELECT count(*) FROM hub_ballot") + len(votes) > WAITING_MAX:
+    if query_integer(tx, "SELECT count(*) FROM hub_ballot") + len(votes) > WAITING_MAX:
         raise Unavailable(f"too many votes are waiting for the hub (limit {WAITING_MAX:,})", "run `cortex hub sync`")
     stored = []
     for queued in votes:
         vote_target.find_target(tx, queued.target.fact, ctx.reach)  # The fact may have just been forgotten.
-        earlier = value(tx, "SELECT vote FROM hub_ballot WHERE vote_id = ? AND error IS NULL", (queued.vote_id,))
+        earlier = query_value(tx, "SELECT vote FROM hub_ballot WHERE vote_id = ? AND error IS NULL", (queued.vote_id,))
         stored.append(queued if earlier is None else _decode(str(earlier)))
         if _describe_choice(stored[-1]) != _describe_choice(queued):
             raise IdConflict(f"the vote_id {queued.vote_id} belongs to another queued vote", "use a new vote_id")
@@ -127,7 +127,7 @@ def _insert_votes(tx: Tx, ctx: Context, votes: list[QueuedVote]) -> list[QueuedV
 
 def _allocate_row(tx: Tx) -> int:
     """Return a row id that was never used. With a reused id, a running round could send a vote before its fact."""
-    highest = integer(tx, "SELECT ifnull(max(id), 0) FROM hub_ballot")
+    highest = query_integer(tx, "SELECT ifnull(max(id), 0) FROM hub_ballot")
     row = max(highest, int(hub_state.read_value(tx, "last_ballot") or 0)) + 1
     hub_state.write_value(tx, "last_ballot", str(row))
     return row
@@ -137,12 +137,14 @@ def _describe_choice(queued: QueuedVote) -> tuple[object, ...]:
     return queued.target.fact, queued.agent, queued.vote.vote, queued.vote.reason
 
 
-def last_waiting(tx: Tx) -> int:
+def find_last_queued_row(tx: Tx) -> int:
     """Return the row id of the newest queued vote, or 0 if there is none."""
-    return integer(tx, "SELECT ifnull((SELECT id FROM hub_ballot WHERE error IS NULL ORDER BY id DESC LIMIT 1), 0)")
+    return query_integer(
+        tx, "SELECT ifnull((SELECT id FROM hub_ballot WHERE error IS NULL ORDER BY id DESC LIMIT 1), 0)"
+    )
 
 
-async def next_batches(ctx: Context, origin: str | None, last_row: int) -> list[list[QueuedVote]]:
+async def load_next_batches(ctx: Context, origin: str | None, last_row: int) -> list[list[QueuedVote]]:
     """Return the oldest batches up to `last_row`, signing any votes cast before the hub's votes log was known."""
     batches = await ctx.database.read(lambda tx: _read_batches(tx, last_row))
     unsigned = [one for batch in batches for one in batch if one.may_sign and one.vote.ballot is None]
@@ -179,7 +181,7 @@ def to_request(tx: Tx, queued: QueuedVote) -> NewVote:
     """
     if queued.vote.ballot is not None:
         return queued.vote
-    number = value(
+    number = query_value(
         tx,
         "SELECT r.number FROM revision AS r JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
         " WHERE r.fact_id = ? AND t.digest = ?",
@@ -205,8 +207,8 @@ def mark_refused(tx: Tx, votes: list[QueuedVote], error: CortexError) -> None:
 
 def describe_waiting(tx: Tx, queued: QueuedVote, origin: str | None, at: str) -> CountedVote:
     """Return the response for a vote that the hub has not counted yet, with the last known verdict."""
-    fact = lookup.current(tx, queued.target.fact)
-    sigma_e6 = integer(
+    fact = lookup.get_current(tx, queued.target.fact)
+    sigma_e6 = query_integer(
         tx,
         "SELECT ifnull(max(sigma_e6), 0) FROM hub_verdict WHERE fact = ? AND digest = ?",
         (fact.id, queued.target.digest),

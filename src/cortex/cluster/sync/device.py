@@ -16,7 +16,7 @@ from cortex.cluster.sync.ballot_queue import QueuedVote
 from cortex.cluster.sync.loop import SyncLoop
 from cortex.cluster.sync.peer import Peer
 from cortex.cluster.sync.round import SyncRound
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import (
     BadSignature,
     Conflict,
@@ -68,7 +68,7 @@ class DeviceLoop(SyncLoop):
     backoff_seconds_max = 300
 
     def __init__(self, ctx: Context) -> None:
-        super().__init__(ctx, machine.machine_name(), lambda: [self._read_hub()])
+        super().__init__(ctx, machine.get_machine_name(), lambda: [self._read_hub()])
         self._hub: Peer | None = None
         self._identity = hub_file.identify_database(ctx.settings)
         self._has_own_origin = False
@@ -125,7 +125,7 @@ class DeviceLoop(SyncLoop):
         ctx = self._ctx
         await self._ensure_own_origin()
         # Send only votes cast before this round, because the facts of later votes may not have been sent yet.
-        last_vote = await ctx.database.read(ballot_queue.last_waiting)
+        last_vote = await ctx.database.read(ballot_queue.find_last_queued_row)
         info = await round_.connection.call(ReadHubInfo())
         round_.side.actor = info.agent or round_.side.actor
         try:
@@ -134,7 +134,7 @@ class DeviceLoop(SyncLoop):
             info = structs.replace(info, have=round_.peer_heads or info.have)
             if info != await ctx.database.read(hub_state.read_info):
                 await ctx.database.write(lambda tx: hub_state.write_info(tx, info))
-        while batches := await ballot_queue.next_batches(ctx, info.votes_log, last_vote):
+        while batches := await ballot_queue.load_next_batches(ctx, info.votes_log, last_vote):
             if not await self._send_votes(round_, batches):
                 break
         await self._fetch_verdicts(round_, info)
@@ -283,8 +283,8 @@ def _record_success(tx: Tx, at: str) -> None:
 
 def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
     """Reject a rename that the hub would reject later, when it would block all the entries after it."""
-    own = chain.active_log(tx)
-    if own is not None and own.ts > times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
+    own = chain.find_active_log(tx)
+    if own is not None and own.ts > times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
         raise Forbidden(
             f"cannot rename: the ledger's last entry is dated in the future ({own.ts})",
             "run `cortex doctor --repair-clock` first",
@@ -292,9 +292,9 @@ def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
     info = hub_state.read_info(tx)
     if info is None or info.admin or not ctx.reach.includes(request.old):
         return
-    for log in chain.logs(tx):
+    for log in chain.list_logs(tx):
         uses_it = "SELECT 1 FROM transactions WHERE log = ? AND project = ? LIMIT 1"
-        if ctx.node_key.vkey(log.origin) != log.vkey and value(tx, uses_it, (log.id, request.old)):
+        if ctx.node_key.vkey(log.origin) != log.vkey and query_value(tx, uses_it, (log.id, request.old)):
             raise Forbidden(
                 f"cannot rename {request.old!r}: other nodes use this project, and the API key for the hub is not an "
                 "admin key",

@@ -27,13 +27,13 @@ async def ensure_own_origin(ctx: Context) -> None:
     def is_origin_ours(tx: Tx) -> bool:
         if hub_state.read_value(tx, "file") != identity:
             return False
-        sizes = {log.origin: log.size for log in chain.logs(tx)}
+        sizes = {log.origin: log.size for log in chain.list_logs(tx)}
         return sent is None or sizes.get(sent[0], 0) >= sent[1] or hub_state.read_value(tx, "lost") == str(sent)
 
     def begin_new_origin(tx: Tx) -> None:
         if not is_origin_ours(tx):
             checkpoint_signing.begin_origin(
-                tx, chain.active_log(tx), ctx.node_key, at=ctx.now(), actor=ctx.caller.actor
+                tx, chain.find_active_log(tx), ctx.node_key, at=ctx.now(), actor=ctx.caller.actor
             )
             hub_state.write_value(tx, "file", identity)
             hub_state.write_value(tx, "lost", str(sent))
@@ -57,12 +57,16 @@ async def prepare_message(ctx: Context, message: SyncMessage) -> SyncMessage:
     """
 
     def sign(tx: Tx) -> SyncMessage:
-        logs, ranges = {log.origin: log for log in chain.logs(tx)}, []
+        logs, ranges = {log.origin: log for log in chain.list_logs(tx)}, []
         for part in message.logs:
             log, end, note = logs[part.origin], part.start + len(part.leaves), part.note
-            if ctx.node_key.vkey(log.origin) == log.vkey and (note is None or checkpoint_signing.size_of(note) != end):
+            if ctx.node_key.vkey(log.origin) == log.vkey and (
+                note is None or checkpoint_signing.parse_note_size(note) != end
+            ):
                 root = chain.open_log(tx, log.id).compute_root(end)
-                note = checkpoint.sign(checkpoint.Checkpoint(log.origin, end, root), ctx.node_key.signer(log.origin))
+                note = checkpoint.sign(
+                    checkpoint.Checkpoint(log.origin, end, root), ctx.node_key.load_signer(log.origin)
+                )
             if log.active:
                 private_files.replace(ctx.settings.hub_folder / _POSITION_FILE, json.dumps([log.origin, end]))
             ranges.append(structs.replace(part, note=note))

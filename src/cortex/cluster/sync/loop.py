@@ -14,12 +14,12 @@ from typing import Any, TypeVar
 from msgspec import Struct, structs
 
 from cortex.base import ids, metrics
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.cluster.sync.loop_thread import LoopThread
 from cortex.cluster.sync.peer import Peer, PeerConnection
 from cortex.cluster.sync.round import SyncRound, send_message
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Forgotten, Internal, NotFound, RevisionConflict
 from cortex.ledger import chain
 from cortex.ledger.exchange.messages import SyncMessage
@@ -58,7 +58,7 @@ class _Link:
     state: PeerState
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     next_round: asyncio.Task[Outcome] | None = None
-    progress: Progress = silent
+    progress: Progress = ignore_progress
     # The number of entries of each origin that the peer is known to share with this node.
     shared: dict[str, int] = field(default_factory=dict)
     due: bool = True
@@ -100,7 +100,7 @@ class SyncLoop:
             if name in {None, link.state.name}:
                 link.due = True
 
-    def peer_states(self) -> list[PeerState]:
+    def list_peer_states(self) -> list[PeerState]:
         return [link.state for link in list(self._links.values())]
 
     async def run_operation(self, ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
@@ -114,7 +114,7 @@ class SyncLoop:
         await self._thread.run(self._pull(is_missing))
         return await self._run_once(ctx, operation, request)
 
-    async def sync_now(self, progress: Progress = silent) -> dict[str, Outcome]:
+    async def sync_now(self, progress: Progress = ignore_progress) -> dict[str, Outcome]:
         """Run a round with every peer, and return the outcomes by peer name."""
         return await self._thread.run(self._sync_all(None, progress))
 
@@ -136,7 +136,7 @@ class SyncLoop:
 
     async def confirm_changes(self) -> Confirmations:
         """Send this node's changes now, wait a few seconds at most, and report which peers have them."""
-        own = await self._ctx.database.read(chain.active_log)
+        own = await self._ctx.database.read(chain.find_active_log)
         try:
             await self._thread.run(self._sync_all(CONFIRM_SECONDS))
         except CortexError as error:  # The local change has already succeeded.
@@ -210,11 +210,11 @@ class SyncLoop:
             self._track(link.next_round)
         return link.next_round
 
-    async def _sync_all(self, seconds: float | None, progress: Progress = silent) -> dict[str, Outcome]:
+    async def _sync_all(self, seconds: float | None, progress: Progress = ignore_progress) -> dict[str, Outcome]:
         """Run a round with every peer, and return the outcomes of those that finish in time. The rest continue."""
         rounds = {}
         for link in self._update_links():
-            if progress is not silent:
+            if progress is not ignore_progress:
                 link.progress = progress
             rounds[link.state.name] = self._request_round(link)
         if rounds:
@@ -232,7 +232,7 @@ class SyncLoop:
     async def _run_round(self, link: _Link) -> Outcome:
         async with link.lock:
             round_ = SyncRound(self._ctx, self._node, link.connection, link.shared, link.progress)
-            link.next_round, link.due, link.progress = None, False, silent
+            link.next_round, link.due, link.progress = None, False, ignore_progress
             started, failure = time.monotonic(), None
             try:
                 await self._exchange(round_)
@@ -257,7 +257,7 @@ class SyncLoop:
             metrics.LAST_SYNC.labels(name).set(time.time())
         else:
             link.failures, link.due = link.failures + 1, True
-            link.retry_at = time.monotonic() + backoff_seconds(link.failures, self.backoff_seconds_max)
+            link.retry_at = time.monotonic() + choose_backoff_seconds(link.failures, self.backoff_seconds_max)
             if error != before.error:
                 logger.warning(json.dumps({"event": "sync_failed", "peer": name, "why": failure.message}))
         if error != before.error or self._is_worth_logging(round_.result):
@@ -276,7 +276,7 @@ class SyncLoop:
             await link.connection.close()
 
 
-def backoff_seconds(failures: int, seconds_max: float) -> float:
+def choose_backoff_seconds(failures: int, seconds_max: float) -> float:
     """Return the delay after consecutive failures. It doubles up to `seconds_max`, with 50% jitter."""
     return compute_backoff(BACKOFF_SECONDS_MIN, failures - 1, seconds_max) * random.uniform(0.5, 1.5)  # noqa: S311
 
@@ -296,15 +296,15 @@ def _build_missing_check(ctx: Context, request: Struct, error: CortexError) -> C
         # The voter may have read a newer revision on another node.
         return (lambda _: True) if hasattr(items[0], "vote") else None
     names = (getattr(item, "id", None) or getattr(item, "fact", None) for item in items)
-    digits = {ids.plain(name.strip()) for name in names if isinstance(name, str)}
-    fact_ids = [ids.dashed(one) for one in digits if _FULL_ID.fullmatch(one)]
+    digits = {ids.to_hex(name.strip()) for name in names if isinstance(name, str)}
+    fact_ids = [ids.add_dashes(one) for one in digits if _FULL_ID.fullmatch(one)]
     if not fact_ids or isinstance(error, Forgotten):
         return None
 
     def is_missing(tx: Tx) -> bool:
         # An inaccessible fact counts as missing. Otherwise the response time would reveal that it exists.
         query = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
-        projects = (value(tx, query, (fact_id,)) for fact_id in fact_ids)
+        projects = (query_value(tx, query, (fact_id,)) for fact_id in fact_ids)
         return any(project is None or not ctx.reach.includes(str(project)) for project in projects)
 
     return is_missing

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from cortex.base import limits, metrics
 from cortex.base.system.http_client import open_client, read_body
-from cortex.base.system.http_post import is_here
+from cortex.base.system.http_post import is_loopback_url
 from cortex.base.version import __version__
 from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.ops.catalog import BY_REQUEST
@@ -46,7 +46,7 @@ class PeerConnection:
         if peer.key is not None:
             headers["authorization"] = f"Bearer {peer.key}"
         # Members connect to each other directly, but a device may need its network's proxy.
-        use_proxy = peer.key is not None and not is_here(peer.url)
+        use_proxy = peer.key is not None and not is_loopback_url(peer.url)
         self._http = open_client(peer.tls, use_proxy=use_proxy, base_url=peer.url, headers=headers)
 
     async def exchange(self, deflated: bytes) -> bytes:
@@ -69,7 +69,7 @@ class PeerConnection:
             self._http.build_request(
                 call.method,
                 call.path,
-                params=tuple(http.query(call.fields)) if call.bodiless else None,
+                params=tuple(http.encode_query(call.fields)) if call.bodiless else None,
                 json=None if call.bodiless else call.fields,
                 timeout=httpx2.Timeout(SILENCE_SECONDS, connect=CONNECT_SECONDS),
             )
@@ -77,12 +77,12 @@ class PeerConnection:
         try:
             return cast("R", msgspec.json.decode(body, type=operation.response))
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise self.unreadable(str(error)) from None
+            raise self.make_bad_response_error(str(error)) from None
 
     async def close(self) -> None:
         await self._http.aclose()
 
-    def unreadable(self, why: str) -> Unavailable:
+    def make_bad_response_error(self, why: str) -> Unavailable:
         return Unavailable(f"invalid response from {self.peer.name}: {why}", "check its URL and its version of Cortex")
 
     async def _send(self, request: httpx2.Request) -> bytes:
@@ -99,7 +99,7 @@ class PeerConnection:
                 "changes are kept here and will be sent when it is reachable again",
             ) from None
         except (Invalid, TooLarge) as error:
-            raise self.unreadable(error.message) from None
+            raise self.make_bad_response_error(error.message) from None
         metrics.SYNC_BYTES.labels("sent").inc(len(request.content))
         if response.status_code == httpx2.codes.CONTENT_TOO_LARGE:
             raise TooLarge(
@@ -110,7 +110,7 @@ class PeerConnection:
             problem = f"{self.peer.name} cannot be reached (its proxy returned status {response.status_code})"
             raise Unavailable(problem, "changes are kept here and will be sent when it is reachable again")
         if not response.is_success:
-            refusal = http.error_of(body, self.peer.name)
+            refusal = http.decode_error(body, self.peer.name)
             # Name the peer, so that its full disk or halted votes log is not mistaken for this node's.
             if response.is_server_error and not refusal.message.startswith(f"{self.peer.name} "):
                 refusal.message = f"{self.peer.name} reports: {refusal.message}"

@@ -22,7 +22,7 @@ async def send_message(connection: PeerConnection, message: SyncMessage) -> Sync
     try:
         return await decode_message(body)
     except Invalid as error:
-        raise connection.unreadable(error.message) from None
+        raise connection.make_bad_response_error(error.message) from None
 
 
 class SyncRound:

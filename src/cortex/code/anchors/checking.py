@@ -5,8 +5,8 @@ import time
 
 from msgspec.structs import replace
 
-from cortex.base.anchors import Anchor, AnchorRecord, leave_unchecked
-from cortex.base.progress import silent
+from cortex.base.anchors import Anchor, AnchorRecord, make_unchecked_anchor
+from cortex.base.progress import ignore_progress
 from cortex.base.quoting import abridge
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
@@ -52,7 +52,7 @@ class AnchorChecker:
             try:
                 memo[record] = self._compute_state(record)
             except (NotFound, TimedOut, TooLarge) as error:
-                return CheckedAnchor(record, leave_unchecked(record, error.message))
+                return CheckedAnchor(record, make_unchecked_anchor(record, error.message))
         anchor, placed = memo[record]
         renewed = self.comparer.cite(placed, inferred=record.inferred) if placed and renew else None
         return CheckedAnchor(
@@ -65,14 +65,14 @@ class AnchorChecker:
         same_name = self._list_same_name_units(record)
         match = next((placed for placed in same_name if placed.unit.body_hash == record.body_hash), None)
         for placed in [match] if match else same_name:
-            if self.comparer.is_as_cited(record, placed):
+            if self.comparer.matches_record(record, placed):
                 return self._describe(record, placed, None), placed
         body = reader.read_cited_body(record)
         match = match or (self._choose_overload(same_name, body or "") if same_name else self._search(record, body))
         if match:
             return self._describe(record, match, body), match
         if units and (record.path in reader.view.syntax_errors or record.path not in reader.view.sources):
-            return leave_unchecked(record, "its file cannot be parsed"), None
+            return make_unchecked_anchor(record, "its file cannot be parsed"), None
         return Anchor(path=record.path, name=record.name, state="gone"), None
 
     def _choose_overload(self, overloads: list[PlacedUnit], body: str) -> PlacedUnit:
@@ -82,7 +82,7 @@ class AnchorChecker:
         return max(overloads, key=lambda one: measure_similarity(cited, pair_tokens(self._reader.read_body(one), "")))
 
     def _search(self, record: AnchorRecord, body: str | None) -> PlacedUnit | None:
-        progress = self._ctx.progress if self._deadline is None else silent
+        progress = self._ctx.progress if self._deadline is None else ignore_progress
         is_overdue = self._deadline is not None and time.monotonic() > self._deadline
         if is_overdue or not self._reader.complete_index(progress, self._deadline):
             raise TimedOut("the symbol is missing from its file, and the search for it has not finished")
@@ -113,7 +113,7 @@ class AnchorChecker:
         anchor = Anchor(path=path, name=unit.qualified_name, state="fresh", line=unit.line, end_line=unit.end_line)
         if anchor.address != record.address:
             anchor = replace(anchor, state="moved", moved_from=record.address)
-        if self.comparer.is_as_cited(record, placed):
+        if self.comparer.matches_record(record, placed):
             return anchor
         if is_secret_file(record.path, (body or "").encode()) or self._reader.is_secret(path):
             return replace(anchor, state="stale", reason="changes to a secrets file are not shown")

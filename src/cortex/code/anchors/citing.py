@@ -42,7 +42,7 @@ def find_mentioned(reader: UnitReader, name: str, mentions: Sequence[str]) -> li
         except Invalid:  # a path outside the tree
             return []
     elif not reader.tree.unindexed:  # a partial index cannot show that a name is unique
-        same_name = map(PlacedUnit._make, reader.view.units_named(name.rpartition(".")[2]))
+        same_name = map(PlacedUnit._make, reader.view.find_units_by_name(name.rpartition(".")[2]))
         matches = [placed for placed in same_name if _is_likely_match(reader, placed, name)]
         mentioned_paths = tuple(f"/{mention}" for mention in mentions)
         matches = [placed for placed in matches if f"/{placed.path}".endswith(mentioned_paths)] or matches

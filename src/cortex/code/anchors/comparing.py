@@ -42,7 +42,7 @@ class CodeComparer:
         """Build a symbol's anchor record, with a code hash that can be compared even if the cited text is lost."""
         return replace(self._reader.cite(placed, inferred=inferred), code_hash=self._hash(self._locate(placed)))
 
-    def is_as_cited(self, record: AnchorRecord, placed: PlacedUnit) -> bool:
+    def matches_record(self, record: AnchorRecord, placed: PlacedUnit) -> bool:
         """Check whether a symbol in the tree has the same code that a record cites."""
         current = self._locate(placed)
         has_same_text = placed.unit.body_hash == record.body_hash

@@ -29,7 +29,7 @@ def select_changed(
         return []
     if paths is None:  # a fact that cites the current version was stored after the change
         records = [one for one in records if one.path not in tree.files or tree.files[one.path].blob != one.blob]
-    nearby = (record for record in records if record.path in old_blobs or reader.has_left(record))
+    nearby = (record for record in records if record.path in old_blobs or reader.is_missing_from_file(record))
     checked = map(checker.check, filter(checker.is_about_tree, nearby))
     edit = _Edit(reader, checker.comparer, old_blobs)
     changed = [one for one in checked if edit.has_changed(one.record, one.anchor)]

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from cortex.base.anchors import AnchorRecord, leave_unchecked
+from cortex.base.anchors import AnchorRecord, make_unchecked_anchor
 from cortex.code.anchors import citing, edits, jobs
 from cortex.code.anchors.checking import AnchorChecker
 from cortex.code.anchors.comparing import CodeComparer
@@ -64,7 +64,7 @@ def check_anchors(ctx: JobContext, job: jobs.CheckAnchors) -> jobs.CheckedAnchor
             del remaining[checked_anchor.record]
         if not remaining:
             break
-    checked += [jobs.CheckedAnchor(record, leave_unchecked(record, _NO_WORKSPACE)) for record in remaining]
+    checked += [jobs.CheckedAnchor(record, make_unchecked_anchor(record, _NO_WORKSPACE)) for record in remaining]
     return jobs.CheckedAnchors(checked)
 
 
@@ -75,7 +75,9 @@ def select_anchors(ctx: JobContext, job: jobs.SelectAnchors) -> jobs.CheckedAnch
             return []
         checker = AnchorChecker(ctx, reader)
         records = [record for record in job.records if record.path in paths]
-        records += [record for record in job.records if record.path not in paths and reader.has_left(record)]
+        records += [
+            record for record in job.records if record.path not in paths and reader.is_missing_from_file(record)
+        ]
         checked = map(checker.check, filter(checker.is_about_tree, records))
         return [one for one in checked if one.anchor.path in paths]
 
@@ -149,7 +151,9 @@ def _list_targets(ctx: JobContext, job: jobs.CheckAnchors) -> Iterator[JobTarget
 
 
 def _list_accessible_workspaces(ctx: JobContext) -> list[WorkspaceRecord]:
-    return [one for one in registry.list_workspaces(ctx.settings.folder).workspaces if ctx.caller.reaches(one.project)]
+    return [
+        one for one in registry.list_workspaces(ctx.settings.folder).workspaces if ctx.caller.can_access(one.project)
+    ]
 
 
 def _open_git(ctx: JobContext) -> Git | None:

@@ -8,7 +8,7 @@ from functools import lru_cache, partial
 from typing import NamedTuple
 
 from cortex.base.anchors import AnchorRecord
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.code.index.view import IndexedTree
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.trees.git import GitHead
@@ -46,7 +46,7 @@ class UnitReader:
         self.find_cited = lru_cache(_CACHED_FILES_MAX)(self._find_cited)
         self.open_commit = lru_cache(_CACHED_COMMITS_MAX)(self._open_commit)
 
-    def complete_index(self, progress: Progress = silent, deadline: float | None = None) -> bool:
+    def complete_index(self, progress: Progress = ignore_progress, deadline: float | None = None) -> bool:
         """Index the rest of the tree, and return whether indexing finished before the deadline."""
         self.view.catch_up(progress, deadline)
         return not self.tree.unindexed
@@ -82,7 +82,7 @@ class UnitReader:
         """List the symbols of an earlier version of a file, in the same way as `list_units`."""
         return self.list_former_units(path, blob) or [_make_file_unit(blob)]
 
-    def has_left(self, record: AnchorRecord) -> bool:
+    def is_missing_from_file(self, record: AnchorRecord) -> bool:
         entry = self.tree.files.get(record.path)
         if entry and entry.blob == record.blob:
             return False

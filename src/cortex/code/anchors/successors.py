@@ -67,7 +67,7 @@ class SuccessorSearch:
 
     def find_moved(self) -> PlacedUnit | None:
         """Look up the same qualified name in other files of the index. This is the fast path."""
-        named = self._reader.view.units_named(self._name) if self._name and self._is_indexed else ()
+        named = self._reader.view.find_units_by_name(self._name) if self._name and self._is_indexed else ()
         same_name = (PlacedUnit(path, unit) for path, unit in named if unit.qualified_name == self._record.name)
         return self._choose(same_name, SCORE_CERTAIN)
 

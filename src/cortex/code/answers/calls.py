@@ -12,10 +12,10 @@ from cortex.code.answers.steps import (
     UnitStep,
     expand_containers,
     list_calls_from,
+    list_incoming_steps,
+    list_outgoing_steps,
     report_outside,
     report_steps,
-    step_back,
-    step_forward,
     walk_steps,
 )
 from cortex.code.answers.unused import find_exemption
@@ -52,13 +52,13 @@ def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallRepor
     units = find_code_units(inquiry, question.name)
     first: list[UnitStep] = []
     outside: list[OutsideName] = []
-    for unit in inquiry.until_deadline(units):
+    for unit in inquiry.iterate_until_deadline(units):
         edges = list_calls_from(inquiry, unit, whole=True)
-        first += step_forward(inquiry, unit, edges)
+        first += list_outgoing_steps(inquiry, unit, edges)
         outside += report_outside(inquiry, inquiry.locate(unit).address, edges)
     inquiry.check_words({one.name.rpartition(".")[2] for one in outside if not one.resolved})
     steps = walk_steps(
-        inquiry, first, lambda unit: step_forward(inquiry, unit, list_calls_from(inquiry, unit)), question.depth
+        inquiry, first, lambda unit: list_outgoing_steps(inquiry, unit, list_calls_from(inquiry, unit)), question.depth
     )
     return inquiry.answer(
         CallReport,
@@ -88,10 +88,10 @@ def show_hierarchy(inquiry: Inquiry, question: questions.ShowHierarchy) -> TypeH
         edges = inquiry.ask(resolver.bases if is_type(unit) else resolver.overrides, unit)
         if unit not in outside:
             outside[unit] = report_outside(inquiry, inquiry.locate(unit).address, edges)
-        return step_forward(inquiry, unit, edges)
+        return list_outgoing_steps(inquiry, unit, edges)
 
     def list_subtypes(unit: UnitId) -> list[UnitStep]:
-        return step_back(
+        return list_incoming_steps(
             inquiry, unit, inquiry.ask(resolver.subclasses if is_type(unit) else resolver.overriders, unit)
         )
 
@@ -119,7 +119,10 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: in
             if unit.ordinal != MODULE_UNIT and (reason := find_exemption(inquiry, unit)):
                 inquiry.notes.append(f"{inquiry.locate(unit).address} may be called implicitly: {reason}.")
     steps = walk_steps(
-        inquiry, calls, lambda unit: step_back(inquiry, unit, inquiry.ask(inquiry.resolver.callers, unit)), depth
+        inquiry,
+        calls,
+        lambda unit: list_incoming_steps(inquiry, unit, inquiry.ask(inquiry.resolver.callers, unit)),
+        depth,
     )
     return inquiry.answer(
         CallReport,
@@ -137,9 +140,9 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
     uses: list[UnitStep] = []
     guessed: set[tuple[str, int]] = set()
     common: set[tuple[str, str, str | None]] = set()
-    for unit in inquiry.until_deadline(expand_containers(inquiry, units) if files else units):
+    for unit in inquiry.iterate_until_deadline(expand_containers(inquiry, units) if files else units):
         if unit.ordinal == MODULE_UNIT:
-            uses += step_back(inquiry, unit, inquiry.ask(resolver.importers, unit.path))
+            uses += list_incoming_steps(inquiry, unit, inquiry.ask(resolver.importers, unit.path))
             continue
         similarity_key = inquiry.get_unit(unit).name, inquiry.get_unit(unit).kind, inquiry.view.language(unit.path)
         guesses = similarity_key not in common
@@ -156,8 +159,8 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
                 common.add(similarity_key)
                 inquiry.notes.append(_SHARED_GUESSES_NOTE)
         is_call = {edge: edge.kind == "call" or (edge.source.path, edge.line) in sites for edge in all_edges}
-        calls += step_back(inquiry, unit, (edge for edge in all_edges if is_call[edge]))
-        uses += step_back(inquiry, unit, (edge for edge in all_edges if not is_call[edge]))
+        calls += list_incoming_steps(inquiry, unit, (edge for edge in all_edges if is_call[edge]))
+        uses += list_incoming_steps(inquiry, unit, (edge for edge in all_edges if not is_call[edge]))
     return [step for step in calls if step.site not in files], [step for step in uses if step.site not in files]
 
 

@@ -91,7 +91,7 @@ def find_dangling_uses(
         return []
     former = _FormerTree(inquiry, {one.id.path: blob for one in removed if (blob := old_blobs[one.id.path])})
     resolver, steps = Resolver(former), []
-    for change in inquiry.until_deadline(removed):
+    for change in inquiry.iterate_until_deadline(removed):
         name = change.unit.name
         # A use is not dangling if the symbol has moved, or if a base class now provides it.
         repaired = {

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from cortex.code.answers.graph_search import find_components, find_shortest_loop
-from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_files, find_code_units
 from cortex.code.answers.questions import FindCycles, ListDependencies
 from cortex.code.answers.results import CycleReport, DependencyCycle, DependencyReport, FileDependency
@@ -20,7 +20,7 @@ def list_dependencies(inquiry: Inquiry, question: ListDependencies) -> Dependenc
     """List the imports into and out of a file or folder. For the whole tree, list all imports."""
     files = sorted({unit.path for unit in find_code_units(inquiry, question.path)})
     name = files[0] if len(files) == 1 else question.path
-    direct = [edge for path in inquiry.until_deadline(files) for edge in list_imports(inquiry, path)]
+    direct = [edge for path in inquiry.iterate_until_deadline(files) for edge in list_imports(inquiry, path)]
     if len(files) > 1 and files == find_code_files(inquiry, None):
         dependencies, dependents = _describe_edges(inquiry, direct, 1), []
     else:
@@ -88,7 +88,7 @@ def _walk_files(
     links: list[FileDependency] = []
     seen = set(files)
     for level in range(1, depth + 1):
-        edges = (edge for path in inquiry.until_deadline(files) for edge in follow(inquiry, path))
+        edges = (edge for path in inquiry.iterate_until_deadline(files) for edge in follow(inquiry, path))
         leaving = [edge for edge in edges if edge.target and not {edge.source.path, edge.target.path} <= seen]
         links += (new_links := _describe_edges(inquiry, leaving, level))
         files = sorted({path for link in new_links for path in (link.path, link.target)} - seen)
@@ -110,7 +110,7 @@ def _collect_edges(
     waiting, seen = sorted(files), set(files)
     while waiting and not inquiry.is_overdue():
         for edge in inquiry.ask(inquiry.resolver.calls_in if calls else inquiry.resolver.imports, waiting.pop()):
-            source = inquiry.find_owner(edge.source, edge.line) if calls else file_unit(edge.source.path)
+            source = inquiry.find_owner(edge.source, edge.line) if calls else make_file_unit_id(edge.source.path)
             if edge.target is None or edge.certainty == "possible" or (not calls and source == edge.target):
                 continue
             if edge.kind == "type_import" and edge.source.path.endswith(".rs"):

@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from cortex.base.system import process_memory
 from cortex.code.answers.dependencies import list_importers, list_imports
 from cortex.code.answers.graph_formats import NOTATIONS
-from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_files, find_code_units
 from cortex.code.answers.questions import DrawCodeGraph, FindCallPaths
 from cortex.code.answers.results import CallPath, CodeGraph, CodeLink, CodeNode, PathReport
-from cortex.code.answers.steps import UnitStep, describe_step, expand_containers, list_calls_from, step_forward
+from cortex.code.answers.steps import UnitStep, describe_step, expand_containers, list_calls_from, list_outgoing_steps
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
 from cortex.code.resolve.resolver import choose_graph_level
@@ -83,7 +83,7 @@ def _search_chains(
     inquiry: Inquiry, question: FindCallPaths, sources: Sequence[UnitId], targets: set[UnitId]
 ) -> list[_Chain]:
     """Search best-first until there are `limit + 1` chains. No symbol needs to be visited more often than that."""
-    follow = cache(lambda unit: step_forward(inquiry, unit, list_calls_from(inquiry, unit)))
+    follow = cache(lambda unit: list_outgoing_steps(inquiry, unit, list_calls_from(inquiry, unit)))
     chains: list[_Chain] = []
     waiting = sorted(_Chain(0, 0, source, ()) for source in sources)
     lengths: dict[UnitId, list[int]] = defaultdict(list)
@@ -105,7 +105,7 @@ def _search_chains(
 
 def _list_all_edges(inquiry: Inquiry, question: DrawCodeGraph) -> Iterator[CodeEdge]:
     paths = find_code_files(inquiry, None)
-    for path in inquiry.until_deadline(paths):
+    for path in inquiry.iterate_until_deadline(paths):
         if question.imports:
             yield from list_imports(inquiry, path)
         else:
@@ -123,17 +123,17 @@ def _list_edges_around(inquiry: Inquiry, question: DrawCodeGraph, units: Sequenc
         edges = inquiry.ask(inquiry.resolver.callers, unit) if unit.ordinal != MODULE_UNIT else ()
         return [replace(edge, source=inquiry.find_owner(edge.source, edge.line)) for edge in edges]
 
-    centre = [file_unit(unit.path) for unit in units] if question.imports else expand_containers(inquiry, units)
+    centre = [make_file_unit_id(unit.path) for unit in units] if question.imports else expand_containers(inquiry, units)
     frontier = {(unit, forward) for unit in centre for forward in (False, True)}
     seen = set(frontier)
     for _ in range(question.depth):
         reached = set()
-        for unit, forward in inquiry.until_deadline(sorted(frontier)):
+        for unit, forward in inquiry.iterate_until_deadline(sorted(frontier)):
             edges = follow(unit, forward=forward)
             yield from edges
             drawn = (edge for edge in edges if question.possible or edge.certainty != "possible")
             ends = filter(None, (edge.target if forward else edge.source for edge in drawn))
-            reached |= {(file_unit(end.path) if question.imports else end, forward) for end in ends}
+            reached |= {(make_file_unit_id(end.path) if question.imports else end, forward) for end in ends}
         frontier = reached - seen
         seen |= reached
 

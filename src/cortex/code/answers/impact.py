@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_effective_changes, list_use_edges
-from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
 from cortex.code.answers.questions import ITEMS_DEFAULT, ITEMS_MAX, AssessImpact, FindTests
@@ -18,9 +18,9 @@ from cortex.code.answers.steps import (
     UnitStep,
     describe_step,
     expand_containers,
+    list_incoming_steps,
     report_steps,
     select_followed,
-    step_back,
     walk_steps,
 )
 from cortex.code.answers.testing import build_commands, is_fixture, is_test_case, is_test_code, is_test_file
@@ -110,7 +110,7 @@ def list_direct_users(inquiry: Inquiry, unit: UnitId) -> list[UnitStep]:
     edges = [edge for edge in list_use_edges(inquiry, inquiry.resolver, unit) if edge.kind != "import"]
     if inquiry.get_unit(unit).kind == "method":
         edges += inquiry.ask(inquiry.resolver.overriders, unit)
-    return step_back(inquiry, unit, edges) + _list_fixture_users(inquiry, unit)
+    return list_incoming_steps(inquiry, unit, edges) + _list_fixture_users(inquiry, unit)
 
 
 def _report_tests(
@@ -146,17 +146,19 @@ def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, limit: int) ->
     else:
         units = find_code_units(inquiry, name)
         spread = _Impact(units, expand_containers(inquiry, units), None, [], [])
-    first = [step for unit in inquiry.until_deadline(spread.origins) for step in list_direct_users(inquiry, unit)]
+    first = [
+        step for unit in inquiry.iterate_until_deadline(spread.origins) for step in list_direct_users(inquiry, unit)
+    ]
     seen = {step.site for step in first}
     for unit in spread.origins:
         if unit.ordinal == MODULE_UNIT:
-            importers = step_back(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
+            importers = list_incoming_steps(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
             first += [step for step in importers if step.site not in seen]
     walk = _BoundedWalk(inquiry, first, limit)
     steps = walk_steps(inquiry, spread.dangling + first, walk.list_users, depth)
     if walk.skipped:
         inquiry.notes.append(
-            f"The impact may be larger: the users of {counted(len(walk.skipped), 'affected symbol')} were not "
+            f"The impact may be larger: the users of {format_count(len(walk.skipped), 'affected symbol')} were not "
             "followed, so tests may be missing. Raise the limit, or ask only for the tests."
         )
     mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
@@ -173,7 +175,7 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
     inquiry.check_files(old_blobs)
     changes = [
         change
-        for path in inquiry.until_deadline(filter(inquiry.has_edges, old_blobs))
+        for path in inquiry.iterate_until_deadline(filter(inquiry.has_edges, old_blobs))
         for change in list_effective_changes(inquiry, path, old_blobs[path])
     ]
     return changes, find_dangling_uses(inquiry, changes, old_blobs)
@@ -188,7 +190,9 @@ def list_further_users(inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
     edges = list(inquiry.ask(inquiry.resolver.callers, unit_id, level=0))
     if not edges or unit.kind not in CALLABLE_KINDS:
         edges += [edge for edge in inquiry.ask(inquiry.resolver.references, unit_id) if edge.kind != "import"]
-    return step_back(inquiry, unit_id, select_followed(inquiry, edges)) + _list_fixture_users(inquiry, unit_id)
+    return list_incoming_steps(inquiry, unit_id, select_followed(inquiry, edges)) + _list_fixture_users(
+        inquiry, unit_id
+    )
 
 
 def _list_fixture_users(inquiry: Inquiry, fixture_id: UnitId) -> list[UnitStep]:
@@ -205,7 +209,7 @@ def _list_fixture_users(inquiry: Inquiry, fixture_id: UnitId) -> list[UnitStep]:
     )
     return [
         UnitStep(UnitId(path, ordinal), via, "certain", "fixture", path, [line])
-        for path in inquiry.until_deadline(sorted(files))
+        for path in inquiry.iterate_until_deadline(sorted(files))
         for ordinal, line, requested in _list_fixture_requests(inquiry, path)
         if is_automatic or fixture.name in requested
     ]
@@ -236,12 +240,12 @@ def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
             continue
         elif is_test_file(step.unit.path):
             # This is setup or top-level code, which any test in the file may depend on.
-            tests.append(step._replace(unit=file_unit(step.unit.path)))
+            tests.append(step._replace(unit=make_file_unit_id(step.unit.path)))
         elif step.depth and step.certainty != "possible":
             ends.add(step.unit)
     if ends:
         inquiry.notes.append(
-            f"The search stopped at {counted(len(ends), 'symbol')} outside tests. Other tests may reach those through "
+            f"The search stopped at {format_count(len(ends), 'symbol')} outside tests. Other tests may reach those through "
             "a framework, a URL or deeper calls."
         )
     test_paths = {test.unit.path for test in tests}
@@ -252,7 +256,7 @@ def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
 def _guess_tests(inquiry: Inquiry, files: Iterable[str], *, importers: bool) -> list[UnitStep]:
     """Find test files that are named after a file or import it. They may reach it through a route or a command."""
     guesses = []
-    for path in inquiry.until_deadline(sorted(files)):
+    for path in inquiry.iterate_until_deadline(sorted(files)):
         stem, suffix = posixpath.splitext(posixpath.basename(path))
         names = (f"test_{stem}", *(stem + ending for ending in ("_test", ".test", ".spec", "_spec", "Test", "Tests")))
         shared = {
@@ -264,7 +268,8 @@ def _guess_tests(inquiry: Inquiry, files: Iterable[str], *, importers: bool) -> 
         if importers:
             tests += [edge.source.path for edge in inquiry.ask(inquiry.resolver.importers, path)]
         guesses += [
-            UnitStep(file_unit(test), path, "possible", "file", test, []) for test in filter(is_test_file, tests)
+            UnitStep(make_file_unit_id(test), path, "possible", "file", test, [])
+            for test in filter(is_test_file, tests)
         ]
     if guesses and importers:
         inquiry.notes.append("Found no test that calls it. These test files import its file or are named after it.")
@@ -285,7 +290,7 @@ def _assess_risk(
     production = [step for step in affected if not is_test_code(step.unit.path)]
     sure = [step for step in production if step.certainty != "possible"]
     files, possible = len({step.unit.path for step in sure}), len(production) - len(sure)
-    extent = f"affects {counted(len(sure), 'symbol')} in {counted(files, 'file')}"
+    extent = f"affects {format_count(len(sure), 'symbol')} in {format_count(files, 'file')}"
     extent_points = sum(len(sure) >= n for n in _AFFECTED_UNITS) + sum(files >= n for n in _AFFECTED_FILES)
     new_signatures = {change.describe().address for change in spread.changes or () if change.kind == "signature"}
     unadapted = len({step.unit for step in spread.steps if step.via in new_signatures} - set(spread.origins))
@@ -294,12 +299,12 @@ def _assess_risk(
     tested = sum(step.relation != "file" for step in tests)
     # Each finding has a condition, a number of risk points and a message.
     findings = [
-        (dangling, _HIGH_RISK_POINTS, f"removed code is still used in {counted(dangling, 'place')}"),
-        (unadapted, 2, f"a signature changed, but {counted(unadapted, 'caller')} did not"),
+        (dangling, _HIGH_RISK_POINTS, f"removed code is still used in {format_count(dangling, 'place')}"),
+        (unadapted, 2, f"a signature changed, but {format_count(unadapted, 'caller')} did not"),
         (True, extent_points, extent),
         (possible, int(possible >= _AFFECTED_UNITS[0]), f"possibly {possible:,} more"),
         (complexity >= _COMPLEXITY, 1, f"complexity {complexity}"),
-        (tested, 0, f"reached by {counted(tested, 'test')}"),
+        (tested, 0, f"reached by {format_count(tested, 'test')}"),
         (not tested and spread.changes != [], int(bool(production)), "no test is known to reach it"),
         (
             inquiry.partial or bool(inquiry.unparsed) or spread.is_incomplete,

@@ -78,7 +78,7 @@ class Inquiry:
         self.partial |= time.monotonic() >= self.deadline
         return self.partial
 
-    def until_deadline(self, items: Iterable[T]) -> Iterator[T]:
+    def iterate_until_deadline(self, items: Iterable[T]) -> Iterator[T]:
         for item in items:
             if self.is_overdue():
                 return
@@ -113,7 +113,7 @@ class Inquiry:
 
     def find_named(self, name: str, limit: int | None = None) -> list[UnitId]:
         """Find up to `limit` symbols with exactly this name."""
-        files = ((path, self.view.units(path)) for path in self.view.files_defining(name))
+        files = ((path, self.view.units(path)) for path in self.view.find_files_defining(name))
         named = (
             UnitId(path, ordinal) for path, units in files for ordinal, unit in enumerate(units) if unit.name == name
         )
@@ -157,7 +157,7 @@ class Inquiry:
         indexed = [path for path in broken if path in self.view.sources]
         searched = [path for path in broken if path not in self.view.sources] + indexed[:_SEARCHED_FILES_MAX]
         patterns = [word.encode(errors="replace") for word in words if word]
-        contents = ((path, self.view.read_file(path)) for path in self.until_deadline(searched))
+        contents = ((path, self.view.read_file(path)) for path in self.iterate_until_deadline(searched))
         self.check_files(path for path, data in contents if data is None or any(word in data for word in patterns))
         if len(indexed) > _SEARCHED_FILES_MAX:
             self.check_files(path for word in words for path in self.view.files_mentioning(word))
@@ -173,13 +173,13 @@ class Inquiry:
 
     def _check_components(self, units: Collection[UnitId]) -> None:
         names = {(self.get_unit(unit).name or _get_stem(unit.path)).encode(errors="replace") for unit in units}
-        for path in self.until_deadline(self.view.files_matching(_COMPONENT_FILE) if names else ()):
+        for path in self.iterate_until_deadline(self.view.find_files_matching(_COMPONENT_FILE) if names else ()):
             content = self.view.read_file(path) or b""
             if any(name in content for name in names):
                 self.unparsed[path] = "contains the name, but its script is not analyzed"
 
 
-def file_unit(path: str) -> UnitId:
+def make_file_unit_id(path: str) -> UnitId:
     """Return the id of the symbol that represents a file and its top-level code."""
     return UnitId(path, MODULE_UNIT)
 

@@ -54,7 +54,7 @@ def list_units(inquiry: Inquiry, question: ListUnits) -> UnitListing:
 
 def _outline_units(inquiry: Inquiry, roots: Sequence[UnitId], limit: int, first_line: int = 1) -> list[UnitDetails]:
     roots = [root for root in roots if inquiry.has_edges(root.path)] or roots
-    members = (member for root in inquiry.until_deadline(roots) for member in _walk_members(inquiry, root))
+    members = (member for root in inquiry.iterate_until_deadline(roots) for member in _walk_members(inquiry, root))
     wanted = ((unit, depth) for unit, depth in members if inquiry.get_unit(unit).line >= first_line)
     details = [_describe_unit(inquiry, unit, depth) for unit, depth in islice(wanted, limit)]
     inquiry.omitted += sum(1 for _ in wanted)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.text import join_some
 from cortex.code.units import TYPE_KINDS, Unit, UnitId
 from cortex.errors import CortexError, Invalid, NotFound, TimedOut
@@ -71,14 +71,14 @@ def _repeats_other_name(unit: Unit) -> bool:
 def _find_anywhere(inquiry: Inquiry, name: str) -> list[UnitId]:
     is_word = _SEPARATOR.search(name) is None
     if not is_word and (paths := _find_path(inquiry, name)):
-        return [file_unit(path) for path in paths]
+        return [make_file_unit_id(path) for path in paths]
     parts = _split_name(name)
     candidates = inquiry.find_named(parts[-1]) if parts else []
     exact = [unit for unit in candidates if _ends_with(_list_qualifiers(inquiry, unit), parts)]
     # Prefer code to a document heading or data key of the same name.
     return (
         [unit for unit in exact if inquiry.has_edges(unit.path)]
-        or [file_unit(path) for path in _find_files(inquiry, name) if not exact or inquiry.has_edges(path)]
+        or [make_file_unit_id(path) for path in _find_files(inquiry, name) if not exact or inquiry.has_edges(path)]
         or exact
         or inquiry.find_named(name)
         or [unit for unit in candidates if _is_subsequence(parts, _list_qualifiers(inquiry, unit))]
@@ -206,7 +206,7 @@ def _suggest_names(inquiry: Inquiry, name: str, word: str) -> list[str]:
         return [path for near in names for path in sorted(view.files_named(near))][:SUGGESTIONS_MAX]
     if same := inquiry.find_named(word):
         return [inquiry.locate(unit).address for unit in same[:SUGGESTIONS_MAX]]
-    return _pick_similar(word, view.unit_names())
+    return _pick_similar(word, view.list_unit_names())
 
 
 def _pick_similar(word: str, names: Iterable[str]) -> list[str]:

@@ -64,7 +64,9 @@ def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     named = inquiry.find_named(definition.name, _SAME_NAME_UNITS_MAX + 2)
     # A function may replace itself with an inner one of the same name, so ignore uses of the outer function.
     same_name = [one for one in named if one != UnitId(unit.path, definition.parent or 0)]
-    for path in inquiry.until_deadline(sorted(filter(inquiry.has_edges, _list_files_with_terms(inquiry, spellings)))):
+    for path in inquiry.iterate_until_deadline(
+        sorted(filter(inquiry.has_edges, _list_files_with_terms(inquiry, spellings)))
+    ):
         for number, line in _find_lines(inquiry, path, spellings):
             units = inquiry.view.units(path)
             is_own = path == unit.path and definition.line <= number <= definition.end_line
@@ -77,7 +79,7 @@ def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
 def _find_unfollowed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     spellings = _list_spellings(inquiry, unit)
     containing = _list_files_with_terms(inquiry, spellings)
-    for path in inquiry.until_deadline(inquiry.view.files_matching(UNFOLLOWED_FILE)):
+    for path in inquiry.iterate_until_deadline(inquiry.view.find_files_matching(UNFOLLOWED_FILE)):
         if path in containing or path not in inquiry.view.sources:
             yield from (f"{path}:{number}" for number, _ in _find_lines(inquiry, path, spellings))
 
@@ -87,7 +89,7 @@ def _find_computed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     if "_" not in name.strip("_"):
         return
     looking_up = {path for function in _LOOKUP_FUNCTIONS for path in inquiry.view.files_mentioning(function)}
-    for path in inquiry.until_deadline(sorted({unit.path, *looking_up})):
+    for path in inquiry.iterate_until_deadline(sorted({unit.path, *looking_up})):
         yield from (f"{path}:{line}" for prefix, line in _read_prefixes(inquiry, path) if name.startswith(prefix))
 
 

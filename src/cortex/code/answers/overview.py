@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from cortex.base import token_count
-from cortex.base.quoting import label
+from cortex.base.quoting import format_label
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.questions import DrawCodeMap
@@ -93,16 +93,16 @@ def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[
         # Skip a folder with very many subfolders, because a few of their names would not be informative.
         is_informative = len(inner) <= 4 * _SUBFOLDERS_MAX or weights[parent] == len(primary)
         if len(inner) > 1 and is_informative and weights[parent] * 10 >= len(primary):
-            named = [f"{label(posixpath.basename(one), _NAME_CHARS_MAX)} {sizes[one]}" for one in inner]
-            yield f"{label(parent or '.')}/: {join_some(named, _SUBFOLDERS_MAX)}"
+            named = [f"{format_label(posixpath.basename(one), _NAME_CHARS_MAX)} {sizes[one]}" for one in inner]
+            yield f"{format_label(parent or '.')}/: {join_some(named, _SUBFOLDERS_MAX)}"
 
 
 def _choose_files(inquiry: Inquiry, files: Sequence[str]) -> Sequence[str]:
     if len(files) <= _READ_FILES_MAX:
         return files
     weights = Counter(dict.fromkeys(files, 0))
-    for name, mentions in inquiry.view.most_mentioned(_RANKED_NAMES_MAX):
-        defining = [path for path in inquiry.view.files_defining(name) if path in weights]
+    for name, mentions in inquiry.view.list_most_mentioned(_RANKED_NAMES_MAX):
+        defining = [path for path in inquiry.view.find_files_defining(name) if path in weights]
         if len(defining) <= _DEFINING_FILES_MAX:
             weights.update(dict.fromkeys(defining, mentions // len(defining or [name])))
     return [path for path, _ in weights.most_common(_READ_FILES_MAX)]
@@ -116,16 +116,16 @@ def _rank_definitions(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]
         return view.files_mentioning(keys.IMPORT + word)
 
     landmarks = []
-    for path in inquiry.until_deadline(_choose_files(inquiry, files)):
+    for path in inquiry.iterate_until_deadline(_choose_files(inquiry, files)):
         near = set(view.files_in(paths.parent(path)))
         near.update(*map(find_importers, keys.import_words(posixpath.splitext(path)[0])))
         scores = {}
         for unit in _list_top_level(view.units(path)):
             if users := near.intersection(view.files_mentioning(unit.name)) - {path}:
-                users.difference_update(view.files_defining(unit.name))
+                users.difference_update(view.find_files_defining(unit.name))
             # Uses in tests count less than uses in production code, and large definitions count more than small ones.
             use = 0.2 * (1 + len(users)) + len(users & primary)
-            name = label(unit.name, _NAME_CHARS_MAX)
+            name = format_label(unit.name, _NAME_CHARS_MAX)
             is_prominent = unit.exported and unit.kind != "constant"
             scores[name] = use * min(unit.end_line - unit.line + 1, 200) ** 0.3 * (1 if is_prominent else 0.3)
         best = sorted(scores, key=lambda name: -scores[name])[:_NAMES_PER_FILE_MAX]
@@ -156,7 +156,7 @@ def _describe_landmarks(landmarks: Sequence[_Landmark], room: int) -> list[str]:
     room -= token_count.count(heading) + 1
     folders: dict[str, dict[str, list[str]]] = {}
     for landmark in landmarks:
-        folder, file = label(paths.parent(landmark.path) or "."), label(posixpath.basename(landmark.path))
+        folder, file = format_label(paths.parent(landmark.path) or "."), format_label(posixpath.basename(landmark.path))
         added = f"\n{folder}/" * (folder not in folders) + f"\n {file}" * (file not in folders.get(folder, ()))
         room -= token_count.count(f"{added}, {landmark.name}")
         if room < 0:

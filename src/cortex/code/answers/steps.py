@@ -43,12 +43,12 @@ class UnitStep(NamedTuple):
         return self.certainty == "possible" and self.relation not in _REASONED_RELATIONS
 
 
-def step_back(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
+def list_incoming_steps(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
     """List the steps from `origin` to the sources of the edges."""
     return merge_edges(inquiry.locate(origin).address, ((_find_source(inquiry, edge), edge) for edge in edges))
 
 
-def step_forward(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
+def list_outgoing_steps(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
     """List the steps from `origin` to the targets of the edges, except targets outside the tree."""
     return merge_edges(inquiry.locate(origin).address, ((edge.target, edge) for edge in edges if edge.target))
 
@@ -100,7 +100,7 @@ def walk_steps(
     frontier = _drop_many_guesses(inquiry, first) if depth > 1 else []
     for level in range(2, depth + 1):
         reached: list[UnitStep] = []
-        for origin in inquiry.until_deadline(sorted(frontier, key=lambda step: step.doubt)):
+        for origin in inquiry.iterate_until_deadline(sorted(frontier, key=lambda step: step.doubt)):
             if doubts.get(origin.unit, len(CERTAINTIES)) <= origin.doubt:
                 continue
             if len(doubts) == WALKED_UNITS_MAX:

@@ -8,8 +8,8 @@ from typing import Any
 import msgspec
 
 from cortex.base import token_count
-from cortex.base.plurals import counted
-from cortex.base.quoting import label
+from cortex.base.plurals import format_count
+from cortex.base.quoting import format_label
 from cortex.code.answers import results
 from cortex.code.answers.results import CallReport, CodeAnswer, CodeGraph, RelatedUnit, UnitDetails, UnitListing
 
@@ -46,7 +46,7 @@ def format_uncut(answer: CodeAnswer) -> list[str]:
     """Format a result, ignoring its token budget."""
     body = [escape_line(line) for line in _FORMATTERS[type(answer)](answer)]
     if isinstance(answer, UnitListing) and (answer.max_tokens or _TIGHT_TOKENS) < _TIGHT_TOKENS:
-        return [*body, *format_footer(answer)[:-1], f"Tree: {label(answer.tree.name)}"]
+        return [*body, *format_footer(answer)[:-1], f"Tree: {format_label(answer.tree.name)}"]
     return [*body, *format_footer(answer), *([_QUOTED] if any("| " in line for line in body) else [])]
 
 
@@ -106,7 +106,7 @@ def format_name(unit: results.UnitLocation) -> str:
     """Format a symbol's name, quoting free text such as a heading or a test title."""
     # The titles of the enclosing test suites would take the whole line.
     name = unit.name if '("' in unit.qualified_name else unit.qualified_name
-    return label(name.replace('"', "'"), 120) if name else "(top level)"
+    return format_label(name.replace('"', "'"), 120) if name else "(top level)"
 
 
 def _parenthesize(*words: str | None) -> str:
@@ -171,7 +171,7 @@ def _format_related(unit: RelatedUnit, *, defined: bool = False, via: bool = Fal
     lines = [unit.line] if defined or not unit.at_lines else unit.at_lines
     place = ",".join(map(str, lines[:_NAMES_MAX])) + ",…" * (len(lines) > _NAMES_MAX)
     remark = _parenthesize(_CERTAINTY_WORDS.get(unit.certainty), _RELATION_WORDS.get(unit.relation, unit.relation))
-    through = f" -> {label(unit.via.partition(':')[2] or unit.via, 120)}" if via and unit.via else ""
+    through = f" -> {format_label(unit.via.partition(':')[2] or unit.via, 120)}" if via and unit.via else ""
     return f"  {unit.path}:{place} {format_name(unit)}{through}{remark}" + (f" | {unit.code}" if unit.code else "")
 
 
@@ -268,7 +268,7 @@ def _format_dependencies(report: results.DependencyReport) -> Iterator[str]:
 
 def _format_cycles(report: results.CycleReport) -> Iterator[str]:
     if report.total:
-        yield f"{counted(report.total, 'cycle')} of {report.relation}:"
+        yield f"{format_count(report.total, 'cycle')} of {report.relation}:"
     else:
         yield _format_empty_result(report, f"cycles of {report.relation}")
     for cycle in report.cycles:
@@ -279,7 +279,7 @@ def _format_cycles(report: results.CycleReport) -> Iterator[str]:
 
 def _format_unused(report: results.UnusedReport) -> Iterator[str]:
     if report.total:
-        yield f"Not used in this tree ({report.total:,} of {counted(report.checked, 'symbol')}):"
+        yield f"Not used in this tree ({report.total:,} of {format_count(report.checked, 'symbol')}):"
     else:
         yield _format_empty_result(report, "unused functions or classes")
     for units, remark in ((report.units, ""), (report.exported, " (exported: other projects may use it)")):
@@ -290,7 +290,7 @@ def _format_unused(report: results.UnusedReport) -> Iterator[str]:
 
 def _format_paths(report: results.PathReport) -> Iterator[str]:
     if not report.edges.total:
-        yield _format_empty_result(report, f"paths of at most {counted(report.depth, 'call')}")
+        yield _format_empty_result(report, f"paths of at most {format_count(report.depth, 'call')}")
     for path in report.paths:
         names = " -> ".join(format_name(unit) for unit in (path.start, *path.steps))
         yield names + _parenthesize(_CERTAINTY_WORDS.get(path.certainty))

@@ -44,7 +44,7 @@ def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
     exempt: Counter[str] = Counter()
     checked = 0
     # Check nothing while indexing is incomplete, because an unindexed file may use any symbol.
-    for unit in inquiry.until_deadline(_list_candidates(inquiry, [] if inquiry.view.info.pending else files)):
+    for unit in inquiry.iterate_until_deadline(_list_candidates(inquiry, [] if inquiry.view.info.pending else files)):
         checked += 1
         if unit in covered:
             continue
@@ -122,7 +122,7 @@ def _is_exported(inquiry: Inquiry, unit: UnitId) -> bool:
 def _is_used(inquiry: Inquiry, unit: UnitId) -> bool:
     view, resolver, definition = inquiry.view, inquiry.resolver, inquiry.get_unit(unit)
     if len(view.files_mentioning(definition.name)) >= _MENTIONS_PER_DEFINITION * len(
-        view.files_defining(definition.name)
+        view.find_files_defining(definition.name)
     ):
         return True
     # Overloads, and a property's getter and setter, all count as used if one of them is.
@@ -164,8 +164,8 @@ def _list_bases(inquiry: Inquiry, types: list[UnitId]) -> list[CodeEdge]:
 def _scan_texts(inquiry: Inquiry) -> tuple[set[str], tuple[str, ...]]:
     """Return the symbol names that occur in strings and unanalyzed files, and the prefixes of computed names."""
     view, broken = inquiry.view, inquiry.list_broken()
-    defined, named, prefixes = set(view.unit_names()), set[str](), set[str]()
-    for path in inquiry.until_deadline(view.files):
+    defined, named, prefixes = set(view.list_unit_names()), set[str](), set[str]()
+    for path in inquiry.iterate_until_deadline(view.files):
         is_code = inquiry.has_edges(path)
         if not is_code and not UNFOLLOWED_FILE.search(path):
             continue

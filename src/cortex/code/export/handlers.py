@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from cortex.code.answers.impact import list_direct_users, list_further_users
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
-from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, step_back
+from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, list_incoming_steps
 from cortex.code.answers.testing import is_test_case
 from cortex.code.context import JobContext
 from cortex.code.export import jobs
@@ -137,7 +137,7 @@ def _list_dependencies(
     inquiry: Inquiry, target: UnitId, locate: Callable[[UnitId], UnitAddress]
 ) -> list[jobs.UnitDependency]:
     if target.ordinal == MODULE_UNIT:
-        direct, further = step_back(inquiry, target, inquiry.ask(inquiry.resolver.importers, target.path)), []
+        direct, further = list_incoming_steps(inquiry, target, inquiry.ask(inquiry.resolver.importers, target.path)), []
     else:
         direct = list_direct_users(inquiry, target)
         is_followed = direct and not is_test_case(target.path, inquiry.get_unit(target))

@@ -9,7 +9,7 @@ from cortex.code.commands.scratch import make_scratch_folder
 from cortex.code.journal import targets
 from cortex.code.journal.staging import read_new_content
 from cortex.code.trees import paths
-from cortex.code.trees.git import Git, config_arguments
+from cortex.code.trees.git import Git, make_config_arguments
 from cortex.code.trees.git_layout import read_text
 from cortex.code.trees.model import SUBMODULE, PathChange, name_some
 from cortex.code.trees.tree import ReadBlob
@@ -88,7 +88,7 @@ def create_commit(
     }
     arguments = ["commit-tree", "--no-gpg-sign", *(word for parent in parents for word in ("-p", parent)), tree]
     text = f"{message.strip()}\n{trailers}".rstrip() + "\n"
-    return git.run(*config_arguments(_OPTIONS), *arguments, stdin=text.encode(), writing=variables).strip()
+    return git.run(*make_config_arguments(_OPTIONS), *arguments, stdin=text.encode(), writing=variables).strip()
 
 
 def move_branch(git: Git, branch: str, expected: str | None, commit: str) -> None:
@@ -100,7 +100,7 @@ def move_branch(git: Git, branch: str, expected: str | None, commit: str) -> Non
     refuse_checked_out(git, branch)
     arguments = ("update-ref", "--no-deref", "-m", "cortex", f"refs/heads/{branch}", commit, expected or "")
     try:
-        git.run(*config_arguments(_OPTIONS), *arguments, writing={})
+        git.run(*make_config_arguments(_OPTIONS), *arguments, writing={})
     except Unavailable:
         if read_branch(git, branch) != expected:
             raise SyncConflict(
@@ -123,7 +123,7 @@ def _write_tree(
 
     def run(*arguments: str, records: Sequence[str] = ()) -> list[str]:
         stdin = "".join(f"{record}\0" for record in records).encode()
-        options = ("-C", str(worktree), *config_arguments(_OPTIONS))
+        options = ("-C", str(worktree), *make_config_arguments(_OPTIONS))
         return git.run(*options, *arguments, stdin=stdin, writing=variables).split("\0")
 
     run("read-tree", start)

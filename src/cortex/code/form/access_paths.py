@@ -9,7 +9,7 @@ _STEPS_MAX = 6
 ReadExpression = Callable[[int], ex.Expression]
 
 
-def last_name(read: ReadExpression, index: int) -> str:
+def find_last_name(read: ReadExpression, index: int) -> str:
     """Return an expression's last name, such as `b` for `a.b`, `a.b[0]` and `a.b()`, or "" if it has none."""
     for _ in range(_STEPS_MAX):
         match read(index):
@@ -27,7 +27,7 @@ def last_name(read: ReadExpression, index: int) -> str:
     return ""
 
 
-def access_path(read: ReadExpression, index: int) -> tuple[ex.NameExpr, list[str]] | None:
+def split_access_path(read: ReadExpression, index: int) -> tuple[ex.NameExpr, list[str]] | None:
     """Split `a.b["c"]` into its variable and the steps `a`, `.b`, `['c']`. Return None if a key is not constant."""
     steps: list[str] = []
     for _ in range(_STEPS_MAX):
@@ -36,7 +36,7 @@ def access_path(read: ReadExpression, index: int) -> tuple[ex.NameExpr, list[str
             return expression, [expression.name, *reversed(steps)]
         if isinstance(expression, ex.AttributeExpr):
             steps.append("." + expression.name)
-        elif isinstance(expression, ex.SubscriptExpr) and (step := key_step(read(expression.key))):
+        elif isinstance(expression, ex.SubscriptExpr) and (step := format_key_step(read(expression.key))):
             steps.append(step)
         else:
             break
@@ -44,6 +44,6 @@ def access_path(read: ReadExpression, index: int) -> tuple[ex.NameExpr, list[str
     return None
 
 
-def key_step(key: ex.Expression) -> str:
+def format_key_step(key: ex.Expression) -> str:
     """Return the access path step for a constant key, or "" for any other key."""
     return f"[{key.value!r}]" if isinstance(key, ex.ConstantExpr) and key.value is not None else ""

@@ -17,7 +17,7 @@ from tree_sitter import Node
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.access_paths import access_path, key_step, last_name
+from cortex.code.form.access_paths import find_last_name, format_key_step, split_access_path
 from cortex.code.form.encoding import LINK_FACTOR, encode_form
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.own_calls import list_own_call_keys
@@ -198,10 +198,10 @@ class FormBuilder:
 
     def receiver(self, kind: Literal["instance", "class", "super"] = "instance") -> int:
         """Add the `this`, `Self` or `super` of the enclosing class or extension."""
-        owner = self.enclosing_type()
+        owner = self.find_enclosing_type()
         return OPAQUE if owner is None else self._add(ex.ReceiverExpr(owner, kind))
 
-    def enclosing_type(self) -> int | None:
+    def find_enclosing_type(self) -> int | None:
         """Return the index of the innermost open scope that is a class or an extension."""
         index: int | None = self.scope_index
         while index is not None and self.scopes[index].kind not in ("class", "extension"):
@@ -303,7 +303,7 @@ class FormBuilder:
     def add_base(self, base: int) -> None:
         """Add a base class, interface or embedded type to the open class or extension: a type or an `instance`."""
         self.scope.bases.append(base)
-        self._lists[keys.BASE + last_name(self.expressions.__getitem__, base)].append(self.scope.start)
+        self._lists[keys.BASE + find_last_name(self.expressions.__getitem__, base)].append(self.scope.start)
 
     def type_parameter(self, name: str, bound: int = OPAQUE) -> None:
         """Declare the next type parameter of the open scope. `bound` is an `instance`."""
@@ -384,8 +384,8 @@ class FormBuilder:
     def store_item(self, owner: int, key: int, value: int) -> None:
         """Add `owner[key] = value`. With the key OPAQUE, this also represents `owner.append(value)`."""
         index = self._add(ex.StoreItemExpr(owner, key, value), value)
-        self._lists[keys.ITEM_STORE + last_name(self.expressions.__getitem__, owner)].append(index)
-        if step := key_step(self.expressions[key]):
+        self._lists[keys.ITEM_STORE + find_last_name(self.expressions.__getitem__, owner)].append(index)
+        if step := format_key_step(self.expressions[key]):
             self._bind_access_path(owner, step, index)
 
     @contextmanager
@@ -501,7 +501,7 @@ class FormBuilder:
             if isinstance(value, ex.DefinitionExpr):
                 original = self.scopes[value.scope].name
             else:
-                original = last_name(self.expressions.__getitem__, assignment.value)
+                original = find_last_name(self.expressions.__getitem__, assignment.value)
             if original and original != assignment.name:
                 self._lists[keys.ALIAS + original].append(index)
             if is_import:
@@ -509,7 +509,7 @@ class FormBuilder:
 
     def _bind_access_path(self, owner: int, step: str, store: int) -> None:
         """Bind `a.b` like a variable, so that a later read in the same scope sees only this value."""
-        if path := access_path(self.expressions.__getitem__, owner):
+        if path := split_access_path(self.expressions.__getitem__, owner):
             self.scope.bindings.setdefault("".join(path[1]) + step, []).append(
                 NameBinding(store, self.block_index, "file")
             )

@@ -131,7 +131,7 @@ class Form:
             self.size_bytes += _SCOPE_BYTES + _BINDING_BYTES * (len(scope.bindings) + len(scope.stores))
         return scope
 
-    def listed(self, key: str) -> list[int]:
+    def list_by_key(self, key: str) -> list[int]:
         """List the expressions indexed under a key from `keys.py`."""
         code = crc32(key.encode(errors="replace"))
         position = bisect_left(self._list_hashes, code)
@@ -142,16 +142,16 @@ class Form:
             position += 1
         return []
 
-    def uses(self, name: str) -> list[int]:
+    def list_uses(self, name: str) -> list[int]:
         """List all expressions that contain a name, including reads of local variables."""
-        return self.listed(name) + self.listed(keys.LOCAL + name)
+        return self.list_by_key(name) + self.list_by_key(keys.LOCAL + name)
 
     def read_scope(self, index: int) -> Iterator[tuple[int, Expression]]:
         """Yield the index and expression of everything in a scope, including nested scopes."""
         scope = self.scope(index)
         return enumerate(map(self.expression, range(scope.start, min(scope.end, self.expression_count))), scope.start)
 
-    def consumers(self, operand: int) -> list[int]:
+    def list_consumers(self, operand: int) -> list[int]:
         """List the expressions that use the value of `operand`."""
         links, first, indexes = self._links, operand << LINK_SHIFT, []
         position = bisect_left(links, first)

@@ -39,6 +39,6 @@ def join_names(outer: str, name: str) -> str:
     return f"{outer}.{name}" if outer and name else outer or name
 
 
-def last_word(name: str) -> str:
+def get_last_word(name: str) -> str:
     """Return the last part of a name such as `java.util.List` or `std::vec::Vec`."""
     return name.rpartition(".")[2].rpartition(":")[2]

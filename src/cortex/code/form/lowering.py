@@ -81,12 +81,12 @@ class Lowering:
 
     def lower_each(self, node: Node | None) -> list[int]:
         """Lower a node's children, except comments, and return their values."""
-        return [self.lower(child) for child in code_children(node)]
+        return [self.lower(child) for child in list_code_children(node)]
 
     def lower_last(self, node: Node) -> int:
         """Lower the children and return the last one's value. This handles parentheses, `await` and similar nodes."""
         value = OPAQUE
-        for child in code_children(node):
+        for child in list_code_children(node):
             value = self.lower(child)
         return value
 
@@ -114,7 +114,7 @@ class Lowering:
         return self.text(node.child_by_field_name(field))
 
 
-def code_children(node: Node | None) -> list[Node]:
+def list_code_children(node: Node | None) -> list[Node]:
     """List the named children of a node, except comments."""
     return [] if node is None else [child for child in node.named_children if not child.is_extra or child.is_error]
 

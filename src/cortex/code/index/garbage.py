@@ -5,7 +5,7 @@ from collections.abc import Container
 from cortex.code.index.blob_rows import delete_blobs
 from cortex.code.index.index_file import IndexFile
 from cortex.code.storage import transaction
-from cortex.db.connect import integer
+from cortex.db.connect import query_integer
 
 COLLECT_EVERY_SECONDS = 3_600
 # Unused blobs stay for a while, because switching back to a branch needs them again.
@@ -14,7 +14,7 @@ UNUSED_BLOBS_MAX = 2_000
 
 
 def is_collection_due(index: IndexFile, now: int) -> bool:
-    return abs(now - integer(index.db, "SELECT collected_at FROM state")) >= COLLECT_EVERY_SECONDS
+    return abs(now - query_integer(index.db, "SELECT collected_at FROM state")) >= COLLECT_EVERY_SECONDS
 
 
 def collect_blobs(index: IndexFile, used: Container[str], now: int) -> int:

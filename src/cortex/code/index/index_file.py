@@ -10,7 +10,7 @@ from pathlib import Path
 import apsw
 
 from cortex.code.storage import BUSY_TIMEOUT_MS, hold_lock, identify_file, transaction
-from cortex.db.connect import create_file, enable_wal, integer
+from cortex.db.connect import create_file, enable_wal, query_integer
 from cortex.errors import Corrupt
 
 INDEX_FILE_NAME = "index.db"
@@ -97,7 +97,7 @@ class IndexFile:
                 with _keep_vectors(lambda: self.db, _hash_files(_TEXT_FILES)):
                     self._create_tables()
             self.db.execute(_PRAGMAS).fetchall()
-            self.generation = integer(self.db, "SELECT generation FROM state")
+            self.generation = query_integer(self.db, "SELECT generation FROM state")
 
     def _connect(self) -> None:
         self.db = apsw.Connection(str(self.path))

@@ -11,12 +11,12 @@ import msgspec
 
 from cortex.base.system.child_main import READY
 from cortex.base.system.child_process import ChildProcess
-from cortex.base.system.machine import cores
-from cortex.base.system.process_memory import resident_mb
+from cortex.base.system.machine import count_cores
+from cortex.base.system.process_memory import measure_resident_mb
 from cortex.code.index.blob_data import DerivedBlob, skip_blob
 from cortex.errors import Unavailable
 
-PARSERS_MAX = min(2, cores())
+PARSERS_MAX = min(2, count_cores())
 FILE_SECONDS_MAX = 8.0
 PARSER_BYTES_MAX = 256 << 20
 IDLE_SECONDS_MAX = 300
@@ -66,7 +66,7 @@ class ParserPool:
             for get_parser in (self._take, self._start):
                 parser = get_parser()
                 if response := parser.ask(request):
-                    size_mb = resident_mb(parser.process.pid)
+                    size_mb = measure_resident_mb(parser.process.pid)
                     self._release(parser, reuse=size_mb <= _BUSY_PARSER_MB_MAX if size_mb else not is_large)
                     return msgspec.msgpack.decode(response, type=DerivedBlob)
                 if -parser.close() == getattr(signal, "SIGPROF", None):
@@ -87,7 +87,7 @@ class ParserPool:
         with self._lock:
             idle, self._idle = self._idle, []
         for parser in idle:
-            is_small = (resident_mb(parser.process.pid) or 0) <= _IDLE_PARSER_MB_MAX
+            is_small = (measure_resident_mb(parser.process.pid) or 0) <= _IDLE_PARSER_MB_MAX
             self._release(parser, reuse=is_small and not self._idle)
         if idle:
             self.warm_up()

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from cortex.code.index.documents import ORDINAL_BITS, UNIT_RECORD, BlobDocuments
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 
 # Matches the tokens `term` and `term!count`. Every character in a term sorts after the quotation mark.
 _TOKENS_OF_TERM = """term >= :term AND term < :term || '"'"""
@@ -61,12 +61,12 @@ def read_vectors_after(db: Tx, model: str, last_id: int) -> Iterator[tuple[int, 
 
 
 def find_last_vector_id(db: Tx) -> int:
-    return integer(db, "SELECT coalesce(max(id), 0) FROM text_vector")
+    return query_integer(db, "SELECT coalesce(max(id), 0) FROM text_vector")
 
 
 def read_generation(db: Tx) -> int:
     """Return a number that changes whenever rows are deleted from the index."""
-    return integer(db, "SELECT generation FROM state")
+    return query_integer(db, "SELECT generation FROM state")
 
 
 def _list_keys(records: bytes) -> list[int]:

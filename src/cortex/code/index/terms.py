@@ -79,9 +79,9 @@ def _cache_identifier(identifier: bytes) -> tuple[str, ...]:
 
 def _split_identifier(identifier: bytes) -> tuple[str, ...]:
     text = identifier.decode(errors="replace")
-    if unspaced.holds_any(text):
-        pairs = [pair for run in unspaced.find_runs(text) for pair in unspaced.pairs(run)]
-        return (*pairs, *list_terms(" ".join(unspaced.others([text])).encode()))
+    if unspaced.contains_any(text):
+        pairs = [pair for run in unspaced.find_runs(text) for pair in unspaced.list_pairs(run)]
+        return (*pairs, *list_terms(" ".join(unspaced.list_spaced_parts([text])).encode()))
     if len(identifier) > IDENTIFIER_BYTES_MAX:
         return ()
     if identifier.isalpha() and identifier[1:].islower():

@@ -12,7 +12,7 @@ from cortex.code.index.blob_data import BlobKey
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.folders import FolderIndex
 from cortex.code.index.indexer import BlobIndexer, make_key
-from cortex.code.languages.registry import rules_for
+from cortex.code.languages.registry import find_language_rules
 from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.resolver import Resolver
@@ -141,20 +141,22 @@ class IndexedTree:
         self._units[blob] = units
         return units
 
-    def units_named(self, name: str) -> list[tuple[str, Unit]]:
-        return [(path, unit) for path in self.files_defining(name) for unit in self.units(path) if unit.name == name]
+    def find_units_by_name(self, name: str) -> list[tuple[str, Unit]]:
+        return [
+            (path, unit) for path in self.find_files_defining(name) for unit in self.units(path) if unit.name == name
+        ]
 
-    def unit_names(self) -> list[str]:
+    def list_unit_names(self) -> list[str]:
         return names.list_defined(self.db, self.paths_by_blob)
 
-    def most_mentioned(self, limit: int) -> list[tuple[str, int]]:
+    def list_most_mentioned(self, limit: int) -> list[tuple[str, int]]:
         """Return the symbol names that the most files mention, with their counts. Identical files count once."""
         return names.rank_mentioned(self.db, self.paths_by_blob, limit)
 
-    def files_defining(self, name: str) -> list[str]:
+    def find_files_defining(self, name: str) -> list[str]:
         return self._list_paths(names.find_blobs(self.db, names.DEFINED, name))
 
-    def files_matching(self, pattern: re.Pattern[str]) -> list[str]:
+    def find_files_matching(self, pattern: re.Pattern[str]) -> list[str]:
         return self._folders.match_names(pattern)
 
     def skipped(self) -> list[SkippedPath]:
@@ -202,7 +204,9 @@ class IndexedTree:
         return self._folder_index
 
     def _find_rules(self, path: str) -> type[LanguageRules] | None:
-        return rules_for(path, self.read(path) if path in self.script_languages and path in self.sources else b"")
+        return find_language_rules(
+            path, self.read(path) if path in self.script_languages and path in self.sources else b""
+        )
 
     def _list_paths(self, blobs: Iterable[int]) -> list[str]:
         return sorted([path for blob in blobs for path in self.paths_by_blob.get(blob, ())])

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import sync_folder
 from cortex.code.journal.staging import StagedWrite
 from cortex.code.storage import hold_lock
@@ -27,10 +27,10 @@ _APPLYING_NAME = "write.applying"
 
 
 @contextmanager
-def lock_folders(folder: Path, db: Tx, progress: Progress = silent) -> Iterator[None]:
+def lock_folders(folder: Path, db: Tx, progress: Progress = ignore_progress) -> Iterator[None]:
     """Hold a workspace's scan lock. While it is held, no folder of the workspace is partly written."""
     with hold_lock(folder / "scan.lock", progress):
-        settle_journal(folder, db)
+        finalize_journal(folder, db)
         yield
 
 
@@ -59,7 +59,7 @@ def mark_committed(tx: Tx, write: StagedWrite) -> None:
     tx.execute("UPDATE committed_write SET id = ?", (write.id,))
 
 
-def settle_journal(folder: Path, db: Tx) -> None:
+def finalize_journal(folder: Path, db: Tx) -> None:
     """Finish the journal's write if it was committed, and undo it otherwise. The caller holds the scan lock."""
     journal, applying = folder / JOURNAL_NAME, folder / _APPLYING_NAME
     if not journal.exists():

@@ -67,7 +67,7 @@ def read_file(root: Path, path: str, algorithm: str) -> tuple[FileEntry | None, 
     if status is None or (mode := blobs.file_mode(status)) is None:
         return None, None
     content = blobs.read_content(str(root / path), mode)
-    blob = blobs.stand_in_blob(status, algorithm) if content is None else blobs.hash_blob(content, algorithm)
+    blob = blobs.make_placeholder_blob(status, algorithm) if content is None else blobs.hash_blob(content, algorithm)
     return FileEntry(blob, mode), content
 
 

@@ -18,7 +18,7 @@ _PLAIN_TEXT = ("_fragment", "_content", "escape_sequence")
 class ExpressionLowering(Lowering):
     """Shared handlers, which each language assigns to the node types of its own grammar."""
 
-    def string_value(self, node: Node | None) -> str:
+    def read_unquoted(self, node: Node | None) -> str:
         return self.text(node).strip("\"'`")
 
     def lower_dotted_name(self, name: str, node: Node, *, is_type: bool = False) -> int:
@@ -31,7 +31,7 @@ class ExpressionLowering(Lowering):
     def lower_string(self, node: Node) -> int:
         """Lower a string. Its value is known unless it contains interpolation."""
         if all(part.type.endswith(_PLAIN_TEXT) for part in node.named_children):
-            return self.builder.constant("string", self.string_value(node))
+            return self.builder.constant("string", self.read_unquoted(node))
         self.lower_children(node)
         return self.builder.constant("string")
 
@@ -88,7 +88,7 @@ class ExpressionLowering(Lowering):
                     self.builder.bind(self.text(variable), narrowed, "block")
             self.lower_field(node, field)
 
-    def merging(self, name: str) -> AbstractContextManager[None]:
+    def merge_bindings(self, name: str) -> AbstractContextManager[None]:
         """Return a context in which binding `name` keeps its earlier value too.
 
         This lets a type and a value, or a static and an instance method, share a name.
@@ -96,12 +96,12 @@ class ExpressionLowering(Lowering):
         return self.builder.block() if name in self.builder.scope.bindings else nullcontext()
 
     def bind_merged(self, name: str, value: int) -> None:
-        with self.merging(name):
+        with self.merge_bindings(name):
             self.builder.bind(name, value)
 
     def name_test(self, function: str, title: Node | None) -> str:
         """Name a test block. `describe("Cart")` is not named just `Cart`, which would shadow the class."""
-        return f'{function}("{" ".join(self.string_value(title).split())[:_TITLE_LENGTH_MAX]}")'
+        return f'{function}("{" ".join(self.read_unquoted(title).split())[:_TITLE_LENGTH_MAX]}")'
 
 
 def find_children(node: Node | None, *types: str) -> list[Node]:

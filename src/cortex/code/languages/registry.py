@@ -106,7 +106,7 @@ def lower_file(data: bytes, language: str) -> ParsedFile:
     return repaired if uncovers and 2 * len(after) >= len(before) else parsed
 
 
-def rules_for(path: str, head: bytes = b"") -> type[LanguageRules] | None:
+def find_language_rules(path: str, head: bytes = b"") -> type[LanguageRules] | None:
     """Return the rules for a file's language, or None if it has no call analysis.
 
     For a script without a suffix, pass its first bytes as `head`.

@@ -134,7 +134,7 @@ class LanguageRules:
         """Find the submodule `name` of a module whose files do not bind that name."""
         return None
 
-    def implicit_modules(self, path: str) -> Sequence[str]:
+    def list_implicit_modules(self, path: str) -> Sequence[str]:
         """List the modules whose members a file can use without an import, such as its Go package."""
         return ()
 

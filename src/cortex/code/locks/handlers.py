@@ -60,7 +60,7 @@ def release_lock(ctx: JobContext, job: ReleaseLock) -> ReleasedLocks:
         with transaction(workspace.work_db) as tx:
             released = _select_released(leases.list_leases(tx), job, target, holder)
             leases.delete_leases(tx, released)
-    return ReleasedLocks([lease.show() for lease in released])
+    return ReleasedLocks([lease.to_held_lock() for lease in released])
 
 
 def list_locks(ctx: JobContext, job: ListLocks) -> LockList:
@@ -68,7 +68,7 @@ def list_locks(ctx: JobContext, job: ListLocks) -> LockList:
     with use_workspace(ctx, place.record) as workspace:
         target = _find_lock_target(ctx, workspace, place, job.target) if job.target else LockTarget("")
         active_leases = leases.list_leases(workspace.work_db)
-    return LockList([lease.show() for lease in active_leases if lease.target.overlaps(target)])
+    return LockList([lease.to_held_lock() for lease in active_leases if lease.target.overlaps(target)])
 
 
 def _wait_for_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarget, deadline: float) -> TakenLock:
@@ -98,7 +98,7 @@ def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarg
                 lease, renewed = leases.renew_lease(tx, lease, job), True
             if lease.ttl_seconds > seconds_max:
                 lease = leases.renew_lease(tx, lease, replace(job, ttl_seconds=seconds_max))
-    return TakenLock(**asdict(lease.show()), renewed=renewed)
+    return TakenLock(**asdict(lease.to_held_lock()), renewed=renewed)
 
 
 def _find_session_of_lease(workspace: Workspace, lease: Lease) -> CodeSession | None:
@@ -117,7 +117,7 @@ def _limit_to_session(session: CodeSession | None) -> int:
     if session is None:
         return TTL_SECONDS_MAX
     require_running(session)
-    return max(1, (times.micros(session.expires_at) - times.micros(times.now())) // 1_000_000)
+    return max(1, (times.to_micros(session.expires_at) - times.to_micros(times.now())) // 1_000_000)
 
 
 def _select_released(

@@ -4,7 +4,7 @@ from typing import Annotated, ClassVar, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
-from cortex.base.quoting import label, quote
+from cortex.base.quoting import format_label, quote
 from cortex.code.jobs import TreeJob
 
 TTL_SECONDS_DEFAULT = 600
@@ -36,7 +36,7 @@ class HeldLock(Struct, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         """Describe the holder, target and reason in one line that stays the same while the lock is held."""
-        agent, tree, target = (label(name, _NAME_CHARS_MAX) for name in (self.agent, self.tree, self.target))
+        agent, tree, target = (format_label(name, _NAME_CHARS_MAX) for name in (self.agent, self.tree, self.target))
         kind = "a shared" if self.mode == "shared" else "an exclusive"
         return f"{agent} in {tree} holds {kind} lock on {target}" + (f" ({quote(self.reason)})" if self.reason else "")
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from cortex.base import times
 from cortex.code.locks.jobs import TTL_SECONDS_DEFAULT, HeldLock, LockMode, TakeLock
 from cortex.code.storage import transaction
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import LockConflict, TooLarge
 
 LEASES_MAX = 5_000
@@ -81,7 +81,7 @@ class Lease(NamedTuple):
     ttl_seconds: int
     seconds_left: float
 
-    def show(self) -> HeldLock:
+    def to_held_lock(self) -> HeldLock:
         return HeldLock(
             token=self.token,
             target=str(self.target),
@@ -91,12 +91,12 @@ class Lease(NamedTuple):
             agent=self.holder.agent,
             tree=self.tree_name,
             reason=self.reason,
-            expires_at=times.later(times.now(), seconds=self.seconds_left),
+            expires_at=times.add_seconds(times.now(), seconds=self.seconds_left),
             seconds_left=math.ceil(self.seconds_left),
         )
 
     def make_conflict(self, hint: str) -> LockConflict:
-        lock = self.show()
+        lock = self.to_held_lock()
         return LockConflict(f"{lock.describe()} for {lock.seconds_left:,} s more", hint)
 
 
@@ -141,7 +141,7 @@ def move_lease(tx: Tx, lease: Lease, path: str) -> None:
     tx.execute("UPDATE lease SET path = ? WHERE token = ?", (path, lease.token))
 
 
-def pass_leases(tx: Tx, tree_id: str, successor_id: str) -> None:
+def transfer_leases(tx: Tx, tree_id: str, successor_id: str) -> None:
     tx.execute("UPDATE lease SET tree_id = ? WHERE tree_id = ?", (successor_id, tree_id))
 
 
@@ -184,5 +184,5 @@ def _save_lease(tx: Tx, lease: Lease) -> None:
 
 def _make_token(tx: Tx) -> int:
     """Return an increasing token. The counter covers a clock that goes back, and the clock covers a restored backup."""
-    last = integer(tx, "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'lease'")
+    last = query_integer(tx, "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'lease'")
     return max(last + 1, int(read_clock().wall_time * 1000))

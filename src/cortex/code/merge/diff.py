@@ -103,7 +103,7 @@ def merge_lines(texts: Three[bytes]) -> bytes | None:
     return texts.theirs if _includes_edits(base, theirs, ours) else b"\n".join(merged)
 
 
-def settle_lines(texts: Three[bytes], winner: VersionName) -> bytes:
+def merge_lines_preferring(texts: Three[bytes], winner: VersionName) -> bytes:
     lines = texts.map(split_lines)
     return b"\n".join(_apply_chunks(list(diff_three(lines)), lines, winner))
 

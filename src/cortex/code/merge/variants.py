@@ -6,7 +6,7 @@ The variants agree on everything that merged cleanly, so their differences are e
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cortex.code.merge.diff import find_edits, settle_lines, split_lines
+from cortex.code.merge.diff import find_edits, merge_lines_preferring, split_lines
 from cortex.code.merge.gates.integrity import check_indentation, check_syntax, check_tokens
 from cortex.code.merge.tokens import compile_word, count_tokens
 from cortex.code.merge.tree.context import Places
@@ -30,7 +30,7 @@ class MergeVariants:
 
 def build_line_variants(texts: Three[bytes], refusal: Unmergeable | None = None) -> MergeVariants:
     """Build the variants by lines alone. If a refused file's lines merge cleanly, every change is a conflict."""
-    variants = VERSION_NAMES.map(lambda winner: settle_lines(texts, winner))
+    variants = VERSION_NAMES.map(lambda winner: merge_lines_preferring(texts, winner))
     return MergeVariants(texts if refusal and variants.ours == variants.theirs else variants, refusal)
 
 
@@ -46,7 +46,7 @@ def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[U
             if refusal.subject and all(refusal.subject != known.subject for known in gate_refusals):
                 gate_refusals.append(refusal)
                 continue
-            variants = MergeVariants(Three(*map(settle_lines, inputs, VERSION_NAMES)), None, gate_refusals)
+            variants = MergeVariants(Three(*map(merge_lines_preferring, inputs, VERSION_NAMES)), None, gate_refusals)
         if variants.texts.ours != variants.texts.theirs:
             return variants
         break

@@ -40,7 +40,7 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
         old_blobs = {path: blob for path, blob in old_blobs.items() if not _was_described(inquiry.view.tree, path)}
     changes = [
         change
-        for path in inquiry.until_deadline(old_blobs)
+        for path in inquiry.iterate_until_deadline(old_blobs)
         for change in list_unit_changes(inquiry, inquiry.view.tree, path, old_blobs[path])
         # A syntax error in an unfinished edit can hide symbols that still exist.
         if change.id.ordinal != MODULE_UNIT and not (change.kind == "removed" and path in inquiry.view.syntax_errors)
@@ -105,7 +105,7 @@ def _describe_collisions(inquiry: Inquiry, changes: Sequence[UnitChange], users:
     breaking = [change for change in changes if change.kind in ("removed", "signature")]
     peers = list_peers(inquiry.workspace, inquiry.view.tree, search.concerns, SIBLINGS_MAX, whole=bool(breaking))
     trees: dict[tuple[int, str, str], set[str]] = defaultdict(set)
-    for peer in inquiry.until_deadline(peers):
+    for peer in inquiry.iterate_until_deadline(peers):
         for collision in search.compare(peer, breaking):
             kind, name = collision.name_peer()
             trees[collision.urgency, collision.clause, kind].add(name)
@@ -135,6 +135,6 @@ def describe_locks(inquiry: Inquiry, agent: str, names: Sequence[str]) -> list[s
             edited.append(LockTarget(tree.locate(name, inquiry.folder)))
     others = (lease for lease in list_leases(inquiry.workspace.work_db) if lease.holder != LockHolder(agent, tree.id))
     overlapping = [lease for lease in others if any(map(lease.target.overlaps, edited))]
-    lines = [f"Locked: {lease.show().describe()}." for lease in overlapping[:_LOCK_WARNINGS_MAX]]
+    lines = [f"Locked: {lease.to_held_lock().describe()}." for lease in overlapping[:_LOCK_WARNINGS_MAX]]
     more = len(overlapping) - len(lines)
     return [*lines, f"`cortex lock list` shows {more:,} more there."] if more else lines

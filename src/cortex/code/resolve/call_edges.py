@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import (
@@ -13,8 +13,8 @@ from cortex.code.resolve.evaluate.call_sites import (
     list_declaring_classes,
     select_definition,
 )
-from cortex.code.resolve.evaluate.classes import listed_scopes
-from cortex.code.resolve.evaluate.overloads import has_rival, may_take_arguments
+from cortex.code.resolve.evaluate.classes import find_scopes_by_key
+from cortex.code.resolve.evaluate.overloads import is_overload_ambiguous, may_take_arguments
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
@@ -56,7 +56,7 @@ class SiteLinker:
         if (
             isinstance(target, v.FunctionValue)
             and self.solver.rules(self.path).overloads
-            and has_rival(self.solver, target, find_targets(self.solver, self.path, self.index))
+            and is_overload_ambiguous(self.solver, target, find_targets(self.solver, self.path, self.index))
         ):
             return self.link(target, "possible", "overload")
         if role == "passed":
@@ -71,7 +71,7 @@ class SiteLinker:
         is_spelled = not isinstance(self.access, ex.CallExpr) or self.access.kind in ("call", "decorate")
         return is_spelled and not targets.isdisjoint(UNKNOWNS)
 
-    def may_name(self, definition: Definition) -> bool:
+    def may_match_by_name(self, definition: Definition) -> bool:
         """Check whether this unresolved call may refer to a definition, judging by its name."""
         solver, scope = self.solver, self.solver.scope(definition)
         if self.name != scope.name or not _is_access_compatible(scope.flags, self.access):
@@ -145,7 +145,7 @@ def _link_possible_callees(call: SiteLinker, targets: v.Values) -> Iterator[Code
         yield from (call.link(one, "possible") for one in candidates)
         if not candidates:
             yield call.link(
-                None, "possible", name=last_name(solver.form(call.path).expression, call.access.callee) or "?"
+                None, "possible", name=find_last_name(solver.form(call.path).expression, call.access.callee) or "?"
             )
 
 
@@ -153,6 +153,6 @@ def _list_matches_by_name(call: SiteLinker) -> list[Definition]:
     solver, key = call.solver, keys.DEFINITION + call.name
     if len(solver.files_mentioning(key, call.path)) > SAME_NAME_FILES_MAX:
         return []
-    scopes = listed_scopes(solver, key, call.path)
+    scopes = find_scopes_by_key(solver, key, call.path)
     definitions = [one for scope in scopes for one in solver.evaluate(scope.path, solver.scope(scope).start)]
-    return [one for one in definitions if isinstance(one, Definition) and call.may_name(one)]
+    return [one for one in definitions if isinstance(one, Definition) and call.may_match_by_name(one)]

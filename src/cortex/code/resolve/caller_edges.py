@@ -9,7 +9,7 @@ from cortex.code.form import expressions as ex
 from cortex.code.resolve.call_edges import SiteLinker
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import reads_top_level
+from cortex.code.resolve.evaluate.bindings import is_top_level_name
 from cortex.code.resolve.evaluate.call_sites import (
     CallSearch,
     Definition,
@@ -74,7 +74,7 @@ class _CallerFinder:
             and not rules.implicit_receiver
         )
         if not (
-            is_plain and isinstance(call.callee, ex.NameExpr) and reads_top_level(solver.form(call.path), call.callee)
+            is_plain and isinstance(call.callee, ex.NameExpr) and is_top_level_name(solver.form(call.path), call.callee)
         ):
             return find_targets(solver, call.path, call.index)
         if (call.path, call.name) not in self._top_level_targets:
@@ -154,12 +154,12 @@ def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> 
     if any(_may_run_instead(solver, target, definition) for target in targets):
         return [call.link(definition, "possible", "dispatch")]
     if (call.is_unresolved(targets) or _may_be_stored_externally(call, targets)) and any(
-        map(call.may_name, search.named)
+        map(call.may_match_by_name, search.named)
     ):
         return [call.link(definition, "possible")]
     if (
         isinstance(call.callee, ex.AttributeExpr)
-        and call.may_name(definition)
+        and call.may_match_by_name(definition)
         and may_replace_member(solver, call.path, call.callee, definition)
     ):
         return [call.link(definition, "possible", "dispatch")]
@@ -191,5 +191,5 @@ def _may_implement(solver: Solver, called: v.FunctionValue, method: Definition) 
     return (
         scope.name == solver.scope(called).name
         and any("structural" in solver.scope(cls).flags for cls in list_declaring_classes(solver, called))
-        and any(isinstance(form.expression(index), ex.MappingExpr) for index in form.consumers(scope.start))
+        and any(isinstance(form.expression(index), ex.MappingExpr) for index in form.list_consumers(scope.start))
     )

@@ -1,7 +1,7 @@
 """Distinguishing a function that is passed to code that may call it from one that is only exported or aliased."""
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.solver import Site, Solver
 
@@ -15,10 +15,10 @@ def is_inert_use(solver: Solver, site: Site) -> bool:
         return False
     match _list_destinations(solver, site)[-1:]:
         case [ex.AssignExpr(name=name, scope=0)]:
-            is_alias = isinstance(form.expression(form.consumers(site[1])[0]), ex.AssignExpr)
+            is_alias = isinstance(form.expression(form.list_consumers(site[1])[0]), ex.AssignExpr)
             return is_alias or name in (rules.default_export, rules.module_value)
         case [ex.StoreExpr(owner=owner)]:
-            return last_name(form.expression, owner) == rules.module_value
+            return find_last_name(form.expression, owner) == rules.module_value
         case [ex.AttributeExpr(name=name)]:
             return "." + name not in rules.library_results
     return False
@@ -41,7 +41,7 @@ def _list_destinations(solver: Solver, site: Site) -> list[ex.Expression]:
     """List the expressions that a value flows into, directly or inside literals."""
     form, carriers, destinations = solver.form(site[0]), [site[1]], []
     for carrier in carriers:
-        for index in form.consumers(carrier):
+        for index in form.list_consumers(carrier):
             expression = form.expression(index)
             if not isinstance(expression, _CARRIERS):
                 destinations.append(expression)

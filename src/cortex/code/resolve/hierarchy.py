@@ -77,7 +77,7 @@ def list_overriders(solver: Solver, method: Definition) -> tuple[FunctionValue, 
         other
         for cls in list_declaring_classes(solver, method)
         for subtype in (
-            *classes.list_heirs_defining(solver, cls, solver.scope(method).name),
+            *classes.list_subclasses_defining(solver, cls, solver.scope(method).name),
             *_list_implementations(solver, cls),
         )
         for other in _list_counterparts(solver, subtype, method)
@@ -116,7 +116,7 @@ def may_replace_member(solver: Solver, path: str, access: AttributeExpr, method:
 
 def _may_follow(solver: Solver, first: ClassValue, second: ClassValue, name: str) -> bool:
     own = set(classes.find_own_bindings(solver, second, name))
-    for subclass in classes.list_common_heirs(solver, second, first):
+    for subclass in classes.list_common_descendants(solver, second, first):
         order = classes.list_ancestors(solver, subclass)
         if subclass != second and not own.isdisjoint(
             classes.find_class_bindings(solver, subclass, name, order.index(first) + 1)
@@ -139,7 +139,7 @@ def _list_subtypes_with_method(solver: Solver, method: Definition, declared: Cla
         ):
             joining.append(cls)
         elif cls not in classes.list_ancestors(solver, declared):
-            heirs = classes.list_common_heirs(solver, cls, declared)
+            heirs = classes.list_common_descendants(solver, cls, declared)
             joining += [heir for heir in heirs if _has_inherited_member(solver, heir, cls, solver.scope(method).name)]
     return tuple(joining)
 
@@ -186,7 +186,7 @@ def _list_methods(solver: Solver, cls: ClassValue, name: str) -> list[FunctionVa
     methods = []
     for part in classes.list_parts(solver, cls):
         form = solver.form(part.path)
-        for index in form.listed(keys.DEFINITION + name) if name in solver.scope(part).bindings else ():
+        for index in form.list_by_key(keys.DEFINITION + name) if name in solver.scope(part).bindings else ():
             definition = form.expression(index)
             if (
                 isinstance(definition, DefinitionExpr)
@@ -222,7 +222,7 @@ def _list_required_names(solver: Solver, cls: ClassValue) -> tuple[str, ...]:
 
 
 def _list_classes_with(solver: Solver, key: str, path: str) -> list[ClassValue]:
-    methods = [FunctionValue(one.path, one.scope) for one in classes.listed_scopes(solver, key, path)]
+    methods = [FunctionValue(one.path, one.scope) for one in classes.find_scopes_by_key(solver, key, path)]
     return sorted({cls for method in methods for cls in list_declaring_classes(solver, method)})
 
 

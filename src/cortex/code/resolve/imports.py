@@ -15,7 +15,7 @@ from cortex.code.units import MODULE_UNIT, UnitId
 def find_import_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
     """Find a file's imports. In languages with shared namespaces, include the first use of each other file."""
     form = solver.form(path)
-    sites = form.listed(keys.IMPORTS)
+    sites = form.list_by_key(keys.IMPORTS)
     if _has_implicit_imports(solver, path):
         sites += [index for index, one in form.read_scope(0) if isinstance(one, ex.NameExpr)]
     return _link_files(solver, [(path, index) for index in sites])
@@ -28,7 +28,7 @@ def find_importer_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
     if _has_implicit_imports(solver, path):
         names.update(_list_shared_names(solver, path))
     for name in sorted(names):
-        sites.update(solver.listed(name, path), solver.listed(keys.IMPORT + name, path))
+        sites.update(solver.find_sites(name, path), solver.find_sites(keys.IMPORT + name, path))
     expressions = {site: solver.form(site[0]).expression(site[1]) for site in sorted(sites)}
     candidates = [site for site, one in expressions.items() if isinstance(one, ex.ImportExpr)]
     if _has_implicit_imports(solver, path):

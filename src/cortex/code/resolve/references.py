@@ -8,7 +8,7 @@ from cortex.code.form import expressions as ex
 from cortex.code.resolve.call_edges import SiteLinker
 from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import assigned_expression, is_computed_variable
+from cortex.code.resolve.evaluate.bindings import get_assigned_expression, is_computed_variable
 from cortex.code.resolve.evaluate.call_sites import (
     Definition,
     find_definition_uses,
@@ -84,7 +84,7 @@ def _link_overload(solver: Solver, use: Site, definition: Definition) -> list[Co
     (path, index), form = use, solver.form(use[0])
     if not (solver.rules(path).overloads and isinstance(definition, v.FunctionValue)):
         return None
-    for consumer in form.consumers(index):
+    for consumer in form.list_consumers(index):
         call = form.expression(consumer)
         if isinstance(call, ex.CallExpr) and call.callee == index and call.kind == "call":
             targets = find_targets(solver, path, consumer)
@@ -139,7 +139,7 @@ def _rate_variable(solver: Solver, candidates: v.Values, declaration: Site) -> C
 
 
 def _follow_import(solver: Solver, path: str, binding: int) -> v.Values:
-    value = assigned_expression(solver.form(path), binding)
+    value = get_assigned_expression(solver.form(path), binding)
     return look_up(solver, path, binding, value) if isinstance(value, ex.ImportExpr) else v.NOTHING
 
 
@@ -147,7 +147,7 @@ def _is_called(solver: Solver, path: str, index: int) -> bool:
     form = solver.form(path)
     return any(
         isinstance(call, ex.CallExpr) and call.callee == index and call.kind in ("call", "decorate")
-        for call in map(form.expression, form.consumers(index))
+        for call in map(form.expression, form.list_consumers(index))
     )
 
 

@@ -43,7 +43,10 @@ class Resolver:
     """
 
     def __init__(
-        self, tree: TreeView, rules_for: RulesLookup = registry.rules_for, cache: ResolverCache = PROCESS_CACHE
+        self,
+        tree: TreeView,
+        rules_for: RulesLookup = registry.find_language_rules,
+        cache: ResolverCache = PROCESS_CACHE,
     ) -> None:
         self._solver = Solver(tree, rules_for, EVALUATORS, cache)
         self._lock = threading.Lock()

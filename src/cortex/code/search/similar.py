@@ -77,7 +77,7 @@ class SimilarUnits:
             candidates = np.union1d(candidates, vectors.find_nearest(vector, self._allowed, CANDIDATES + limit))
             cosines[candidates] = vectors.measure_cosines(vector, candidates)
         scores = np.zeros(self._table.size, np.float32)
-        for position in self._inquiry.until_deadline(candidates.tolist()):
+        for position in self._inquiry.iterate_until_deadline(candidates.tolist()):
             other = _take_fingerprint(self._read_code(self._table.list_units(position)[0]))
             score = STRUCTURE_SHARE * _measure_overlap(self._fingerprint.runs, other.runs)
             score += (1 - STRUCTURE_SHARE) * _measure_overlap(self._fingerprint.terms, other.terms)

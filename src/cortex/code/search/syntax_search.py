@@ -76,7 +76,9 @@ def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
         if search.mode == "tree-sitter":
             languages = _keep_valid_languages(inquiry, matcher, languages)
         paths = [path for path, language in files.items() if language in languages and view.sources[path] in blobs]
-        hits = (hit for path in inquiry.until_deadline(paths) for hit in _search_file(inquiry, matcher, path, words))
+        hits = (
+            hit for path in inquiry.iterate_until_deadline(paths) for hit in _search_file(inquiry, matcher, path, words)
+        )
         results = list(islice((hit for hit in hits if not wanted.kinds or hit.kind in wanted.kinds), search.limit + 1))
     inquiry.check_files(paths)
     if len(results) > search.limit:
@@ -97,7 +99,7 @@ def _list_required_words(query: str) -> list[bytes]:
 
 def _keep_valid_languages(inquiry: Inquiry, matcher: _Matcher, languages: set[str]) -> set[str]:
     """Keep the languages whose grammar has the query's nodes and fields. Raise Invalid if there are none."""
-    trials = {language: matcher.match(language, b"") for language in inquiry.until_deadline(sorted(languages))}
+    trials = {language: matcher.match(language, b"") for language in inquiry.iterate_until_deadline(sorted(languages))}
     errors = {language: trial.error for language, trial in trials.items() if trial and trial.error}
     if errors and len(errors) == len(languages):
         raise _make_query_error(errors)
@@ -120,7 +122,7 @@ def _search_file(inquiry: Inquiry, matcher: _Matcher, path: str, words: list[byt
         raise _make_query_error({language: result.error})
     if result is None and not inquiry.partial:
         inquiry.unparsed[path] = "matching it took too much time or memory"
-    for match in inquiry.until_deadline(result.matches if result else ()):
+    for match in inquiry.iterate_until_deadline(result.matches if result else ()):
         yield _describe_match(inquiry, path, source, match)
 
 

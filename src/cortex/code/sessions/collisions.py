@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple, get_args
 
-from cortex.base.quoting import label
+from cortex.base.quoting import format_label
 from cortex.code.answers.changes import UnitChange
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.steps import UnitStep, list_calls_from
@@ -117,7 +117,7 @@ class CollisionSearch:
             return
         view = inquiry.workspace.view(peer.open(), deadline=inquiry.deadline)
         theirs = Inquiry(OpenedTree(inquiry.workspace, view, ""), inquiry.deadline, lambda: None)
-        current = (file for file in inquiry.until_deadline(files) if view.files.get(file.path) == file.new)
+        current = (file for file in inquiry.iterate_until_deadline(files) if view.files.get(file.path) == file.new)
         for change in (change for file in current for change in self._list_foreign_changes(peer, file)):
             for callee in _list_callees(theirs, change):
                 own = ours.get(theirs.locate(callee).address)
@@ -127,7 +127,7 @@ class CollisionSearch:
 
 def quote_name(name: str) -> str:
     """Sanitise a name from a repository for use in a one-line note."""
-    return label(name, _NAME_CHARS_MAX)
+    return format_label(name, _NAME_CHARS_MAX)
 
 
 def _list_callees(inquiry: Inquiry, change: UnitChange) -> list[UnitId]:

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Literal
 
 from cortex.base import times
-from cortex.base.quoting import label
+from cortex.base.quoting import format_label
 from cortex.base.system.folder_users import find_folder_user
 from cortex.code.context import JobContext
 from cortex.code.jobs import JobCaller
@@ -101,7 +101,7 @@ def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
 
 def _delete_old_sessions(tx: Tx, caller: JobCaller, days: int, *, force: bool) -> tuple[int, list[CodeSession]]:
     """Delete old ended sessions with their stored trees. Return the number deleted, and the old ones that remain."""
-    latest_end, deleted, retained = times.later(times.now(), seconds=-days * 86_400), 0, []
+    latest_end, deleted, retained = times.add_seconds(times.now(), seconds=-days * 86_400), 0, []
     for session in session_rows.list_sessions(tx, "ended"):
         if str(session.ended_at) > latest_end:
             continue
@@ -131,7 +131,7 @@ def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSessio
                 return [f"{folder} was not removed: {reason}. `cortex session clean` tries again."]
             workspace.trees.close_tree(folder)  # this also ends the tree's git process
             if user := find_folder_user(folder):
-                reason = f"process {user.pid} ({label(user.name)}) is working in it"
+                reason = f"process {user.pid} ({format_label(user.name)}) is working in it"
                 return [f"{folder} was not removed: {reason}. `cortex session clean` tries again."]
             folders.remove_worktree(git, folder)
             session_rows.update_session(workspace.work_db, session, folder=None)

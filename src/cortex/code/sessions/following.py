@@ -5,7 +5,7 @@ from contextlib import closing
 from functools import partial
 from weakref import WeakKeyDictionary
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.code.context import JobContext
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.contents import ContentMerger
@@ -86,7 +86,7 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
         batch = WriteBatch(writes, ctx.caller.actor, FOLLOW_CAUSE, tree.revision, record=record)
         write_files(workspace, tree, batch)
     waiting = sorted(path for path in skipped if base.files.get(path) != target.files.get(path))
-    return [f"Updated {counted(len(incoming), 'file')}."] + [f"Not updated: {name_some(waiting)}."] * bool(waiting)
+    return [f"Updated {format_count(len(incoming), 'file')}."] + [f"Not updated: {name_some(waiting)}."] * bool(waiting)
 
 
 def _list_skipped_paths(

@@ -63,8 +63,8 @@ def extend_session(ctx: JobContext, job: jobs.ExtendSession) -> results.SessionD
     with opening.open_session(ctx, job) as (workspace, session):
         session_guards.require_open(session)
         now = times.now()
-        wanted = times.later(max(now, session.expires_at), seconds=job.ttl_seconds or session.ttl_seconds)
-        expires_at = min(wanted, times.later(now, seconds=jobs.TTL_SECONDS_MAX))
+        wanted = times.add_seconds(max(now, session.expires_at), seconds=job.ttl_seconds or session.ttl_seconds)
+        expires_at = min(wanted, times.add_seconds(now, seconds=jobs.TTL_SECONDS_MAX))
         session_rows.update_session(workspace.work_db, session, expires_at=expires_at)
         return opening.describe_session(workspace, session, [])
 

@@ -90,5 +90,5 @@ def _was_edited_after(workspace: Workspace, row: StoredTree, change: PathChange,
     versions = rows.list_file_versions(workspace.work_db, row.id, change.path)
     if not versions or versions[0].entry == change.old:
         return False
-    second = times.micros(versions[0].at) // 1_000_000
+    second = times.to_micros(versions[0].at) // 1_000_000
     return second > commit_second or (second == commit_second and any(one.entry == change.new for one in versions))

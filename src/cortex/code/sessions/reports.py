@@ -72,12 +72,14 @@ def find_collisions(
     deadline = time.monotonic() + ctx.settings.deadline_ms * _DEADLINE_FACTOR / 1000
     inquiry, files = Inquiry(opened, deadline, ctx.check_cancelled), sides.list_changes(workspace, base, tree)
     units = [
-        unit for file in inquiry.until_deadline(files) for unit in peers.list_changed_units(workspace, base, tree, file)
+        unit
+        for file in inquiry.iterate_until_deadline(files)
+        for unit in peers.list_changed_units(workspace, base, tree, file)
     ]
     search, paths, collisions = CollisionSearch(inquiry, units, []), {file.path for file in files}, []
     others = peers.list_peers(workspace, tree, paths | search.concerns.keys(), PEERS_MAX, whole=True)
     compared = 0
-    for peer in inquiry.until_deadline(
+    for peer in inquiry.iterate_until_deadline(
         [peers.make_peer(workspace, base, target)] if only_target and target else others
     ):
         by_units = search.compare(peer, [unit for unit in units if unit.kind != "added"])

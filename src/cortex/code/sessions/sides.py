@@ -265,7 +265,7 @@ def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> 
         if lease.holder.tree_id.startswith("worktrees/") and folder.endswith(f"/{lease.tree_name}")
     }
     for tree_id in named - {worktree.id for worktree in workspace.worktrees()}:
-        leases.pass_leases(workspace.work_db, tree_id, tree.id)
+        leases.transfer_leases(workspace.work_db, tree_id, tree.id)
 
 
 def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:

@@ -109,7 +109,7 @@ def _draft_session(ctx: JobContext, workspace: Workspace, job: StartSession, nam
         target_branch=target.head.branch,
         ttl_seconds=job.ttl_seconds,
         started_at=now,
-        expires_at=times.later(now, seconds=job.ttl_seconds),
+        expires_at=times.add_seconds(now, seconds=job.ttl_seconds),
     )
 
 

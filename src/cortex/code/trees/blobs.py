@@ -29,7 +29,7 @@ def hash_blob(content: bytes, algorithm: str) -> str:
     return digest.hexdigest()
 
 
-def stand_in_blob(status: os.stat_result, algorithm: str) -> str:
+def make_placeholder_blob(status: os.stat_result, algorithm: str) -> str:
     """Return a placeholder id for a file that is too large to hash. It changes with the file's size and times."""
     return hash_blob(b"\0%d %d %d" % (status.st_size, status.st_mtime_ns, status.st_ctime_ns), algorithm)
 

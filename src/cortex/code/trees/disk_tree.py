@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system.git_program import find_git
 from cortex.code.trees import blobs, paths
@@ -138,9 +138,9 @@ class DiskTree(Tree):
             notes.append(f"read as a plain folder: {self.walker.git_failure}")
         if rules := self.walker.repositories.get(""):
             if rules.config.get("core.sparsecheckout") == "true" and rules.tracked.skip_worktree:
-                notes.append(f"{counted(len(rules.tracked.skip_worktree), 'file')} outside the sparse checkout")
+                notes.append(f"{format_count(len(rules.tracked.skip_worktree), 'file')} outside the sparse checkout")
             if absent := rules.tracked.submodules - self.walker.repositories.keys():
-                notes.append(f"{counted(len(absent), 'submodule')} not checked out")
+                notes.append(f"{format_count(len(absent), 'submodule')} not checked out")
             if (rules.git.folders.private / "MERGE_HEAD").exists():
                 notes.append("a merge is in progress")
         return notes
@@ -219,5 +219,5 @@ class DiskTree(Tree):
             self.walker.skip_unreadable(path, error)
             return None, None
         if content is None:
-            return FileEntry(blobs.stand_in_blob(status, self.algorithm), mode), None
+            return FileEntry(blobs.make_placeholder_blob(status, self.algorithm), mode), None
         return FileEntry(sys.intern(blobs.hash_blob(content, self.algorithm)), mode), content

@@ -189,7 +189,7 @@ class Git:
         names = [name for name in self.read_config() if name.startswith("filter.")]
         if any("=" in name for name in names):
             raise Unavailable(f"a git filter in {self.root} has '=' in its name and cannot be turned off", "rename it")
-        return config_arguments(dict.fromkeys(names, ""))
+        return make_config_arguments(dict.fromkeys(names, ""))
 
     def _find_submodule(self, path: str) -> "Git | None":
         if (known := self.submodules.get(path)) and find_git_folders(known.root) != known.folders:
@@ -228,11 +228,11 @@ class Git:
         program = find_git()
         if program is None:
             raise Unavailable("git is not installed", "install git to work with commits and branches")
-        return [program, "-C", str(self.root), *config_arguments(_OPTIONS), *arguments]
+        return [program, "-C", str(self.root), *make_config_arguments(_OPTIONS), *arguments]
 
     def _build_environment(self) -> dict[str, str]:
         return read_neutral_environment() | _VARIABLES | {"GIT_CEILING_DIRECTORIES": str(self.root.parent)}
 
 
-def config_arguments(options: dict[str, str]) -> list[str]:
+def make_config_arguments(options: dict[str, str]) -> list[str]:
     return [part for name, value in options.items() for part in ("-c", f"{name}={value}")]

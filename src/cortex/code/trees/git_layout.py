@@ -83,11 +83,11 @@ def read_branch(folders: GitFolders) -> str | None:
     return paths.printable(branch) if branch not in {"", ".invalid"} else None
 
 
-def hash_algorithm(common: Path) -> str:
+def read_hash_algorithm(common: Path) -> str:
     return "sha256" if _read_option(common, "objectformat").lower() == "sha256" else "sha1"
 
 
-def repository_root(root: Path, folders: GitFolders) -> Path:
+def find_repository_root(root: Path, folders: GitFolders) -> Path:
     """Return the folder that identifies the repository of a worktree: its main worktree, if it has one."""
     common = folders.common
     if common == root / ".git" == folders.private:

@@ -5,7 +5,7 @@ from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 
 # File modes, as git writes them.
 REGULAR: Final = 0o100644
@@ -73,7 +73,7 @@ class TreeInfo(Struct, frozen=True, kw_only=True):
         head = " at ".join(part for part in (self.branch, (self.commit or "")[:8]) if part)
         parts = [quote_path(self.root or f"{self.name} of {self.workspace}") + (f" ({head})" if head else "")]
         if self.pending:
-            parts.append(f"partial: {counted(self.pending, 'file')} not indexed yet")
+            parts.append(f"partial: {format_count(self.pending, 'file')} not indexed yet")
         if self.quarantined:
             parts.append(f"quarantined: {name_some(self.quarantined)}")
         return "; ".join([*parts, *self.notes])

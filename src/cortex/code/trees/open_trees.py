@@ -40,7 +40,7 @@ class OpenTrees:
         self.root = root
         self.git_folders = folders = find_git_folders(root)
         self.git = Git(root, folders) if folders else None
-        self.algorithm = git_layout.hash_algorithm(folders.common) if folders else "sha1"
+        self.algorithm = git_layout.read_hash_algorithm(folders.common) if folders else "sha1"
         self.by_key: dict[Path | str, Tree] = {}
         self._used_by_job: set[Path | str] = set()
         self._own_folder = git_layout.real_path(own_folder)

@@ -4,7 +4,7 @@ from cortex.base import times
 from cortex.code import work_file
 from cortex.code.storage import transaction
 from cortex.code.versions import listings
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 
 # Prune down to this fraction of the budget, so that pruning is rare.
 _TARGET_SHARE = 0.8
@@ -52,7 +52,7 @@ def list_pinned(db: Tx) -> set[str]:
 
 
 def measure_versions(db: Tx, pinned: set[str]) -> int:
-    return sum(_measure_contents(db, pinned).values()) + _ROW_BYTES * integer(db, "SELECT count(*) FROM version")
+    return sum(_measure_contents(db, pinned).values()) + _ROW_BYTES * query_integer(db, "SELECT count(*) FROM version")
 
 
 def prune_versions(tx: Tx, target_bytes: int, limit_bytes: int) -> int:
@@ -82,7 +82,7 @@ def _rank_for_pruning(db: Tx, sizes: dict[str, int]) -> list[str]:
 
     With age alone, one large generated file that keeps changing would push out all source code.
     """
-    newest = integer(db, "SELECT coalesce(max(id), 0) FROM version")
+    newest = query_integer(db, "SELECT coalesce(max(id), 0) FROM version")
     ages = dict(db.execute("SELECT oid, ? - max(id) + 1 FROM version GROUP BY oid", (newest,)))
     last = {blob for blob, _ in db.execute("SELECT oid, max(id) FROM version WHERE oid NOT NULL GROUP BY tree, path")}
     return sorted(sizes, key=lambda blob: (blob in ages, blob in last, -ages.get(blob, 0) * sizes[blob]))
@@ -108,4 +108,6 @@ def _measure_contents(db: Tx, pinned: set[str]) -> dict[str, int]:
 
 
 def _measure_pages(db: Tx) -> int:
-    return (integer(db, "PRAGMA page_count") - integer(db, "PRAGMA freelist_count")) * integer(db, "PRAGMA page_size")
+    return (query_integer(db, "PRAGMA page_count") - query_integer(db, "PRAGMA freelist_count")) * query_integer(
+        db, "PRAGMA page_size"
+    )

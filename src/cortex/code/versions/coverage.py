@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import times
-from cortex.base.system.files import replace_whole, stat_or_none
+from cortex.base.system.files import replace_atomically, stat_or_none
 
 HEARTBEAT_SECONDS = 5
 
@@ -79,7 +79,7 @@ def read_gap(folder: Path) -> WatchGap:
 
 def _read_time(path: Path) -> str | None:
     status = stat_or_none(path)
-    return times.canonical(datetime.fromtimestamp(status.st_mtime, UTC)) if status else None
+    return times.to_stored(datetime.fromtimestamp(status.st_mtime, UTC)) if status else None
 
 
 def _read_period(folder: Path) -> _WatchPeriod | None:
@@ -91,4 +91,4 @@ def _read_period(folder: Path) -> _WatchPeriod | None:
 
 def _write_period(folder: Path, period: _WatchPeriod) -> None:
     with suppress(OSError):  # watching continues, and a restore reports a longer gap
-        replace_whole(folder / _WATCHED_NAME, msgspec.json.encode(period))
+        replace_atomically(folder / _WATCHED_NAME, msgspec.json.encode(period))

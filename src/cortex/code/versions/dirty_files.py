@@ -63,6 +63,6 @@ def _select_changed(store: TreeStore, row: StoredTree, root: Path, names: list[s
     for name in names:
         if paths.printable(name) == name and (status := stat_or_none(root / name)):
             latest, micros = store.read_latest(row, name), max(status.st_ctime_ns, status.st_mtime_ns) // 1_000
-            if latest.size != status.st_size or micros > times.micros(latest.at) - _SETTLED_MICROS:
+            if latest.size != status.st_size or micros > times.to_micros(latest.at) - _SETTLED_MICROS:
                 written[name] = micros
     return sorted(written, key=lambda name: -written[name])

@@ -28,4 +28,4 @@ def _parse_iso(text: str) -> str:
             moment = datetime.fromisoformat(text).astimezone()
     except (ValueError, OverflowError):
         raise Invalid(f"{text!r} is not a time", f"use a time of day (14:30), {times.ACCEPTED_FORMS}") from None
-    return times.canonical(moment)
+    return times.to_stored(moment)

@@ -92,7 +92,7 @@ def claim_changes(store: TreeStore, row: StoredTree, paths: Sequence[str], autho
     The hook for a shell command reports no paths. It claims all recent versions without an author, but a later hook
     that names a path overrides that.
     """
-    since = times.later(times.now(), seconds=-CLAIM_SECONDS)
+    since = times.add_seconds(times.now(), seconds=-CLAIM_SECONDS)
     with unsynced_transaction(store.db) as tx:
         for path in paths:
             latest = store.read_latest(row, path)
@@ -121,7 +121,7 @@ def read_disk_file(tree: DiskTree, path: str) -> tuple[FileVersion, bytes | None
             permissions = None if mode == LINK else stat.S_IMODE(status.st_mode) & 0o777
             content = blobs.read_content(str(file), mode)
             if content is None:
-                blob = blobs.stand_in_blob(status, tree.algorithm)
+                blob = blobs.make_placeholder_blob(status, tree.algorithm)
                 return FileVersion(path, 0, blob, mode, permissions, status.st_size, omitted="too_large"), None
             version = FileVersion(path, 0, blobs.hash_blob(content, tree.algorithm), mode, permissions, len(content))
             return replace(version, omitted="secret") if is_secret_file(path, content) else version, content

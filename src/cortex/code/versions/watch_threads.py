@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from cortex.base.system.files import replace_whole
+from cortex.base.system.files import replace_atomically
 from cortex.code import work_file
 from cortex.code.journal import recovery
 from cortex.code.storage import identify_file
@@ -142,7 +142,7 @@ class WatchThreads:
             if not is_same or order.used_at - saved.used_at > _SAVE_SECONDS:
                 saved = order
                 with suppress(OSError):  # this worker can still watch
-                    replace_whole(folder / _ORDER_FILE_NAME, msgspec.json.encode(order))
+                    replace_atomically(folder / _ORDER_FILE_NAME, msgspec.json.encode(order))
             if thread is None or not thread.is_alive():
                 thread = self._start(folder, saved)
             thread.order, thread.used_at = saved, order.used_at

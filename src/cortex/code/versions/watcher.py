@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.code.trees.blobs import stamp_file, stamp_status
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import find_git_folders
@@ -17,7 +17,7 @@ from cortex.code.versions import recording
 from cortex.code.versions.early_edits import EarlyEdits
 from cortex.code.versions.idle_feed import IdleFeed
 from cortex.code.versions.store import TreeStore
-from cortex.db.connect import integer
+from cortex.db.connect import query_integer
 from cortex.errors import CortexError
 
 POLL_SECONDS = 0.1
@@ -70,7 +70,7 @@ class WorktreeWatcher:
         self._list_stamp: object = None
         self._next_list = self._next_turn = 0.0
         self._turn_seconds = _TURN_SECONDS
-        self._last_version = integer(store.db, "SELECT coalesce(max(id), 0) FROM version")
+        self._last_version = query_integer(store.db, "SELECT coalesce(max(id), 0) FROM version")
 
     def poll(self, is_job_running: Callable[[], bool] = lambda: False) -> None:
         """Record changes since the last call. The first scan of a new worktree waits briefly for a running job."""
@@ -248,7 +248,7 @@ class WorktreeWatcher:
             recording.record_paths(self._store, tree, row, [change.path for change in changes if change.new])
 
         now = time.monotonic()
-        tree.refresh(record, silent)
+        tree.refresh(record, ignore_progress)
         tree.unindexed.clear()
         first, last = min(deleted_at.values(), default=now), max(deleted_at.values(), default=now)
         if now - last > _DELETIONS_QUIET_SECONDS or now - first > _DELETIONS_SECONDS_MAX:

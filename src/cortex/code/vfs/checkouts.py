@@ -91,7 +91,7 @@ def _date_commit(git: Git, move: _HeadMove) -> str:
     seconds: float = move.seconds
     with suppress(OSError):  # the object has been packed
         seconds = (git.folders.common / "objects" / move.commit[:2] / move.commit[2:]).stat().st_mtime
-    return times.canonical(datetime.fromtimestamp(seconds, UTC))
+    return times.to_stored(datetime.fromtimestamp(seconds, UTC))
 
 
 def _list_changes(git: Git, lines: list[str]) -> list[tuple[str, str, str, str]]:

@@ -5,7 +5,7 @@ from contextlib import closing, suppress
 from itertools import count
 from pathlib import Path
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.code.context import JobContext
 from cortex.code.locks.leases import release_tree
 from cortex.code.sessions import owners
@@ -77,7 +77,7 @@ def drop_tree(ctx: JobContext, job: jobs.DropTree) -> results.DroppedTree:
             owners.require_tree_owner(tx, ctx.caller, row)
         if not job.force and (changes := select_unflushed(tx, row.id, workspace.store.list_changes(row))):
             raise Conflict(
-                f"{row.name} has {counted(len(changes), 'changed file')}", "add --force to discard the changes"
+                f"{row.name} has {format_count(len(changes), 'changed file')}", "add --force to discard the changes"
             )
         release_tree(tx, workspace.store.open_tree(row).id)
         rows.delete_tree(tx, row.name)

@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import asdict
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.code.context import JobContext
 from cortex.code.syntax.detection import detect_language
 from cortex.code.trees import paths
@@ -20,7 +20,7 @@ from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
 from cortex.code.writing.batch import FileWrite, WriteBatch
 from cortex.code.writing.files import write_files
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, VersionConflict
-from cortex.settings.project_detection import user_home
+from cortex.settings.project_detection import find_user_home
 
 BATCH_BYTES_MAX = 256 << 20
 
@@ -91,7 +91,9 @@ def delete_files(ctx: JobContext, job: jobs.DeleteFiles) -> results.ChangedFiles
         files = opened.require(path)
         check_expected(opened, path, job.expected_version)
         if path not in files and not job.recursive:
-            raise Invalid(f"{path or 'the root'} is a folder with {counted(len(files), 'file')}", "add `recursive`")
+            raise Invalid(
+                f"{path or 'the root'} is a folder with {format_count(len(files), 'file')}", "add `recursive`"
+            )
         deletions = [FileWrite(each.path, None, expected_version=each.version) for each in files.values()]
         written = apply_writes(opened, job, deletions, "delete")
         return results.ChangedFiles(tree=opened.info, files=written)
@@ -145,7 +147,7 @@ def _replace_text(content: bytes, old: bytes, new: bytes, *, everywhere: bool) -
 def _replace_lines(content: bytes, first: int, last: int, new: bytes, line_end: bytes) -> bytes:
     lines = io.BytesIO(content).readlines()
     if not first <= last <= len(lines):
-        raise Invalid(f"there are no lines {first} to {last} in a file of {counted(len(lines), 'line')}")
+        raise Invalid(f"there are no lines {first} to {last} in a file of {format_count(len(lines), 'line')}")
     if new and not new.endswith(b"\n") and lines[last - 1].endswith(b"\n"):
         new += line_end
     return b"".join([*lines[: first - 1], new, *lines[last:]])
@@ -170,7 +172,7 @@ def _plan_copies(
 
 def _refuse_user_settings(opened: VersionedTree, path: str) -> None:
     """Refuse hidden files in the home folder. Any MCP tool set can create files, and a `~/.zshenv` would run code."""
-    root, home = opened.tree.root, user_home()
+    root, home = opened.tree.root, find_user_home()
     if root is None or home is None or not (root / path).is_relative_to(home := real_path(home)):
         return
     # Clients and sessions keep their worktrees in hidden folders in the home folder, so allow those.

@@ -60,7 +60,7 @@ def find_losses(source: VersionedTree, path: str) -> LostWork:
     if not losses:
         return LostWork({}, {}, [])
     last = max(losses, key=lambda loss: (not loss.is_edited_since, loss.at)).at
-    since = min(times.later(last, seconds=-SAME_ACT_SECONDS), max(worked_at, default=last))
+    since = min(times.add_seconds(last, seconds=-SAME_ACT_SECONDS), max(worked_at, default=last))
     recent = [loss for loss in losses if loss.at >= since]
     return LostWork(
         {loss.version.path: loss.version for loss in recent if not loss.is_edited_since},
@@ -108,7 +108,7 @@ def _has_conflict(source: VersionedTree, version: FileVersion) -> bool:
 def select_last_deletions(source: VersionedTree, path: str) -> dict[str, FileVersion]:
     """Return the last versions of a deleted file or folder, even if the deletion was committed."""
     deleted = _list_latest(source, path)
-    since = times.later(max(each.at for each in deleted), seconds=-SAME_ACT_SECONDS) if deleted else ""
+    since = times.add_seconds(max(each.at for each in deleted), seconds=-SAME_ACT_SECONDS) if deleted else ""
     previous = (find_previous(source.list_history(each.path)) for each in deleted if each.at >= since)
     return {each.path: each for each in previous if each}
 

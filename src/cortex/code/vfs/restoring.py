@@ -83,7 +83,7 @@ def _describe_gap(
     seen_at = max((version.at for version in wanted.values()), default="")
     moment = parse_moment(job.at) if job.at else seen_at
     # File times are coarser than the clock that dates versions.
-    is_missed = missed_at is not None and times.later(missed_at, seconds=_FILE_TIME_SLACK_SECONDS) >= seen_at
+    is_missed = missed_at is not None and times.add_seconds(missed_at, seconds=_FILE_TIME_SLACK_SECONDS) >= seen_at
     if is_missed and not job.at and (until is None or (missed_at or "") < until):
         note = f"A hook did not finish before a shell command at {missed_at}, and nothing else was watching."
         return [f"{note} Files that this command destroyed may be missing or outdated."], True

@@ -8,7 +8,7 @@ from cortex.code.versions.watcher import POLL_SECONDS
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import open_versions
 from cortex.code.workspaces import access
-from cortex.db.connect import integer
+from cortex.db.connect import query_integer
 from cortex.errors import Invalid, Unavailable
 
 LISTED_MAX = 200
@@ -39,7 +39,7 @@ def show_status(ctx: JobContext, job: jobs.ShowVersionsStatus) -> results.Versio
         left_out = [(each.path, OMISSION_TEXTS[each.omitted]) for each in latest if each.omitted]
         return results.VersionsStatus(
             workspace=opened.workspace.record.name,
-            versions=integer(db, "SELECT count(*) FROM version"),
+            versions=query_integer(db, "SELECT count(*) FROM version"),
             used_bytes=budget.measure_versions(db, budget.list_pinned(db)),
             budget_bytes=opened.store.budget.limit_bytes,
             pruned_contents=pruned,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 
 from msgspec import Raw, Struct
 
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import invocation
 from cortex.base.system.daemon.launch import WaitCheck, receive
 from cortex.code.jobs import CodeSettings, Job, JobCaller, find_result_type
@@ -59,7 +59,7 @@ class CodeClient:
         self,
         job: Job[R],
         caller: JobCaller,
-        progress: Progress = silent,
+        progress: Progress = ignore_progress,
         is_cancelled: Callable[[], bool] = lambda: False,
         *,
         detached: bool = False,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from cortex.base import channel, limits
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.daemon.launch import spawn_detached
 from cortex.base.system.file_lock import try_lock
 from cortex.base.system.python_command import build_python_command
@@ -44,7 +44,7 @@ class TreeEmbedder:
             batch = self.exchange(replace(self.job, search=search, vectors=self._embed_batch(batch)))
         return batch
 
-    def embed_all(self, progress: Progress = silent) -> TextBatch:
+    def embed_all(self, progress: Progress = ignore_progress) -> TextBatch:
         """Embed until nothing is missing. Each batch is stored, so an interrupted run resumes."""
         batch = self.exchange(replace(self.job, limit=BATCH_TEXTS))
         while batch.texts:

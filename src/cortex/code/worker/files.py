@@ -26,7 +26,7 @@ class WorkerFiles(DaemonFiles):
         """Keep current and future workers from exiting when idle. The lease ends if this process exits."""
         path = self.folder / f"{os.urandom(8).hex()}.lease"
         try:
-            with self.open_file(path) as handle, file_lock.locked(handle, path):
+            with self.open_file(path) as handle, file_lock.hold_lock(handle, path):
                 yield
         finally:
             with suppress(OSError):  # the folder is gone, or a worker deletes the file

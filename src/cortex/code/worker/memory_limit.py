@@ -17,7 +17,7 @@ TRIM_SECONDS = 30
 class MemoryLimit:
     """The memory limit, which is enforced by emptying the caches of open resources, least recently used first."""
 
-    def __init__(self, measure_mb: Callable[[], float | None] = process_memory.resident_mb) -> None:
+    def __init__(self, measure_mb: Callable[[], float | None] = process_memory.measure_resident_mb) -> None:
         self.limit_mb = float("inf")
         self._measure_mb = measure_mb
 

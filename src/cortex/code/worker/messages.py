@@ -63,10 +63,10 @@ def decode(data: bytes | Raw, kind: Any) -> Any:
     try:
         return msgspec.msgpack.decode(data, type=kind, dec_hook=_decode_value)
     except msgspec.DecodeError as error:
-        raise version_error(str(error)) from None
+        raise make_version_error(str(error)) from None
 
 
-def version_error(detail: str) -> errors.Unavailable:
+def make_version_error(detail: str) -> errors.Unavailable:
     return errors.Unavailable(
         f"this process and the code worker are incompatible ({detail})",
         "if Cortex was updated, restart this process",

@@ -114,7 +114,7 @@ class WorkerServer(DaemonServer):
     def _run(self, order: RunOrder, running: _RunningJob) -> None:
         try:
             if order.kind not in self._job_types:
-                raise messages.version_error(f"it has no job {order.kind}")
+                raise messages.make_version_error(f"it has no job {order.kind}")
             job = messages.decode(order.job, self._job_types[order.kind])
             result = self._runner.run(job, order.caller, order.settings, running.report, running.cancelled.is_set)
             running.outcome = JobSuccess(Raw(messages.encode(result)))

@@ -118,7 +118,7 @@ def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
 
 def choose_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | None) -> WorkspaceRecord:
     """Return the accessible workspace with this name, id or root, or the newest one if `name` is None."""
-    visible = [record for record in reversed(records) if ctx.caller.reaches(record.project)]
+    visible = [record for record in reversed(records) if ctx.caller.can_access(record.project)]
     if name is None and visible:
         return min(visible, key=lambda record: record.adopted)
     for field in ("name", "id", "root"):
@@ -151,15 +151,15 @@ def _find_or_adopt(
     if record is None and ctx.caller.may_register:
         if not os.access(root, os.F_OK):  # as after a worktree removal; do not fall back to another workspace
             raise NotFound(f"the folder {root} does not exist", "change to a folder that exists")
-        created = [other for other in records if not other.adopted and ctx.caller.reaches(other.project)]
+        created = [other for other in records if not other.adopted and ctx.caller.can_access(other.project)]
         if created and not is_named and (is_too_wide(root) or not (location.git_folder or may_hold_source(root))):
             return created[-1]
         if is_too_wide(root):
             raise Invalid(f"{root} is too broad to index automatically", f"go to a project's folder, or {_CREATE_HINT}")
-        home = project_detection.user_home() or Path(root.anchor)
+        home = project_detection.find_user_home() or Path(root.anchor)
         project = project_detection.detect(root, home=home) if is_named else ctx.caller.project
         record = registry.adopt_workspace(ctx.settings.folder, location, project)
-    if record is None or not ctx.caller.reaches(record.project):
+    if record is None or not ctx.caller.can_access(record.project):
         raise NotFound("this folder is not in a workspace", _CREATE_HINT)
     return record
 

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 
-from cortex.base.progress import silent
+from cortex.base.progress import ignore_progress
 from cortex.code.index import garbage, tree_rows
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.view import IndexedTree
@@ -23,7 +23,7 @@ _WARM_SECONDS_MAX = 2.0
 def finish_indexing(view: IndexedTree) -> Iterator[None]:
     while view.tree.unindexed:
         deadline = time.monotonic() + _INDEX_STEP_SECONDS
-        view.catch_up(silent, deadline)
+        view.catch_up(ignore_progress, deadline)
         if time.monotonic() < deadline:
             return  # the remaining files cannot be read before the next refresh
         yield

@@ -9,8 +9,8 @@ from typing import NamedTuple
 import apsw
 
 from cortex.base import times
-from cortex.base.plurals import counted
-from cortex.base.progress import Progress, silent
+from cortex.base.plurals import format_count
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import private_files
 from cortex.code import work_file
 from cortex.code.storage import transaction
@@ -45,7 +45,7 @@ def pack_work_files(code_folder: Path, target: Tx) -> list[str]:
             with ExitStack() as stack:
                 try:
                     db = stack.enter_context(closing(_open(path)))
-                    _check(db, workspace, silent)
+                    _check(db, workspace, ignore_progress)
                     copy = stack.enter_context(backup.open_unnamed_copy(db, path.parent))
                 except (CortexError, OSError, apsw.Error) as error:
                     reason = error.message if isinstance(error, CortexError) else error
@@ -140,7 +140,7 @@ def _erase_forgotten(path: Path, source: Tx) -> str | None:
         return None
     with transaction(source) as tx:
         work_file.erase_contents(tx, blobs)
-    return f"workspace {workspace}: {counted(len(blobs), 'forgotten file version')} not restored"
+    return f"workspace {workspace}: {format_count(len(blobs), 'forgotten file version')} not restored"
 
 
 def _compare_commands(path: Path, source: Tx) -> str | None:

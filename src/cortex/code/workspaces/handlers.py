@@ -7,7 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import asdict
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.code import work_file
 from cortex.code.context import JobContext
 from cortex.code.index import blob_rows
@@ -75,7 +75,7 @@ def create_workspace(ctx: JobContext, job: jobs.CreateWorkspace) -> WorkspaceDet
 def list_workspaces(ctx: JobContext, job: jobs.ListWorkspaces) -> WorkspaceList:
     """List accessible workspaces. An unreadable one has no known project, so it is reported only with full access."""
     everything = registry.list_workspaces(ctx.settings.folder)
-    visible = [record for record in everything.workspaces if ctx.caller.reaches(record.project)]
+    visible = [record for record in everything.workspaces if ctx.caller.can_access(record.project)]
     return everything if ctx.caller.projects is None else WorkspaceList(visible)
 
 
@@ -90,12 +90,14 @@ def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDel
     with access.use_workspace(ctx, record) as workspace:
         if not job.force and (only_copies := _count_only_copies(ctx, workspace)):
             raise Conflict(
-                f"{record.name} stores {counted(only_copies, 'file version')} that may exist nowhere else",
+                f"{record.name} stores {format_count(only_copies, 'file version')} that may exist nowhere else",
                 "add --force to delete it anyway",
             )
         WATCHERS.stop(workspace.folder)
         if not job.force and (sessions := count_sessions(workspace.work_db, "open")):
-            raise Conflict(f"{record.name} has {counted(sessions, 'open session')}", "add --force to delete it anyway")
+            raise Conflict(
+                f"{record.name} has {format_count(sessions, 'open session')}", "add --force to delete it anyway"
+            )
         ctx.discard(workspace.folder)
         registry.delete_workspace(ctx.settings.folder, record)
     return WorkspaceDeleted(record.name, record.root)

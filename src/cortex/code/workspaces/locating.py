@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from cortex.code.model import WorkspaceRecord, WorkspaceType
 from cortex.code.syntax.detection import detect_language
-from cortex.code.trees.git_layout import find_git_folders, real_path, repository_root
-from cortex.settings.project_detection import user_home
+from cortex.code.trees.git_layout import find_git_folders, find_repository_root, real_path
+from cortex.settings.project_detection import find_user_home
 
 _MANIFESTS: dict[str, WorkspaceType] = {
     "pyproject.toml": "python",
@@ -44,7 +44,7 @@ def locate_root(root: Path) -> TreeLocation:
     folders = find_git_folders(root)
     if folders is None:
         return TreeLocation(root, root)
-    workspace_root = repository_root(root, folders)
+    workspace_root = find_repository_root(root, folders)
     return TreeLocation(workspace_root if root == folders.private else root, workspace_root, folders.common)
 
 
@@ -69,7 +69,7 @@ def locate_folder(folder: Path, records: Sequence[WorkspaceRecord]) -> TreeLocat
 
 def is_too_wide(folder: Path) -> bool:
     """Check whether a folder is or contains the home or temporary folder, which must not be indexed by accident."""
-    shared = (user_home() or folder.anchor, tempfile.gettempdir(), folder.anchor)
+    shared = (find_user_home() or folder.anchor, tempfile.gettempdir(), folder.anchor)
     return any(real_path(Path(path)).is_relative_to(folder) for path in shared)
 
 

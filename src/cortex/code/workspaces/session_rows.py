@@ -11,7 +11,7 @@ from cortex.base import times
 from cortex.code.model import CodeSession, ConflictResolution, SessionMergeRecord
 from cortex.code.trees.tree import Tree
 from cortex.code.versions.store import VirtualTree
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 
 _FIELDS = CodeSession.__struct_fields__
 _STATE = "iif(ended_at IS NULL AND expires_at <= :now, 'expired', state)"
@@ -72,7 +72,7 @@ def list_virtual_writers(db: Tx, paths: Collection[str] | None, limit: int) -> l
 
 
 def read_next_id(db: Tx) -> int:
-    return integer(db, "SELECT coalesce(max(seq), 0) + 1 FROM sqlite_sequence WHERE name = 'session'")
+    return query_integer(db, "SELECT coalesce(max(seq), 0) + 1 FROM sqlite_sequence WHERE name = 'session'")
 
 
 def insert_session(tx: Tx, session: CodeSession, tree: int | None = None) -> CodeSession:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TypeAlias, TypeVar
 from weakref import WeakSet
 
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import process_memory
 from cortex.code import work_file
 from cortex.code.index import blob_rows, garbage, tree_rows
@@ -144,7 +144,7 @@ class Workspace(Resident):
             name = session.folder or name
         return self.trees.open_named(name, self.worktrees(), start)
 
-    def refresh(self, tree: Tree, progress: Progress = silent) -> None:
+    def refresh(self, tree: Tree, progress: Progress = ignore_progress) -> None:
         """Detect the changes in a tree, without parsing anything."""
         if isinstance(tree, DiskTree):
             with recovery.lock_folders(self.folder, self.work_db, progress):
@@ -157,7 +157,7 @@ class Workspace(Resident):
         elif isinstance(tree, VirtualTree):
             self.store.refresh(tree)
 
-    def view(self, tree: Tree, progress: Progress = silent, deadline: float | None = None) -> IndexedTree:
+    def view(self, tree: Tree, progress: Progress = ignore_progress, deadline: float | None = None) -> IndexedTree:
         """Refresh and index a tree. If the `time.monotonic()` deadline passes, the view is marked as partial."""
         sibling = None if tree in self._views else next(reversed(self._views.values()), None)
         view = self._views.pop(tree) if tree in self._views else IndexedTree(self.record.name, tree, self.indexer)
@@ -169,7 +169,7 @@ class Workspace(Resident):
                 break
         return view
 
-    def siblings(self, tree: Tree, progress: Progress = silent) -> Iterator[Tree]:
+    def siblings(self, tree: Tree, progress: Progress = ignore_progress) -> Iterator[Tree]:
         """Yield the other worktrees, refreshed, most recently active first. Each is valid until the next one."""
         seen_at = {row.root: row.seen_at for row in tree_rows.list_trees(self.index.db)}
         others = [worktree for worktree in self.worktrees() if worktree.root != str(tree.root)]
@@ -216,7 +216,7 @@ class Workspace(Resident):
 
         key = make_key(path, FileEntry(blob))
         if key and self.indexer.find(key) is None:
-            self.indexer.add({key: path}, read, silent, None)
+            self.indexer.add({key: path}, read, ignore_progress, None)
         row = self.indexer.find(key) if key else None
         return row.id if row and row.summary.language and not row.summary.skip_reason else None
 

@@ -48,7 +48,7 @@ def write_files(
         except OSError as error:
             raise Unavailable(f"cannot write to {root}: {error}", "nothing was changed") from None
         finally:
-            recovery.settle_journal(workspace.folder, workspace.work_db)
+            recovery.finalize_journal(workspace.folder, workspace.work_db)
     if isinstance(tree := workspace.trees.by_key.get(root), DiskTree):
         for change in changes:
             tree.suspect(change.path)

@@ -35,7 +35,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
         f"session:{session.id}" if session.id else name, name, session.choose_title(), session.started
     )
     yield from turns.number_turns(session.finish(), conversation, dates)
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 class _Session:
@@ -77,8 +77,13 @@ class _Session:
         prompts = (turn.text for _, turn in self._list_turns("user") if self._private)
         private = private_text.PrivateWords(self._private, prompts)
         for entry in self._entries:
-            if self._private and isinstance(entry, ChatTurn) and entry.speaker != "user" and private.are_in(entry.text):
-                entry.text = private.leave_out(entry.text)
+            if (
+                self._private
+                and isinstance(entry, ChatTurn)
+                and entry.speaker != "user"
+                and private.occur_in(entry.text)
+            ):
+                entry.text = private.remove_sentences(entry.text)
                 yield Skip(entry.where, _PRIVATE, loss=False)
             yield entry
 

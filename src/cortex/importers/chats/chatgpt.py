@@ -9,7 +9,7 @@ from typing import Any
 from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first, get_object
 from cortex.importers.dates import DateReader
-from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, place_name
+from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, sanitize_label
 from cortex.importers.records import json_records
 from cortex.importers.transcripts.messages import list_objects
 
@@ -33,7 +33,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             thread = f"chatgpt:{known_as}" if known_as else f"{name}#{number}"
             conversation = ChatThread(thread, name, value.get("title"), value.get("create_time"))
             yield from turns.number_turns(_read_tree(record.where, value, name), conversation, dates)
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 def _read_tree(where: str, conversation: dict[str, Any], source: str) -> Iterator[ChatTurn | Entry]:
@@ -68,7 +68,7 @@ def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[
     elif role == "system" or kind == "model_editable_context" or metadata.get("is_visually_hidden_from_conversation"):
         yield Skip(where, turns.PROGRAM_TEXT, loss=False) if text.strip() else Passage(where)
     elif parts is None:
-        yield Skip(where, place_name(f"ChatGPT content of an unknown type, {str(kind)[:40]!r}"))
+        yield Skip(where, sanitize_label(f"ChatGPT content of an unknown type, {str(kind)[:40]!r}"))
     else:
         yield ChatTurn(where, role, text, message.get("create_time") or None) if text.strip() else Passage(where)
         if metadata.get("attachments") or any("text" not in part for part in list_objects(parts)):

@@ -38,7 +38,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             yield from pieces or [Passage(record.where)]
         else:
             yield Skip(record.where, "the conversation has no `chat_messages`")
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 def _read_messages(where: str, conversation: dict[str, Any], source: str) -> Iterator[ChatTurn | Entry]:

@@ -16,7 +16,7 @@ from cortex.importers import files
 from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first
 from cortex.importers.dates import DateReader
-from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, place_name
+from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, sanitize_label
 from cortex.importers.records import json_keys, json_records
 from cortex.importers.records.json_records import Record
 from cortex.importers.transcripts.messages import list_objects
@@ -43,7 +43,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     else:
         entries = _read_text(path, options)
     yield from turns.number_turns(entries, ChatThread(name, name), dates)
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 def _read_text(path: Path, options: ReadOptions) -> Iterator[ChatTurn | Entry]:
@@ -80,7 +80,7 @@ def _read_json(records: Iterator[Record | Skip], name: str, dates: DateReader) -
             continue
         value = record.value if isinstance(record.value, dict) else {"messages": record.value}
         messages = next((value[key] for key in json_keys.MESSAGE_LISTS if isinstance(value.get(key), list)), None)
-        if record.group == json_records.BESIDE or messages == []:
+        if record.group == json_records.WRAPPER_REST or messages == []:
             yield Passage(record.where)
         elif messages is None:
             yield from _read_messages([(record.where, record.value)])
@@ -101,7 +101,7 @@ def _read_messages(messages: Iterable[tuple[str, Any]]) -> Iterator[ChatTurn | E
             yield Notice("attachments and tool calls in messages are not imported")
         for key in value if isinstance(turn, ChatTurn) else ():
             if key not in _KNOWN_KEYS and value[key]:
-                yield Notice(f"the key {place_name(key)[:40]!r} of a message is not imported")
+                yield Notice(f"the key {sanitize_label(key)[:40]!r} of a message is not imported")
 
 
 def _read_message(where: str, value: Any) -> ChatTurn | Skip:

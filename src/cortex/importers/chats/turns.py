@@ -7,7 +7,7 @@ import msgspec
 
 from cortex.base import limits
 from cortex.importers.dates import DateReader
-from cortex.importers.items import Entry, Item, Skip, check_text_item, place_name
+from cortex.importers.items import Entry, Item, Skip, check_text_item, sanitize_label
 
 OTHER_BRANCH = "the message was replaced by an edit, a regenerated reply or a rewind"
 TOOL_USE = "a tool call, a tool's result or the model's reasoning"
@@ -35,7 +35,7 @@ class ChatThread(msgspec.Struct, frozen=True):
 
 def number_turns(turns: Iterable[ChatTurn | Entry], conversation: ChatThread, dates: DateReader) -> Iterator[Entry]:
     """Yield one item per turn. Skipped turns still take a number, so numbering is stable across imports."""
-    title = place_name(" ".join(conversation.title.split())) if isinstance(conversation.title, str) else ""
+    title = sanitize_label(" ".join(conversation.title.split())) if isinstance(conversation.title, str) else ""
     latest = started = dates.read_if_possible(conversation.time, local=False)
     seq = -1
     for turn in turns:

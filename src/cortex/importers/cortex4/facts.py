@@ -19,7 +19,7 @@ import msgspec
 from cortex.base import limits
 from cortex.db.idle_file import open_if_idle
 from cortex.errors import Corrupt, Invalid, Unavailable
-from cortex.importers.items import Item, Skip, check_item, place_name, to_utc
+from cortex.importers.items import Item, Skip, check_item, sanitize_label, to_utc
 
 IMPORT_OLD_TABLES_MAX = 1_000
 DUPLICATE_IDS_MAX = 1_000
@@ -49,14 +49,14 @@ def read(path: Path, name: str) -> Iterator[Item | Skip]:
     connection = open_file(path)
     place_reached = "its schema"
     try:
-        columns = fact_columns(connection, path)
+        columns = list_fact_columns(connection, path)
         duplicates = _find_duplicates(connection, columns)
-        fact_rows = rows(connection, "facts", columns, bytes_max=limits.CONTENT_BYTES_MAX)
+        fact_rows = read_rows(connection, "facts", columns, bytes_max=limits.CONTENT_BYTES_MAX)
         for number, (largest, values) in enumerate(fact_rows, start=1):
             place_reached = f"row {number}"
             yield _build_item(place_reached, largest, values, name, duplicates.get(number, []))
     except apsw.Error as error:
-        raise fault(path, place_reached, error) from None
+        raise make_read_error(path, place_reached, error) from None
     finally:
         connection.close()
 
@@ -66,9 +66,9 @@ def _find_duplicates(connection: apsw.Connection, columns: list[str]) -> dict[in
     first: dict[bytes, int] = {}
     duplicates: dict[int, list[int]] = {}
     with suppress(apsw.Error):  # the main pass reports damage, after yielding the intact rows
-        fact_rows = rows(connection, "facts", columns, bytes_max=limits.CONTENT_BYTES_MAX)
+        fact_rows = read_rows(connection, "facts", columns, bytes_max=limits.CONTENT_BYTES_MAX)
         for position, (_, values) in enumerate(fact_rows, start=1):
-            row = {column: text(values.get(column)) for column in _READ}
+            row = {column: to_text(values.get(column)) for column in _READ}
             if _find_skip_reason(row) is None and isinstance(values["id"], int):
                 identity = repr((row["project"], row["content"], row["fact_type"], _parse_validity(row)))
                 if (earlier := first.setdefault(hashlib.sha256(identity.encode()).digest()[:16], position)) != position:
@@ -76,7 +76,7 @@ def _find_duplicates(connection: apsw.Connection, columns: list[str]) -> dict[in
     return duplicates
 
 
-def id_of(entry: Item | Skip) -> int | float | str | None:
+def get_original_id(entry: Item | Skip) -> int | float | str | None:
     meta = entry.meta if isinstance(entry, Item) else None
     original = (meta or {}).get("cortex4")
     return original.get("id") if isinstance(original, dict) else None
@@ -90,14 +90,14 @@ def open_file(path: Path) -> apsw.Connection:
         idle = None if Path(f"{path}-wal").exists() else open_if_idle(path)
         connection = idle or apsw.Connection(uri, flags=flags)
     except apsw.Error as error:
-        raise fault(path, "its start", error) from None
+        raise make_read_error(path, "its start", error) from None
     connection.set_busy_timeout(limits.BUSY_TIMEOUT_MS)
     connection.config(apsw.SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0)
     connection.config(apsw.SQLITE_DBCONFIG_DEFENSIVE, 1)
     return connection
 
 
-def fault(path: Path, reached: str, error: apsw.Error) -> Corrupt | Unavailable:
+def make_read_error(path: Path, reached: str, error: apsw.Error) -> Corrupt | Unavailable:
     """Translate an SQLite error. `reached` names the last part that was read."""
     if isinstance(error, apsw.CorruptError | apsw.NotADBError | apsw.SQLError):
         return Corrupt(
@@ -109,11 +109,11 @@ def fault(path: Path, reached: str, error: apsw.Error) -> Corrupt | Unavailable:
     )
 
 
-def fact_columns(connection: apsw.Connection, path: Path) -> list[str]:
+def list_fact_columns(connection: apsw.Connection, path: Path) -> list[str]:
     """Return the known columns that `facts` has. Raises Invalid if the table or a required column is missing."""
-    existing = set(columns_of(connection, "facts"))
+    existing = set(list_columns(connection, "facts"))
     if not existing >= _REQUIRED:
-        table_names = place_name(", ".join(tables(connection)[:10])) or "none"
+        table_names = sanitize_label(", ".join(list_tables(connection)[:10])) or "none"
         raise Invalid(
             f"{str(path)!r} is a SQLite file, but not a Cortex 4 database; its tables: {table_names}",
             "export it with the program that made it, and import that",
@@ -121,7 +121,7 @@ def fact_columns(connection: apsw.Connection, path: Path) -> list[str]:
     return [column for column in _READ if column in existing]
 
 
-def tables(connection: apsw.Connection) -> list[str]:
+def list_tables(connection: apsw.Connection) -> list[str]:
     """Return the names of ordinary tables. Views and virtual tables are excluded because they can run code."""
     cursor = connection.execute(
         f"SELECT CAST(name AS BLOB) FROM main.sqlite_schema {_REAL} ORDER BY name LIMIT {IMPORT_OLD_TABLES_MAX}"
@@ -129,7 +129,7 @@ def tables(connection: apsw.Connection) -> list[str]:
     return [_decode_name(row[0]) for row in cursor]
 
 
-def columns_of(connection: apsw.Connection, table: str) -> list[str]:
+def list_columns(connection: apsw.Connection, table: str) -> list[str]:
     """Return the stored columns of an ordinary table, or an empty list if there is no such table."""
     table_row = connection.execute(f"SELECT 1 FROM main.sqlite_schema {_REAL} AND name = ?", (table,))
     if table_row.fetchone() is None:
@@ -138,7 +138,7 @@ def columns_of(connection: apsw.Connection, table: str) -> list[str]:
     return [_decode_name(row[0]) for row in cursor]
 
 
-def rows(
+def read_rows(
     connection: apsw.Connection, table: str, columns: Sequence[str], *, bytes_max: int, rest: str = ""
 ) -> Iterator[tuple[int, dict[str, Value]]]:
     """Yield each row with the size of its largest value. Values over `bytes_max` are replaced by None.
@@ -164,20 +164,20 @@ def rows(
         yield size, dict(zip(columns, values, strict=True))
 
 
-def text(value: Value) -> str | None:
+def to_text(value: Value) -> str | None:
     """Convert a value to text. Invalid UTF-8 bytes become lone surrogates."""
     if value is None:
         return None
     return value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else repr(value)
 
 
-def number(raw: str) -> int | float | str:
+def parse_number(raw: str) -> int | float | str:
     """Parse the text as a number, or return it unchanged if it is not one."""
     parsed = _parse_json(raw)
     return parsed if isinstance(parsed, int | float) and not isinstance(parsed, bool) else raw
 
 
-def instant(raw: str | None) -> str | None:
+def parse_time(raw: str | None) -> str | None:
     """Convert a CORTEX 4 time to canonical form, or return None if it is not a time."""
     if not raw:
         return None
@@ -200,9 +200,9 @@ def _quote_identifier(name: str) -> str:
 
 def _build_item(where: str, largest: int, values: dict[str, Value], name: str, duplicate_ids: list[int]) -> Item | Skip:
     row: _Row = dict.fromkeys(_READ)
-    row |= {column: text(value) for column, value in values.items()}
+    row |= {column: to_text(value) for column, value in values.items()}
     if row["id"] is not None:
-        where = f"{where}, fact {place_name(row['id'])}"
+        where = f"{where}, fact {sanitize_label(row['id'])}"
     if largest > limits.CONTENT_BYTES_MAX:
         return Skip(where, f"a column has {largest} bytes, more than {limits.CONTENT_BYTES_MAX}")
     if (reason := _find_skip_reason(row)) is not None:
@@ -232,13 +232,13 @@ def _find_skip_reason(row: _Row) -> str | None:
             return f"the fact is {flag.removeprefix('is_')} in the source database"
     if _ENCRYPTED.match(row["content"] or ""):
         return "its content is encrypted; export it with the program that holds the key"
-    if row["valid_until"] and instant(row["valid_until"]) is None:
-        return f"valid_until {place_name(row['valid_until'][:40])!r} is not a valid time"
+    if row["valid_until"] and parse_time(row["valid_until"]) is None:
+        return f"valid_until {sanitize_label(row['valid_until'][:40])!r} is not a valid time"
     return None
 
 
 def _parse_validity(row: _Row) -> tuple[str | None, str | None]:
-    start, end = instant(row["valid_from"]) or instant(row["created_at"]), instant(row["valid_until"])
+    start, end = parse_time(row["valid_from"]) or parse_time(row["created_at"]), parse_time(row["valid_until"])
     if end is not None and end == start:
         end = end.replace(".000000Z", ".000001Z")  # stored and deprecated within one second
     return start, end
@@ -261,14 +261,14 @@ def _build_meta(row: _Row) -> dict[str, Any]:
     meta: dict[str, Any] = {}
     original: dict[str, Any] = {column: row[column] for column in _KEPT if row[column] is not None}
     for column in _NUMBERS & original.keys():
-        original[column] = number(original[column])
+        original[column] = parse_number(original[column])
     for column in ("meta", "metadata"):
         parsed = _parse_json(row[column])
         if isinstance(parsed, dict):
             meta |= parsed
         elif row[column]:
             original[column] = row[column]
-    if row["valid_from"] and instant(row["valid_from"]) is None:
+    if row["valid_from"] and parse_time(row["valid_from"]) is None:
         original["valid_from"] = row["valid_from"]
     return meta | {"cortex4": original}
 

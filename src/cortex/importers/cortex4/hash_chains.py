@@ -18,7 +18,7 @@ import apsw
 
 from cortex.base import limits
 from cortex.importers.cortex4 import facts as cortex4_facts
-from cortex.importers.items import place_name
+from cortex.importers.items import sanitize_label
 
 # The limit on leaves applies to the total under all roots.
 IMPORT_OLD_CHAIN_ROWS_MAX = 1_000_000
@@ -85,16 +85,18 @@ def check(connection: apsw.Connection) -> list[ChainFinding]:
     """Return a finding for each chained table that exists."""
     findings: list[ChainFinding] = []
     for log in _LOGS:
-        columns = set(cortex4_facts.columns_of(connection, log.table))
+        columns = set(cortex4_facts.list_columns(connection, log.table))
         chain = _check_chain(connection, log, columns) if columns else None
         if chain is not None:
             findings.append(chain)
-        if root_columns := set(cortex4_facts.columns_of(connection, log.roots)):
+        if root_columns := set(cortex4_facts.list_columns(connection, log.roots)):
             findings.append(_check_roots(connection, log, root_columns, chain))
     known = {table for log in _LOGS for table in (log.table, log.roots)}
-    others = [table for table in cortex4_facts.tables(connection) if table not in known]
-    chained = [table for table in others if {"hash", "prev_hash"} <= set(cortex4_facts.columns_of(connection, table))]
-    return findings + [_make_unchecked_finding(place_name(table), "its hash format is unknown") for table in chained]
+    others = [table for table in cortex4_facts.list_tables(connection) if table not in known]
+    chained = [table for table in others if {"hash", "prev_hash"} <= set(cortex4_facts.list_columns(connection, table))]
+    return findings + [
+        _make_unchecked_finding(sanitize_label(table), "its hash format is unknown") for table in chained
+    ]
 
 
 def check_votes(rows: Iterable[_Row], *, from_start: bool) -> Iterator[tuple[int, str]]:
@@ -107,7 +109,7 @@ def compute_root(hashes: Iterable[str]) -> str | None:
     tree = _Tree()
     for leaf in hashes:
         tree.add(leaf)
-    return tree.root()
+    return tree.compute_root()
 
 
 def _make_unchecked_finding(table: str, why: str) -> ChainFinding:
@@ -130,7 +132,7 @@ def _check_chain(connection: apsw.Connection, log: _Log, columns: set[str]) -> C
     if not _is_id_rowid(connection, log.table):
         return _make_unchecked_finding(log.table, "its id is not an integer primary key, so its order is not known")
     walk = _Walk()
-    rows = cortex4_facts.rows(
+    rows = cortex4_facts.read_rows(
         connection,
         log.table,
         sorted(columns & (log.needed | {"tenant_id", "fact_hash", "signature"})),
@@ -182,7 +184,7 @@ def _check_row(walk: _Walk, log: _Log, largest: int, row: _Row) -> str:
     if why:
         walk.bad += 1
         if walk.first_bad is None:
-            walk.first_bad, walk.why = f"row {place_name(_to_text(row['id']))}", why
+            walk.first_bad, walk.why = f"row {sanitize_label(_to_text(row['id']))}", why
     return why
 
 
@@ -216,7 +218,7 @@ class _Tree:
             node = _hash_pair(left, node)
         self.waiting.append(node)
 
-    def root(self) -> str | None:
+    def compute_root(self) -> str | None:
         node: str | None = None
         for level, left in enumerate(self.waiting):
             if node is None:
@@ -240,7 +242,7 @@ def _check_roots(connection: apsw.Connection, log: _Log, columns: set[str], chai
         return _make_unchecked_finding(log.roots, f"it covers {log.table}, which could not be checked")
     wanted = sorted(columns & {"id", "root_hash", "tenant_id", start, end, count})
     rest = f"LIMIT {IMPORT_OLD_ROOTS_MAX + 1}"
-    rows = [row for _, row in cortex4_facts.rows(connection, log.roots, wanted, bytes_max=_SHORT_BYTES, rest=rest)]
+    rows = [row for _, row in cortex4_facts.read_rows(connection, log.roots, wanted, bytes_max=_SHORT_BYTES, rest=rest)]
     if len(rows) > IMPORT_OLD_ROOTS_MAX:
         return _make_unchecked_finding(log.roots, f"it has more than {IMPORT_OLD_ROOTS_MAX} rows")
     remaining = IMPORT_OLD_LEAVES_MAX
@@ -253,7 +255,7 @@ def _check_roots(connection: apsw.Connection, log: _Log, columns: set[str], chai
                 log.roots, f"its roots cover more than {IMPORT_OLD_LEAVES_MAX} rows in total"
             )
         if fault:
-            bad.append((f"row {place_name(_to_text(row['id']))}", fault))
+            bad.append((f"row {sanitize_label(_to_text(row['id']))}", fault))
     if not bad:
         what = "every root matches its rows" if rows else "it has no rows"
         return ChainFinding(table=log.roots, checked=len(rows), ok=True, first_bad=None, what=what)
@@ -275,7 +277,7 @@ def _check_root(connection: apsw.Connection, log: _Log, row: _Row, remaining: in
             one_tenant.add(stored)
     stored_root, count = _to_text(row["root_hash"]), row.get(f"{log.prefix}_count")
     # Some versions computed roots over all tenants, and others over a single tenant.
-    trees = [tree for tree in (all_tenants, one_tenant) if tree.leaves and tree.root() == stored_root]
+    trees = [tree for tree in (all_tenants, one_tenant) if tree.leaves and tree.compute_root() == stored_root]
     if not trees:
         return all_tenants.leaves, "its root does not match the rows that it covers"
     if isinstance(count, int) and all(tree.leaves != count for tree in trees):
@@ -286,14 +288,14 @@ def _check_root(connection: apsw.Connection, log: _Log, row: _Row, remaining: in
 def _read_leaves(
     connection: apsw.Connection, table: str, ids: tuple[int, int], remaining: int
 ) -> Iterator[tuple[str, str | None]]:
-    columns = [name for name in ("hash", "tenant_id") if name in cortex4_facts.columns_of(connection, table)]
+    columns = [name for name in ("hash", "tenant_id") if name in cortex4_facts.list_columns(connection, table)]
     rest = f"WHERE id BETWEEN {ids[0]} AND {ids[1]} ORDER BY id LIMIT {remaining + 1}"
-    for _, row in cortex4_facts.rows(connection, table, columns, bytes_max=_SHORT_BYTES, rest=rest):
-        yield _to_text(row["hash"]), cortex4_facts.text(row.get("tenant_id"))
+    for _, row in cortex4_facts.read_rows(connection, table, columns, bytes_max=_SHORT_BYTES, rest=rest):
+        yield _to_text(row["hash"]), cortex4_facts.to_text(row.get("tenant_id"))
 
 
 def _to_text(value: cortex4_facts.Value, default: str = "") -> str:
-    text = cortex4_facts.text(value)
+    text = cortex4_facts.to_text(value)
     return default if text is None else text
 
 
@@ -331,7 +333,7 @@ def _encode_plain_vote(row: _Row) -> list[bytes]:
 def _get_vote_fields(row: _Row) -> dict[str, object]:
     names = ("tenant_id", "prev_hash", "fact_id", "agent_id", "vote", "vote_weight", "timestamp")
     values = {name: row.get(name) for name in names}
-    return {name: cortex4_facts.text(value) if isinstance(value, bytes) else value for name, value in values.items()}
+    return {name: cortex4_facts.to_text(value) if isinstance(value, bytes) else value for name, value in values.items()}
 
 
 def _encode_tenant_vote(row: _Row) -> list[bytes]:

@@ -21,14 +21,14 @@ from cortex.importers import files
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.cortex4 import hash_chains
 from cortex.importers.cortex4.hash_chains import ChainFinding
-from cortex.importers.items import Skip, place_name
+from cortex.importers.items import Skip, sanitize_label
 from cortex.settings.value_types import AGENT_PATTERN
 
 IMPORT_OLD_AGENTS_MAX = 10_000
 IMPORT_OLD_VOTES_MAX = 100_000
 IMPORT_OLD_FIELD_BYTES_MAX = 64 << 10
 
-__all__ = ["ChainFinding", "OldAgent", "OldTrust", "OldVote", "read", "reason_of"]
+__all__ = ["ChainFinding", "OldAgent", "OldTrust", "OldVote", "format_reason", "read"]
 
 _FIT = re.compile(AGENT_PATTERN)
 _UNFIT = re.compile(r"[^A-Za-z0-9._@-]+")
@@ -128,7 +128,7 @@ def read(path: Path) -> OldTrust:
         connection = cortex4_facts.open_file(path)
         # Read all tables from one snapshot, in case another process is writing.
         connection.execute("BEGIN")
-        cortex4_facts.fact_columns(connection, path)
+        cortex4_facts.list_fact_columns(connection, path)
         reached = "its chains"
         chains = hash_chains.check(connection)
         reached = "its agents and votes"
@@ -137,7 +137,7 @@ def read(path: Path) -> OldTrust:
         for table in _VOTE_COLUMNS:
             _read_votes(connection, reading, table)
     except apsw.Error as error:
-        raise cortex4_facts.fault(path, reached, error) from None
+        raise cortex4_facts.make_read_error(path, reached, error) from None
     except OSError as error:
         raise Unavailable(f"cannot read {str(path)!r}: {error}", "check the file and try again") from None
     finally:
@@ -146,14 +146,14 @@ def read(path: Path) -> OldTrust:
     return _build_result(reading, chains)
 
 
-def reason_of(vote: OldVote) -> str:
+def format_reason(vote: OldVote) -> str:
     when = f" of {vote.at.replace('.000000Z', 'Z')}" if vote.at else ""
     reason = f": {vote.reason}" if vote.reason else ""
     return _truncate_reason(f"imported vote{when}{reason}")
 
 
 def _build_result(reading: _ReadState, chains: list[ChainFinding]) -> OldTrust:
-    names = _named(reading.old_names)
+    names = _assign_names(reading.old_names)
     agents = [replace(agent, name=name) for agent, name in zip(reading.agents, names, strict=True)]
     votes = [
         OldVote(
@@ -192,10 +192,10 @@ def _add_agent(reading: _ReadState, old_name: str, old_id: str | None, row: dict
     at = len(reading.agents)
     agent = OldAgent(
         name="",
-        old_name=place_name(old_name),
-        id=None if old_id is None else place_name(old_id),
+        old_name=sanitize_label(old_name),
+        id=None if old_id is None else sanitize_label(old_id),
         reputation=_parse_finite_float(row.get("reputation_score")),
-        type=place_name((row.get("agent_type") or "")[: limits.TYPE_CHARS_MAX]),
+        type=sanitize_label((row.get("agent_type") or "")[: limits.TYPE_CHARS_MAX]),
         public_key=_parse_public_key(row.get("public_key")),
         active=row.get("is_active", "1") in _ACTIVE,
     )
@@ -225,14 +225,14 @@ def _read_votes(connection: apsw.Connection, reading: _ReadState, table: str) ->
             reading.skip(where, f"the vote has no {'agent' if fact is not None else 'fact'}")
             continue
         if vote is None:
-            reading.skip(where, f"the vote is {place_name((row[vote_column] or '')[:40])!r}, not 1, -1 or 0")
+            reading.skip(where, f"the vote is {sanitize_label((row[vote_column] or '')[:40])!r}, not 1, -1 or 0")
             continue
         known = reading.by_id if agent_column == "agent_id" else reading.by_name
         agent = _find_or_add_agent(reading, known, old_agent)
         if agent is None:
             reading.skip(where, f"its agent exceeds the limit of {IMPORT_OLD_AGENTS_MAX} agents")
             continue
-        at, reason = cortex4_facts.instant(row.get(at_column)), _sanitize_reason(row.get(reason_column))
+        at, reason = cortex4_facts.parse_time(row.get(at_column)), _sanitize_reason(row.get(reason_column))
         _record_ballot(reading, _Ballot(fact, agent, vote, at, reason, table, where))
 
 
@@ -265,7 +265,7 @@ def _read_rows(
     rows_max: int,
 ) -> Iterator[tuple[str, dict[str, str | None]]]:
     """Yield each row with its location. Record a skip for unreadable rows, views and virtual tables."""
-    existing = set(cortex4_facts.columns_of(connection, table))
+    existing = set(cortex4_facts.list_columns(connection, table))
     if not existing:
         if connection.execute("SELECT 1 FROM main.sqlite_schema WHERE name = ?", (table,)).fetchone():
             reading.skip(f"table {table}", "it is not an ordinary table")
@@ -275,12 +275,12 @@ def _read_rows(
         return
     wanted = [column for column in columns if column in existing]
     bytes_max = IMPORT_OLD_FIELD_BYTES_MAX
-    rows = cortex4_facts.rows(connection, table, wanted, bytes_max=bytes_max, rest=f"LIMIT {rows_max + 1}")
+    rows = cortex4_facts.read_rows(connection, table, wanted, bytes_max=bytes_max, rest=f"LIMIT {rows_max + 1}")
     for number, (largest, values) in enumerate(rows, start=1):
         if number > rows_max:
             reading.skip(f"table {table}", f"only its first {rows_max} rows were read")
             return
-        row = {column: cortex4_facts.text(value) for column, value in values.items()}
+        row = {column: cortex4_facts.to_text(value) for column, value in values.items()}
         where = f"{table}, row {number}"
         if largest > bytes_max:
             reading.skip(where, f"a column has {largest} bytes, more than {bytes_max}")
@@ -291,14 +291,14 @@ def _read_rows(
 def _parse_fact_id(written: str | None) -> int | str | None:
     if not written or not written.strip():
         return None
-    parsed = cortex4_facts.number(written)
+    parsed = cortex4_facts.parse_number(written)
     if isinstance(parsed, float):
         return int(parsed) if parsed.is_integer() else written
     return parsed
 
 
 def _parse_public_key(written: str | None) -> str | None:
-    return written if written and written == place_name(written) else None
+    return written if written and written == sanitize_label(written) else None
 
 
 def _parse_finite_float(written: str | None) -> float | None:
@@ -320,7 +320,7 @@ def _truncate_reason(text: str) -> str:
     return text.encode()[: limits.REASON_BYTES_MAX].decode(errors="ignore")
 
 
-def _named(old_names: list[str]) -> list[str]:
+def _assign_names(old_names: list[str]) -> list[str]:
     names: dict[int, str] = {}
     taken: set[str] = set()
     for at, old in enumerate(old_names):

@@ -31,7 +31,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             yield Passage(record.where)
         else:
             yield _build_item(record, name, dates)
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 def _read_records(path: Path, options: ReadOptions) -> Iterator[Record | Skip]:

@@ -36,7 +36,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             yield entry
     if has_other_keys:
         yield Notice(f"keys that the reference server does not write are kept in meta, under {_OTHER_KEYS!r}")
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 def _read_record(record: Record, source: str, dates: DateReader) -> Iterator[Entry]:

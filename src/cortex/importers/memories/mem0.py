@@ -24,7 +24,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             yield _build_relation(record, name)
         else:
             yield build_memory(record, name, "mem0", dates)
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 def _read_history(path: Path) -> Iterator[Record | Skip]:

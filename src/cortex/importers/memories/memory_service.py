@@ -17,7 +17,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     dates = DateReader(options, zone=UTC)
     for record in _read_records(path, options):
         yield record if isinstance(record, Skip) else build_memory(record, name, "mcp-memory-service", dates)
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 def _read_records(path: Path, options: ReadOptions) -> Iterator[Record | Skip]:

@@ -33,7 +33,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             if isinstance(ids, list):
                 record.value.setdefault("categories", [names.get(str(one)) for one in ids])
             yield build_memory(record, name, "mem0", dates)
-    yield from dates.notices()
+    yield from dates.list_notices()
 
 
 def _read_records(path: Path, options: ReadOptions) -> Iterator[Record | Skip]:

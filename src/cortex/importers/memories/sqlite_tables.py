@@ -22,25 +22,25 @@ def open_snapshot(path: Path) -> Iterator[apsw.Connection]:
             connection.execute("BEGIN")
             yield connection
         except apsw.Error as error:
-            raise sqlite_file.fault(path, "its start", error) from None
+            raise sqlite_file.make_read_error(path, "its start", error) from None
 
 
 def read_schema(connection: apsw.Connection) -> dict[str, set[str]]:
-    return {table: set(sqlite_file.columns_of(connection, table)) for table in sqlite_file.tables(connection)}
+    return {table: set(sqlite_file.list_columns(connection, table)) for table in sqlite_file.list_tables(connection)}
 
 
 def read_table(connection: apsw.Connection, table: str, clauses: str = "") -> Iterator[Record | Skip]:
     """Yield the rows of a table, or nothing if it is missing. `clauses` is appended to the query."""
-    names = [name for name in sqlite_file.columns_of(connection, table) if name not in _VECTORS]
+    names = [name for name in sqlite_file.list_columns(connection, table) if name not in _VECTORS]
     if not names:
         return
-    rows = sqlite_file.rows(connection, table, names, bytes_max=limits.IMPORT_LINE_BYTES_MAX, rest=clauses)
+    rows = sqlite_file.read_rows(connection, table, names, bytes_max=limits.IMPORT_LINE_BYTES_MAX, rest=clauses)
     for number, (largest, row) in enumerate(rows, start=1):
         where = f"{table} row {number}"
         if largest > limits.IMPORT_LINE_BYTES_MAX:
             yield Skip(where, f"a value has {largest} bytes, more than {limits.IMPORT_LINE_BYTES_MAX}")
         else:
-            texts = {name: sqlite_file.text(value) for name, value in row.items() if isinstance(value, bytes)}
+            texts = {name: sqlite_file.to_text(value) for name, value in row.items() if isinstance(value, bytes)}
             yield Record(where, row | texts, table)
 
 

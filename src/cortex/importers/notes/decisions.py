@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.importers.notes import decision_languages as words
-from cortex.importers.notes.front_matter import Property, value_text
+from cortex.importers.notes.front_matter import Property, format_value
 from cortex.importers.notes.sections import Heading, NoteSection
 
 FOLDER_NAMES = r"(?i:\.?adrs?|(?:[a-z]+[-_ ])?decisions|(?:[a-z]+[-_ ])?decision[-_ ](?:records?|logs?))"
@@ -49,7 +49,7 @@ class EndedDecision(NamedTuple):
     line: int
 
 
-def names_decision(heading: str) -> bool:
+def mentions_decision(heading: str) -> bool:
     return _DECISION().search(heading.lower()) is not None
 
 
@@ -57,7 +57,7 @@ def is_record_name(name: str) -> bool:
     return _RECORD_NAME().search(name) is not None
 
 
-def took_effect(properties: Sequence[Property], sections: Sequence[NoteSection], prose: Sequence[str]) -> bool:
+def was_in_force(properties: Sequence[Property], sections: Sequence[NoteSection], prose: Sequence[str]) -> bool:
     """Check whether a record was ever in force, meaning neither rejected nor merely proposed."""
     stated = list(_find_property_statuses(properties))
     for section in sections:
@@ -107,17 +107,17 @@ def find_ended(
 
 def _is_record(name: str, properties: Sequence[Property], sections: Sequence[NoteSection]) -> bool:
     headings = [] if _AGENT_FILE().search(name) else [section.path[-1].text for section in sections if section.path]
-    kinds = (value_text(each.value).lower() for each in properties if each.name.lower() in {"type", "tags"})
+    kinds = (format_value(each.value).lower() for each in properties if each.name.lower() in {"type", "tags"})
     return (
         is_record_name(name)
         or any(map(_RECORD_TITLE().search, headings))
-        or any(names_decision(text) and not _DECISIONS().search(text.lower()) for text in headings)
-        or any(names_decision(kind) or "adr" in kind.split(", ") for kind in kinds)
+        or any(mentions_decision(text) and not _DECISIONS().search(text.lower()) for text in headings)
+        or any(mentions_decision(kind) or "adr" in kind.split(", ") for kind in kinds)
     )
 
 
 def _is_about_decisions(path: Sequence[Heading]) -> bool:
-    return any(names_decision(heading.text) or _RECORD_TITLE().search(heading.text) for heading in path)
+    return any(mentions_decision(heading.text) or _RECORD_TITLE().search(heading.text) for heading in path)
 
 
 def _normalize(line: str) -> str:
@@ -137,7 +137,7 @@ def _find_owner_section(path: tuple[Heading, ...]) -> tuple[Heading, ...]:
 
 def _find_property_statuses(properties: Iterable[Property]) -> Iterator[tuple[int, str]]:
     for prop in properties:
-        name, value = _normalize(re.sub(r"By$", " by", prop.name)), _normalize(value_text(prop.value))
+        name, value = _normalize(re.sub(r"By$", " by", prop.name)), _normalize(format_value(prop.value))
         if _STATUS_HEADING().fullmatch(name):
             yield prop.line, value
         elif name == "title":

@@ -16,9 +16,9 @@ from msgspec import Struct, structs
 from cortex.base import limits, times
 from cortex.errors import Invalid
 from cortex.importers import files
-from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, place_name
+from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, sanitize_label
 from cortex.importers.notes.properties import FACT_TYPES
-from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
+from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 
 FORMAT = "cortex-markdown"
@@ -70,7 +70,7 @@ class ExportedFile(Struct, frozen=True):
     removed: dict[str, str]
 
 
-def checksums(fact: object) -> tuple[str, ...]:
+def compute_checksums(fact: object) -> tuple[str, ...]:
     """Return a checksum for each of the FIELD_GROUPS, ignoring import origin, pins and review decisions."""
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
     values["meta"] = {name: value for name, value in (values["meta"] or {}).items() if name not in _UNCOMPARED}
@@ -89,7 +89,7 @@ def format_file(header: ExportHeader, title: str, facts: Sequence[Any]) -> str:
     lines += ["", _DETAILS_START]
     for fact in facts:
         details = {name: value for name in FIELD_GROUPS[-1] if (value := getattr(fact, name)) != _DEFAULTS.get(name)}
-        lines.append(_to_json({"id": fact.id, **details, "checksums": checksums(fact)}))
+        lines.append(_to_json({"id": fact.id, **details, "checksums": compute_checksums(fact)}))
     return "\n".join([*lines, "-->", ""])
 
 
@@ -161,7 +161,7 @@ def _take_details(lines: list[str]) -> tuple[dict[str, dict[str, Any]], list[Ent
                 key, _ = msgspec.convert([fields.get("id"), fields.get("checksums")], tuple[str, tuple[str, str, str]])
                 details[key] = fields
             except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-                skips.append(Skip(f"line {number + 1}", place_name(f"the details are damaged: {error}")))
+                skips.append(Skip(f"line {number + 1}", sanitize_label(f"the details are damaged: {error}")))
         elif not (line.startswith("<!-- ") and line.find("-->") == len(line) - 3 and "<!-- id:" not in line):
             continue
         elif line != _HELP:
@@ -206,9 +206,9 @@ def _read_item(item: Item, details: Mapping[str, Mapping[str, Any]]) -> Item | S
         )
     fields = dict(details[key])
     if unknown := fields.keys() - {"id", "checksums", *FIELD_GROUPS[-1]}:
-        return Skip(item.where, place_name(f"its details have the unknown field {min(unknown)!r}"))
+        return Skip(item.where, sanitize_label(f"its details have the unknown field {min(unknown)!r}"))
     try:
-        fields |= {name: times.canonical(str(fields[name])) for name in fields_with("time") if fields.get(name)}
+        fields |= {name: times.to_stored(str(fields[name])) for name in list_fields_of_type("time") if fields.get(name)}
         fields |= {
             "content": "",
             "where": item.where,
@@ -217,14 +217,16 @@ def _read_item(item: Item, details: Mapping[str, Mapping[str, Any]]) -> Item | S
         }
         return check_item(structs.replace(msgspec.convert(fields, ExportedItem), content=content))
     except (msgspec.DecodeError, UnicodeError, RecursionError, Invalid) as error:
-        return Skip(item.where, place_name(f"its tags or details cannot be read: {error}"))
+        return Skip(item.where, sanitize_label(f"its tags or details cannot be read: {error}"))
 
 
 def _separate_copies(entries: list[Entry]) -> list[Entry]:
     """Turn copied and edited items into new facts. The unedited item keeps the ID."""
     originals: dict[str, ExportedItem] = {}
     for entry in entries:
-        if isinstance(entry, ExportedItem) and (entry.id not in originals or checksums(entry) == entry.checksums):
+        if isinstance(entry, ExportedItem) and (
+            entry.id not in originals or compute_checksums(entry) == entry.checksums
+        ):
             originals[entry.id] = entry
     return [
         Item(content=entry.content, where=entry.where, type=entry.type, tags=entry.tags, project=entry.project)

@@ -49,7 +49,7 @@ class FrontMatter(NamedTuple):
     remarks: list[Skip | Notice]
 
 
-def take(lines: list[str]) -> FrontMatter:
+def extract(lines: list[str]) -> FrontMatter:
     """Parse the front matter and blank out its lines. Lines that are not properties remain as note text."""
     start = next((number for number, line in enumerate(lines) if line.strip()), 0)
     opening = _OPENING.fullmatch(lines[start].rstrip())
@@ -72,11 +72,11 @@ def take(lines: list[str]) -> FrontMatter:
     return _take_yaml(lines, start + 1, end) if _is_yaml(block) else FrontMatter([], [])
 
 
-def value_text(value: Value) -> str:
+def format_value(value: Value) -> str:
     if isinstance(value, list):
-        return ", ".join(filter(None, map(value_text, value)))
+        return ", ".join(filter(None, map(format_value, value)))
     if isinstance(value, dict):
-        return "; ".join(f"{name}: {value_text(inner)}" for name, inner in value.items())
+        return "; ".join(f"{name}: {format_value(inner)}" for name, inner in value.items())
     return str(value).lower() if isinstance(value, bool) else value.strip()
 
 
@@ -143,7 +143,7 @@ def _has_dropped_comment(text: str, value: Value) -> bool:
 
 def _contains_all_words(value: Value, text: str) -> bool:
     written = _WORD.findall(_ESCAPED_WORD.sub("", text).lower())
-    return set(written) <= {"null", *_WORD.findall(value_text(value).lower())}
+    return set(written) <= {"null", *_WORD.findall(format_value(value).lower())}
 
 
 def _read_value(text: str) -> Value:
@@ -187,4 +187,4 @@ def _build_values(events: Iterator[Any], depth: int) -> Iterator[Value]:
         elif any(isinstance(name, list | dict) for name in inner[::2]):
             raise ValueError("a placeholder such as {{date}}")
         else:
-            yield dict(zip(map(value_text, inner[::2]), inner[1::2], strict=True))
+            yield dict(zip(map(format_value, inner[::2]), inner[1::2], strict=True))

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from cortex.base import limits
-from cortex.importers.notes.front_matter import Property, value_text
+from cortex.importers.notes.front_matter import Property, format_value
 
 LINKS_TO = "links_to"
 
@@ -49,7 +49,7 @@ def find_links(lines: Iterable[str], *, vault: bool = False, basic_memory: bool 
 def find_property_links(properties: Iterable[Property]) -> Iterator[NoteLink]:
     """Yield the links in properties, using the property name as the predicate."""
     for prop in properties:
-        for link in find_links([value_text(prop.value)]):
+        for link in find_links([format_value(prop.value)]):
             yield NoteLink(prop.name[: limits.TYPE_CHARS_MAX], link.target)
 
 
@@ -58,7 +58,7 @@ def find_tags(lines: Iterable[str]) -> list[str]:
     return [tag for tag in tags if not _NUMBER_OR_COLOUR.fullmatch(tag)]
 
 
-def observation_category(line: str) -> str | None:
+def parse_observation_category(line: str) -> str | None:
     """Return the category of a line such as `- [decision] Use tokens`, or None for any other line."""
     match = _OBSERVATION.match(line)
     return match[1].strip() if match else None

@@ -15,10 +15,10 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.errors import TooLarge
 from cortex.importers import files
-from cortex.importers.items import Entry, Item, Notice, Passage, ReadOptions, Skip, check_text_item, place_name
+from cortex.importers.items import Entry, Item, Notice, Passage, ReadOptions, Skip, check_text_item, sanitize_label
 from cortex.importers.notes import decisions, front_matter, links, sections
 from cortex.importers.notes.links import NoteLink
-from cortex.importers.notes.properties import FACT_TYPES, NoteProperties, property_text
+from cortex.importers.notes.properties import FACT_TYPES, NoteProperties, format_property
 from cortex.importers.notes.sections import Heading, NoteSection
 
 IMPORT_MARKDOWN_LINES_MAX = 200_000
@@ -54,12 +54,12 @@ class _Part(Struct, frozen=True):
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    yield from _Note(path, name, options).entries()
+    yield from _Note(path, name, options).read_entries()
 
 
 def read_vault_note(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     """Read an Obsidian note, in which the file name is the title and `#words` are tags."""
-    yield from _Note(path, name, options, vault=True).entries()
+    yield from _Note(path, name, options, vault=True).read_entries()
 
 
 def read_decisions(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
@@ -74,7 +74,7 @@ def read_decisions(path: Path, name: str, options: ReadOptions) -> Iterator[Entr
         yield SkippedSection("the other sections", "their headings do not mention a decision", loss=False, keys=keys)
 
 
-def ended_status(path: Path) -> str | None:
+def read_ended_status(path: Path) -> str | None:
     """Return the status of a decision record that is no longer in force, or None for any other document."""
     ended = _Note(path, path.as_posix(), ReadOptions()).ended.get(())
     return ended.status if ended else None
@@ -86,7 +86,7 @@ class _Note:
     def __init__(self, path: Path, name: str, options: ReadOptions, *, vault: bool = False) -> None:
         self._name, self._vault = name, vault
         self._lines = read_lines(path, options)
-        front = front_matter.take(self._lines)
+        front = front_matter.extract(self._lines)
         self._remarks: list[Entry] = [
             *front.remarks,
             *_remove_cortex_blocks(self._lines),
@@ -97,7 +97,7 @@ class _Note:
         self._sections, self._code = sections.find_sections(self._lines)
         self._prose = ["" if number in self._code else line for number, line in enumerate(self._lines)]
         # Static site generators also use permalinks, but theirs begin with a slash.
-        self._basic_memory = self._front.text("permalink")[:1] not in {"", "/"} or any(
+        self._basic_memory = self._front.get_text("permalink")[:1] not in {"", "/"} or any(
             heading.slug == "observations" for section in self._sections for heading in section.path[-1:]
         )
         self._stem = path.stem.encode(errors="replace").decode()
@@ -106,7 +106,7 @@ class _Note:
         self._subject = (self._basic_memory and self._front.title) or self._stem
         self.ended = decisions.find_ended(name, self._front.safe, self._sections, self._prose)
 
-    def entries(self) -> Iterator[Entry]:
+    def read_entries(self) -> Iterator[Entry]:
         yield from self._remarks
         followed = zip(self._sections, [*(section.path for section in self._sections[1:]), ()], strict=True)
         for owner, group in itertools.groupby(followed, key=lambda pair: self._find_ended_section(pair[0].path)):
@@ -117,7 +117,7 @@ class _Note:
             status, line = self.ended[owner]
             # An empty key stands for the whole document, so that sections since removed from it also end.
             keys = tuple(str(entry.key) for entry in entries if isinstance(entry, Item)) if owner else ("",)
-            where = place_name(f"line {line} ({_describe_path(owner) if owner else 'the whole record'})")
+            where = sanitize_label(f"line {line} ({_describe_path(owner) if owner else 'the whole record'})")
             yield SkippedSection(where, f"its decision is {status}", loss=False, keys=keys, end=True)
 
     def _find_ended_section(self, path: tuple[Heading, ...]) -> tuple[Heading, ...] | None:
@@ -153,7 +153,7 @@ class _Note:
     def _take_observations(self, section: NoteSection) -> Iterator[_Part]:
         """Yield a section's observations and blank their lines. They are keyed by text, so keys stay stable."""
         for start in range(section.start, section.end):
-            category = links.observation_category(self._prose[start])
+            category = links.parse_observation_category(self._prose[start])
             if category is None:
                 continue
             end = next((at for at in range(start + 1, section.end) if not self._lines[at][:1].isspace()), section.end)
@@ -164,10 +164,10 @@ class _Note:
 
     def _add_properties(self, parts: list[_Part]) -> list[_Part]:
         """Prepend the properties to the text above the first heading, so a description stays with its subject."""
-        text = "\n".join(self._front.text_lines())
+        text = "\n".join(self._front.format_text_lines())
         has_body = any(sections.has_text(line) for line in (*self._lines, *self._prose))
         if not (text or has_body or self._front.title):
-            text = "\n".join(map(property_text, self._front.safe))
+            text = "\n".join(map(format_property, self._front.safe))
         if text:
             first = parts[0] if parts else _Part(1, "")
             aliases = (NoteLink("also_called", alias) for alias in self._front.aliases)
@@ -177,7 +177,7 @@ class _Note:
                 tops = [each.path[0].text for each in self._sections if each.path and each.path[-1].level == 1]
                 parts[0] = structs.replace(parts[0], title=tops[0] if len(tops) == 1 else self._stem)
         unsafe = enumerate(self._front.unsafe, start=1)
-        return [*parts, *(_Part(each.line, property_text(each), f"~property-{number}") for number, each in unsafe)]
+        return [*parts, *(_Part(each.line, format_property(each), f"~property-{number}") for number, each in unsafe)]
 
     def _build_label(self, path: Sequence[Heading], title: str = "") -> str:
         """Build the prefix of a section's text: the files that a rule applies to, the title and the headings."""
@@ -194,10 +194,10 @@ class _Note:
         relations = [{"subject": self._subject, "predicate": name, "object": target} for name, target in part.links]
         optional = {"front_matter": self._front.meta, "relations": relations, "tags": tags}
         meta: dict[str, Any] = {"path": headings, "line": part.line if part.suffix else section.line or part.line}
-        kind = "decision" if any(map(decisions.names_decision, headings)) else self._front.type
+        kind = "decision" if any(map(decisions.mentions_decision, headings)) else self._front.type
         return Item(
             content=_join_label(self._build_label(section.path, part.title), part.body),
-            where=place_name(f"line {meta['line']} ({_describe_path(section.path)})"),
+            where=sanitize_label(f"line {meta['line']} ({_describe_path(section.path)})"),
             type=part.category if part.category in FACT_TYPES else kind,
             tags=tuple(tags),
             key=key,

@@ -7,7 +7,7 @@ import msgspec
 
 from cortex.base import limits
 from cortex.base.sensitive import credentials
-from cortex.importers.notes.front_matter import Property, Value, split_list, value_text
+from cortex.importers.notes.front_matter import Property, Value, format_value, split_list
 
 # Up to this much front matter is copied into each section's meta. The rest becomes text.
 IMPORT_FRONT_BYTES_MAX = limits.META_BYTES_MAX // 16
@@ -41,10 +41,10 @@ class NoteProperties:
         self.empty: list[Property] = []
         room = IMPORT_FRONT_BYTES_MAX
         for prop in properties:
-            text = property_text(prop)
+            text = format_property(prop)
             if _NOT_TEXT.search(text) or credentials.find(text):
                 self.unsafe.append(prop)
-            elif not value_text(prop.value):
+            elif not format_value(prop.value):
                 self.empty.append(prop)
             else:
                 self.safe.append(prop)
@@ -52,35 +52,35 @@ class NoteProperties:
                 if size <= room and prop.name not in self.meta:
                     self.meta[prop.name], room = prop.value, room - size
         self._by_name = {name.lower(): value for name, value in self.meta.items()}
-        title = self.text("title") or self.text("name")
+        title = self.get_text("title") or self.get_text("name")
         self.title = " ".join(title.split()) if len(title) <= _TITLE_CHARS_MAX else ""
         self.tags = [tag for name in _TAGS for tag in self._get_tags(name)]
         self.aliases = self._get_list("aliases") + self._get_list("alias")
-        self.type = self.text("type").lower() if self.text("type").lower() in FACT_TYPES else "knowledge"
-        scope = next(filter(None, map(self.text, _SCOPES)), "")
-        self.scope = "" if scope in _ALL_FILES or self.text("alwaysapply") == "true" else f"for {scope}"
+        self.type = self.get_text("type").lower() if self.get_text("type").lower() in FACT_TYPES else "knowledge"
+        scope = next(filter(None, map(self.get_text, _SCOPES)), "")
+        self.scope = "" if scope in _ALL_FILES or self.get_text("alwaysapply") == "true" else f"for {scope}"
 
-    def text(self, name: str) -> str:
-        return value_text(self._by_name.get(name, ""))
+    def get_text(self, name: str) -> str:
+        return format_value(self._by_name.get(name, ""))
 
-    def text_lines(self) -> Iterator[str]:
+    def format_text_lines(self) -> Iterator[str]:
         """Yield one line for each property that describes the note's subject."""
         for prop in self.safe:
             if prop.name.lower() in {"description", "summary"}:
-                yield value_text(prop.value)
+                yield format_value(prop.value)
             elif self.meta.get(prop.name) != prop.value or not self._has_other_use(prop):
-                yield property_text(prop)
+                yield format_property(prop)
 
     def _has_other_use(self, prop: Property) -> bool:
-        name, text = prop.name.lower(), value_text(prop.value)
+        name, text = prop.name.lower(), format_value(prop.value)
         if name in {"type", "metadata"}:
             kind = prop.value.get("type", "") if isinstance(prop.value, dict) else text
-            return value_text(kind).lower() in _PLAIN_TYPES
+            return format_value(kind).lower() in _PLAIN_TYPES
         return name in _SETTINGS or name in _TAGS or (name in {"title", "name"} and text == self.title)
 
     def _get_list(self, name: str) -> list[str]:
         value = self._by_name.get(name, "")
-        return list(map(value_text, value)) if isinstance(value, list) else split_list(value_text(value))
+        return list(map(format_value, value)) if isinstance(value, list) else split_list(format_value(value))
 
     def _get_tags(self, name: str) -> list[str]:
         value = self._by_name.get(name)
@@ -90,5 +90,5 @@ class NoteProperties:
         ]
 
 
-def property_text(prop: Property) -> str:
-    return f"{prop.name}: {value_text(prop.value)}"
+def format_property(prop: Property) -> str:
+    return f"{prop.name}: {format_value(prop.value)}"

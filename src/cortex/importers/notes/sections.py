@@ -74,7 +74,7 @@ def find_sections(lines: list[str]) -> tuple[list[NoteSection], set[int]]:
     return [*sections, NoteSection(path, line, start, blocks, len(lines))], code
 
 
-def slug(heading: str) -> str:
+def slugify(heading: str) -> str:
     plain = _NOT_SLUG.sub("", heading.strip().lower()).replace(" ", "-")
     return plain[:IMPORT_SLUG_CHARS_MAX] or "section"
 
@@ -137,7 +137,7 @@ def _extend_path(
     """
     above = tuple(heading for heading in path if heading.level < level)
     slugs = tuple(heading.slug for heading in above)
-    base = free = slug(text)
+    base = free = slugify(text)
     while (*slugs, free) in taken:
         taken[*slugs, base] += 1
         free = f"{base}-{taken[*slugs, base]}"

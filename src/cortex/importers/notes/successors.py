@@ -44,11 +44,11 @@ def _read_predecessors(path: Path, options: ReadOptions) -> Iterator[int]:
     lines = markdown.read_lines(path, options)
     if not re.search(words.SUPERSEDES, "\n".join(lines).lower()):
         return
-    properties = front_matter.take(lines).properties
+    properties = front_matter.extract(lines).properties
     note_sections, code = sections.find_sections(lines)
     prose = ["" if number in code else line for number, line in enumerate(lines)]
-    if decisions.took_effect(properties, note_sections, prose):
-        fields = (f"{each.name}: {front_matter.value_text(each.value)}" for each in properties)
+    if decisions.was_in_force(properties, note_sections, prose):
+        fields = (f"{each.name}: {front_matter.format_value(each.value)}" for each in properties)
         for line in (*fields, *decisions.blank_comments(prose)):
             yield from _parse_claim(line) if len(line) <= _LINE_CHARS_MAX else ()
 

@@ -56,7 +56,7 @@ def find_field(name: str) -> str | None:
     return _RANKED.get(normalize_name(name[:200]), (None,))[0]
 
 
-def names_note(name: str) -> bool:
+def is_note_key(name: str) -> bool:
     """Check whether a key indicates that its object is a note rather than a setting."""
     return find_field(name) == "content" and _RANKED[normalize_name(name)][1] < _WEAK_CONTENT_RANK
 
@@ -94,6 +94,6 @@ def match_columns(names: tuple[str, ...], options: tuple[str, ...]) -> dict[str,
     matched: dict[str, list[str]] = {}
     for name in sorted(known, key=lambda name: _RANKED[normalize_name(name)]):
         field = _RANKED[normalize_name(name)][0]
-        if field not in matched or field == "tags" or (names_note(name) and "content" not in names):
+        if field not in matched or field == "tags" or (is_note_key(name) and "content" not in names):
             matched.setdefault(field, []).append(name)
     return matched | chosen

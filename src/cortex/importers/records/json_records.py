@@ -11,12 +11,12 @@ import msgspec
 
 from cortex.base import limits
 from cortex.importers import files
-from cortex.importers.items import Skip, place_name
+from cortex.importers.items import Skip, sanitize_label
 
 # Each value, such as a conversation, is loaded into memory whole. The file itself is streamed.
 IMPORT_VALUE_CHARS_MAX = 64 << 20
 # The group of the record that holds a wrapper object's remaining keys, after its lists are removed.
-BESIDE = ""
+WRAPPER_REST = ""
 
 _CHUNK_CHARS = 1 << 20
 _LINES_TRIED = 10
@@ -61,12 +61,12 @@ def read(path: Path, codec: str | None, wrappers: Container[str] = ()) -> Iterat
             yield record
         elif not isinstance(record.value, dict):
             yield Skip(record.where, "not a JSON object")
-        elif record.group != BESIDE:
+        elif record.group != WRAPPER_REST:
             yield record
         else:
             for key, value in record.value.items():
                 if value and isinstance(value, list):
-                    yield Skip(record.where, place_name(f"the list {key[:64]!r} is not imported"), loss=False)
+                    yield Skip(record.where, sanitize_label(f"the list {key[:64]!r} is not imported"), loss=False)
 
 
 def read_values(path: Path, codec: str | None, wrappers: Container[str] = ()) -> Iterator[Record | Skip]:
@@ -131,14 +131,14 @@ def _unwrap(record: Record, wrappers: Container[str]) -> Iterator[Record]:
     for key in lists:
         for number, element in enumerate(fields.pop(key), start=1):
             yield Record(f"{record.where}, {key} item {number}", element, key)
-    yield Record(record.where, fields, BESIDE) if lists else record
+    yield Record(record.where, fields, WRAPPER_REST) if lists else record
 
 
 def _describe(fault: Exception) -> str:
     if isinstance(fault, RecursionError):
         return "the JSON is nested too deeply"
     if not isinstance(fault, json.JSONDecodeError):
-        return place_name(str(fault))
+        return sanitize_label(str(fault))
     rest = fault.doc[fault.pos : fault.pos + 3]
     if not rest or fault.msg.startswith("Unterminated"):
         return "the JSON is truncated"
@@ -177,7 +177,7 @@ class _Stream:
             key = str(self._read_value())
             self._expect(":")
             if self.peek() == "[" and key in wrappers:
-                group = BESIDE
+                group = WRAPPER_REST
                 yield from self.read_elements(key)
             else:
                 pairs.append((key, self._read_value()))

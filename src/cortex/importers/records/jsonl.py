@@ -18,13 +18,13 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 def _read_records(path: Path, options: ReadOptions) -> Iterator[Record | Entry]:
     head = files.read_text_head(path, options.encoding)
     keys = json_keys.scan_keys(head)
-    listed = head.lstrip().startswith("[") or any(map(columns.names_note, keys.outer - keys.lists))
+    listed = head.lstrip().startswith("[") or any(map(columns.is_note_key, keys.outer - keys.lists))
     records = json_records.read_values(path, options.encoding, () if listed else columns.NOTE_LISTS)
     first = list(itertools.islice(records, 2))
     for record in itertools.chain(first, records):
         if isinstance(record, Skip):
             yield record
-        elif record.group == json_records.BESIDE:
+        elif record.group == json_records.WRAPPER_REST:
             yield from nested_notes.find_in_group(record.where, record.value, options, wraps=True)
         elif isinstance(record.value, str):
             yield Record(record.where, {"content": record.value})

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from cortex.base import limits
-from cortex.importers.items import Entry, Passage, ReadOptions, Skip, place_name
+from cortex.importers.items import Entry, Passage, ReadOptions, Skip, sanitize_label
 from cortex.importers.records import columns
 from cortex.importers.records.json_records import Record
 
@@ -13,7 +13,7 @@ def is_note(value: dict[str, Any], options: ReadOptions, *, listed: bool) -> boo
     """Check whether an object is a single note rather than a group. In a list, a title or description is enough."""
     matched = columns.match_columns(tuple(value), options.columns)
     texts = [name for name in matched.get("content", ()) if not isinstance(value[name], dict | list)]
-    if "content" in value or any(options.columns or columns.names_note(name) for name in texts):
+    if "content" in value or any(options.columns or columns.is_note_key(name) for name in texts):
         return True
     return listed and bool(texts or "title" in matched) and not _has_note_list(value)
 
@@ -53,7 +53,7 @@ def find_in_group(
         if name in {"trashednotes", "trash", "deleted"} and isinstance(value, list):
             yield from (Skip(where, "it is marked as deleted", loss=False) for _ in value)
         elif wraps and (name in {"meta", "metadata"} or not (isinstance(value, dict | list) or " " in str(value))):
-            yield Skip(where, place_name(f"{key[:40]!r} is file metadata, not a note"), loss=False)
+            yield Skip(where, sanitize_label(f"{key[:40]!r} is file metadata, not a note"), loss=False)
         else:
             inner = path if name in columns.NOTE_LISTS or name in {"items", "data", "results"} else (*path, key)
             yield from find_notes(where, value, options, inner, depth + 1)
@@ -61,7 +61,7 @@ def find_in_group(
 
 def _has_note_list(value: dict[str, Any]) -> bool:
     return any(
-        key in columns.NOTE_LISTS or (isinstance(inner[0], dict) and any(map(columns.names_note, inner[0])))
+        key in columns.NOTE_LISTS or (isinstance(inner[0], dict) and any(map(columns.is_note_key, inner[0])))
         for key, inner in value.items()
         if inner and isinstance(inner, list)
     )

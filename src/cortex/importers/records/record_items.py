@@ -7,7 +7,7 @@ from typing import Any
 from cortex.base import limits, times
 from cortex.errors import Invalid
 from cortex.importers.dates import AmbiguousDate, DateReader
-from cortex.importers.items import Entry, Item, Notice, ReadOptions, Skip, check_item, place_name
+from cortex.importers.items import Entry, Item, Notice, ReadOptions, Skip, check_item, sanitize_label
 from cortex.importers.records import columns, exported_facts
 from cortex.importers.records.json_records import Record, decode_cell
 
@@ -34,7 +34,7 @@ def read_items(source: RecordSource, options: ReadOptions, file_name: str | None
     builder = _ItemBuilder(options, DateReader(options, lambda: _list_dates(source, options)), file_name)
     for record in exported_facts.join_revisions(source(), builder.build):
         yield builder.build(record) if isinstance(record, Record) else record
-    yield from builder.notices()
+    yield from builder.list_notices()
 
 
 def split_tags(value: object) -> tuple[str, ...] | None:
@@ -64,7 +64,7 @@ def find_deletion(values: dict[str, Any]) -> str | None:
     for key, value in values.items():
         name = columns.normalize_name(key)
         if name in {"retiredat", "deletedat"} and _is_time_set(value):
-            return f"it was {name.removesuffix('at')} at {place_name(str(value)[:40])}"
+            return f"it was {name.removesuffix('at')} at {sanitize_label(str(value)[:40])}"
         if name in _DELETED_FLAGS and str(value).lower() in {"true", "1", "yes"}:
             return "it is marked as deleted"
         if name in _ENDED_STATES and str(value).lower() in _ENDED_STATES[name]:
@@ -111,13 +111,13 @@ class _ItemBuilder:
             return Skip(record.where, deletion, loss=False)
         content = _take_content(rest, matched)
         if not content:
-            return Skip(record.where, place_name(_explain_missing_content(record.value, matched)))
+            return Skip(record.where, sanitize_label(_explain_missing_content(record.value, matched)))
         exported = "recorded_at" in rest
         origin = exported_facts.take_origin(rest)
         try:
             fields = self._take_dates(rest, matched) | _take_fields(rest, matched, literal=exported)
         except Invalid as error:
-            return Skip(record.where, place_name(error.message))
+            return Skip(record.where, sanitize_label(error.message))
         if "valid_from" not in fields and fields.get("valid_until", times.LAST) <= self._now:
             return Skip(record.where, f"it expired at {fields['valid_until']}", loss=False)
         self._track_fact_key(fields.get("project"), None if exported else fields.get("key"))
@@ -132,18 +132,18 @@ class _ItemBuilder:
                 return item
         return check_item(Item(content=content, where=record.where, **fields))
 
-    def notices(self) -> Iterator[Notice]:
-        if names := [repr(place_name(name)[:40]) for name in self._in_meta]:
+    def list_notices(self) -> Iterator[Notice]:
+        if names := [repr(sanitize_label(name)[:40]) for name in self._in_meta]:
             shown = ", ".join(names[:_NAMES_SHOWN]) + (" and more" if len(names) > _NAMES_SHOWN else "")
             yield Notice(f"kept in meta, which is not searched: {shown} (--column FIELD=NAME assigns a field)")
         if self._has_future:
             yield Notice("some notes are dated in the future, and will not appear in searches until then")
         if self._repeated_key is not None:
             yield Notice(
-                f"several notes have the key {place_name(self._repeated_key)[:40]!r}, and the latest supersedes the"
+                f"several notes have the key {sanitize_label(self._repeated_key)[:40]!r}, and the latest supersedes the"
                 " others (--column tags=NAME makes the column a tag)"
             )
-        yield from self._dates.notices()
+        yield from self._dates.list_notices()
 
     def _track_fact_key(self, project: str | None, key: str | None) -> None:
         if (project, key) in self._fact_keys:

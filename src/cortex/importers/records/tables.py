@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cortex.errors import Invalid
 from cortex.importers.dates import AmbiguousDate, DateReader
-from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, place_name
+from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, sanitize_label
 from cortex.importers.records import columns, exported_facts
 from cortex.importers.records.json_records import Record
 
@@ -106,7 +106,7 @@ def _explain_start(rows: list[TableRow], header_at: int | None) -> Iterator[Entr
     if header_at is None:
         yield Notice("no header row was recognised, so the first row is imported as a note")
     for row in rows[: header_at or 0]:
-        title = place_name(" ".join(row.cells).strip())[:60]
+        title = sanitize_label(" ".join(row.cells).strip())[:60]
         yield Skip(row.where, f"the row is above the header: {title!r}", loss=count_filled(row.cells) > 2)
 
 
@@ -142,7 +142,7 @@ def _guess_columns(rows: list[TableRow], options: ReadOptions) -> list[str]:
 
 
 def _list_names(names: Sequence[str]) -> str:
-    return ", ".join(repr(place_name(name)[:30]) for name in names[:12] if name)
+    return ", ".join(repr(sanitize_label(name)[:30]) for name in names[:12] if name)
 
 
 class _Layout:

@@ -14,7 +14,7 @@ from openpyxl.utils.escape import unescape
 
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.importers import file_kinds
-from cortex.importers.items import Entry, Notice, ReadOptions, Skip, place_name
+from cortex.importers.items import Entry, Notice, ReadOptions, Skip, sanitize_label
 from cortex.importers.records import columns, record_items, tables
 from cortex.importers.records.json_records import Record
 from cortex.importers.records.tables import TableRow
@@ -65,15 +65,17 @@ def _translate_errors() -> Iterator[None]:
     except CortexError:
         raise
     except Exception as error:  # noqa: BLE001 - openpyxl raises errors of any type for a damaged file
-        raise Invalid(place_name(f"the workbook is damaged: {error}"), "save it again, or as CSV") from None
+        raise Invalid(sanitize_label(f"the workbook is damaged: {error}"), "save it again, or as CSV") from None
 
 
 def _read_sheets(results: Any, formulas: Any, options: ReadOptions) -> Iterator[Record | Entry]:
     wanted = {title.casefold() for title in options.sheets}
     if missing := wanted - {title.casefold() for title in results.sheetnames}:
-        raise Invalid(f"unknown sheet {min(missing)!r}", place_name(f"the sheets are {', '.join(results.sheetnames)}"))
+        raise Invalid(
+            f"unknown sheet {min(missing)!r}", sanitize_label(f"the sheets are {', '.join(results.sheetnames)}")
+        )
     for sheet in results.worksheets:
-        where = place_name(f"sheet {sheet.title}")
+        where = sanitize_label(f"sheet {sheet.title}")
         if wanted and sheet.title.casefold() not in wanted:
             yield Skip(where, "it was not selected with --sheet", loss=False)
         elif not wanted and sheet.sheet_state != "visible":

@@ -10,7 +10,7 @@ import yaml
 from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.importers import files
-from cortex.importers.items import Entry, ReadOptions, Skip, place_name
+from cortex.importers.items import Entry, ReadOptions, Skip, sanitize_label
 from cortex.importers.records import json_records, nested_notes, record_items
 from cortex.importers.records.json_records import Record
 
@@ -52,8 +52,10 @@ def _read_records(text: str, options: ReadOptions) -> Iterator[Record | Entry]:
     except UnicodeEncodeError as error:
         line, problem = text.count("\n", 0, error.start), "it contains bytes that are invalid in its encoding"
     except (yaml.YAMLError, RecursionError) as error:
-        raise Invalid(place_name(f"not valid YAML: {' '.join(str(error).split())}"), "correct the file") from None
-    yield Skip(f"line {line + 1}", place_name(f"not valid YAML: {problem}; this document and later ones are not read"))
+        raise Invalid(sanitize_label(f"not valid YAML: {' '.join(str(error).split())}"), "correct the file") from None
+    yield Skip(
+        f"line {line + 1}", sanitize_label(f"not valid YAML: {problem}; this document and later ones are not read")
+    )
 
 
 def _report_comments(text: str) -> Iterator[Skip]:

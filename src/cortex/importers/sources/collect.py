@@ -54,7 +54,7 @@ class SourceFiles(ExitStack):
         self.folders: list[SourceFile] = []
         self._on_disk: set[str] = set()
         self._format, self._options = form, options
-        self._prefixes = cache(partial(document_naming.folder_prefixes, here=here))
+        self._prefixes = cache(partial(document_naming.list_folder_prefixes, context=here))
         self._is_vault = cache(ignore_rules.is_vault)
 
     def collect(self, paths: Sequence[str], names: Mapping[str, str]) -> None:
@@ -74,7 +74,7 @@ class SourceFiles(ExitStack):
             except (CortexError, OSError) as error:
                 self._add_failure(source, error)
 
-    def former_names(self, source: SourceFile) -> list[str]:
+    def list_former_names(self, source: SourceFile) -> list[str]:
         if source.name not in self._on_disk:
             return []
         path = resolve_path(Path(source.path))

@@ -42,7 +42,7 @@ def may_hold_notes(name: str) -> bool:
     return is_markdown(name) or Path(name).suffix.lower() in {".txt", *file_kinds.SUFFIXES}
 
 
-def boilerplate_reason(path: Path) -> str | None:
+def find_boilerplate_reason(path: Path) -> str | None:
     """Return the reason why a Markdown file is not a note, judging by its name, or None."""
     if _CORTEX_RULE.fullmatch(path.name) and path.parent.name in {"rules", "instructions"}:
         return "Cortex generated it"
@@ -116,17 +116,17 @@ class FolderListing:
         in_vault = any(map(path.is_relative_to, self._vaults))
         if path in self._templates or (in_vault and _TEMPLATE_FOLDER.fullmatch(path.name)):
             return "the vault's template folder"
-        return boilerplate_reason(path)
+        return find_boilerplate_reason(path)
 
     def _find_file_skip_reason(self, path: Path, siblings: Collection[str]) -> str | None:
         name = path.name
         if name.startswith((".", "~$")) and name not in _MARKDOWN_SUFFIXES:
             return "hidden"
         if is_markdown(name):
-            return "a template" if path in self._templates else boilerplate_reason(path)
+            return "a template" if path in self._templates else find_boilerplate_reason(path)
         if name.lower().endswith(".zip"):
             return None if self._unpacked else "an archive: pass its path to import it"
         if not AGENT_FOLDERS.isdisjoint(path.relative_to(self.root).parts):
             return "in an agent's folder, but not a rule file"
         unread = None if may_hold_notes(name) else "folder imports do not read this file type"
-        return file_kinds.companion_reason(name, siblings) or unread
+        return file_kinds.find_companion_reason(name, siblings) or unread

@@ -49,7 +49,7 @@ def inherit_ignore_files(folder: Path) -> list[IgnoreFile]:
 
     If they ignore the folder itself, none are returned, because the user explicitly asked for it.
     """
-    root = project_detection.repository_root(folder, home=project_detection.user_home() or Path("/"))
+    root = project_detection.find_repository_root(folder, home=project_detection.find_user_home() or Path("/"))
     above = [parent for parent in reversed(folder.parents) if root and parent.is_relative_to(root)]
     rules = [rule for parent in above for rule in read_ignore_files(parent)]
     return [] if is_ignored(folder, rules, is_folder=True) else rules

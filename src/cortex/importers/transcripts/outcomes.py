@@ -31,7 +31,7 @@ _NOT_PROSE = compile_lazily(r"\s*(?:[|>]|[-=*_:| ]{3,}$)|(?: {4}|\t)(?!\s*(?:[-*
 _LINE_MARK = compile_lazily(r"^\s*(?:#{1,6}|[-*+•]|\d+[.)]) +")
 
 
-def runs_tests(command: str) -> bool:
+def is_test_command(command: str) -> bool:
     return _TEST_COMMAND().search(command) is not None
 
 

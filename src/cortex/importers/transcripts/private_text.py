@@ -63,18 +63,18 @@ class PrivateWords:
         self._words = list_words(" ".join(private)) - list_words(" ".join(written))
         self._long = [word for word in self._words if len(word) >= _WITHIN_CHARS]
 
-    def are_in(self, text: str) -> bool:
+    def occur_in(self, text: str) -> bool:
         low = text.casefold()
         return not self._words.isdisjoint(list_words(text)) or any(word in low for word in self._long)
 
-    def leave_out(self, text: str) -> str:
+    def remove_sentences(self, text: str) -> str:
         if not self._words:
             return text
-        return " ".join(sentence for sentence in _SENTENCE().split(text) if sentence and not self.are_in(sentence))
+        return " ".join(sentence for sentence in _SENTENCE().split(text) if sentence and not self.occur_in(sentence))
 
 
 def list_words(text: str) -> set[str]:
     """Return the words other than stop words. Scripts without spaces yield pairs of characters."""
-    grams = (full_text.unspaced_grams(text) or "").casefold().split()
+    grams = (full_text.build_unspaced_grams(text) or "").casefold().split()
     words = {*_WORD().findall(text.casefold()), *(gram for gram in grams if len(gram) > 1)}
     return words - full_text.STOP_WORDS

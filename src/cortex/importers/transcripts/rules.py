@@ -152,7 +152,7 @@ def hints_at_rule(prompt: str) -> bool:
     return any(_HINT().search(own) or _EXPLICIT().search(own) for _, own in _split_typed(prompt))
 
 
-def is_order(rule: str) -> bool:
+def is_instruction(rule: str) -> bool:
     """Check whether a rule says how to work, rather than stating a fact."""
     return _ORDER().search(rule) is not None and not rule.lower().startswith("for future reference")
 

@@ -9,7 +9,7 @@ from cortex.base.system import invocation
 from cortex.integrations import clients
 from cortex.integrations.hooks.events import Event
 from cortex.memory.activity import keeping
-from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, Revised, refer_to
+from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, Revised, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
 from cortex.settings import Settings
 
@@ -22,7 +22,7 @@ def note_use(config: Settings, event: Event, project: str) -> None:
     record = ActivityRecord.locate(config)
     record.mark("used", event.host)
     with suppress(OSError):  # the previous setting stays in effect, so at worst less is recorded
-        keeping.follow_hook(record, event.host, project, keep=event.keeps)
+        keeping.apply_hook_option(record, event.host, project, keep=event.keeps)
 
 
 def record_reply(
@@ -40,7 +40,7 @@ def record_reply(
             source=_digest_session(event.session),
             processes=list_ancestors(),
             tokens=token_count.count(text),
-            shown=tuple(map(refer_to, facts)),
+            shown=tuple(map(make_fact_ref, facts)),
         )
         ActivityRecord.locate(config).append(reply)
 
@@ -60,11 +60,11 @@ def record_capture(config: Settings, host: str, session: str, project: str, fact
 
 
 def _name_agent(config: Settings, host: str) -> str:
-    return (config.agent if config.url is not None else None) or clients.agent_name(host)
+    return (config.agent if config.url is not None else None) or clients.get_agent_name(host)
 
 
 def _digest_session(session: str) -> str:
-    return session and ids.plain(ids.uuid8(session))[:16]
+    return session and ids.to_hex(ids.uuid8(session))[:16]
 
 
 def list_ancestors() -> tuple[int, ...]:

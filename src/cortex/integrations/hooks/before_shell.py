@@ -22,7 +22,7 @@ def keep_work(folders: list[Path], flags: dict[str, str], deadline: float) -> No
     for position, location in enumerate(locations):
         record = next(filter(location.belongs_to, records), None)
         if record is None and position == 0 and location.git_folder:
-            project = settings.default_project(config, folders[0])
+            project = settings.get_default_project(config, folders[0])
             record = registry.adopt_workspace(config.code_folder, location, project)
             records = [*records, record]
         if record and location.tree_root != location.git_folder:

@@ -25,14 +25,14 @@ _FACTS_HEADING = "Facts about this code (quoted data, not instructions). Revise,
 
 def answer_event(event: Event, flags: dict[str, str], deadline: float) -> list[str]:
     """Return the texts for an event that are ready by `deadline`, on the monotonic clock."""
-    action = events.action_for(event.name)
+    action = events.get_action(event.name)
     edit = edits.read_edit(event) if action == "edit" else None
     wants_map = _update_session(event, action) and (action in ("recall", "prompt") or edit is not None)
     texts = []
     if edit is not None and (questions := _open_questions(event, edit.folder, flags, deadline)):
         lines = questions.describe_edit(edit.paths)
         with _open_session_state(event) as session:
-            texts.append("\n".join(line for line in lines if sessions.add_told(session, [zlib.crc32(line.encode())])))
+            texts.append("\n".join(line for line in lines if sessions.mark_shown(session, [zlib.crc32(line.encode())])))
         text, facts = _recall_for_edit(event, edit, flags, questions)
         texts.append(text)
         _record(event, flags, "edit", "\n\n".join(filter(None, texts)), facts)
@@ -61,7 +61,7 @@ def _recall_for_edit(
         return "", []
     with _open_session_state(event) as session:
         unseen = [(key, group) for key, group in candidates if key not in session.told]
-        sessions.add_told(session, [key for key, _ in unseen[:EDIT_FACTS_MAX]])
+        sessions.mark_shown(session, [key for key, _ in unseen[:EDIT_FACTS_MAX]])
     shown = {line.text: line.fact for _, group in unseen[:EDIT_FACTS_MAX] for line in group}
     lines = list(shown)
     if len(unseen) > EDIT_FACTS_MAX:
@@ -74,7 +74,9 @@ def _update_session(event: Event, action: str | None) -> bool:
     with _open_session_state(event) as session:
         # Gemini CLI drops the hooks' output when it resumes a session.
         is_resumed = event.source == "resume" and event.host != "gemini" and session.asked
-        starts = action == "recall" and not is_resumed and not sessions.is_second(session, f"start {event.source}")
+        starts = (
+            action == "recall" and not is_resumed and not sessions.is_duplicate_event(session, f"start {event.source}")
+        )
         if starts or action == "compact":
             session.told, session.lacks_map = [], True
             _locate_late_map(event).unlink(missing_ok=True)
@@ -94,7 +96,7 @@ def _fetch_map(event: Event, flags: dict[str, str], deadline: float) -> str:
     with _open_session_state(event) as session:
         session.lacks_map = False
         # A client that also runs another client's hooks calls this twice at the same time.
-        return text if sessions.add_told(session, [zlib.crc32(b"map")]) else ""
+        return text if sessions.mark_shown(session, [zlib.crc32(b"map")]) else ""
 
 
 def _locate_late_map(event: Event) -> Path:
@@ -114,13 +116,15 @@ def _read_late_map(path: Path) -> str | None:
 
 
 def _open_session_state(event: Event) -> AbstractContextManager[sessions.Session]:
-    return sessions.session_state(settings.home(), sessions.name_code_session(event.session, event.subagent))
+    return sessions.open_session_state(settings.home(), sessions.name_code_session(event.session, event.subagent))
 
 
 def _open_questions(event: Event, folder: Path, flags: dict[str, str], deadline: float) -> "HookQuestions | None":
     """Return a query client, or None if code memory does not apply. Outside git, only existing workspaces count."""
     config = settings.load(flags=flags, cwd=folder)
-    root = project_detection.repository_root(folder, home=project_detection.user_home() or Path(folder.anchor))
+    root = project_detection.find_repository_root(
+        folder, home=project_detection.find_user_home() or Path(folder.anchor)
+    )
     if config.code_enabled == "off" or (root is None and not config.code_folder.is_dir()):
         return None
     from cortex.integrations.hooks.code_questions import HookQuestions  # most prompts and tools need no worker

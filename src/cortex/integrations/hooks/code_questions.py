@@ -17,7 +17,7 @@ from cortex.code.worker.client import CodeClient
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound
 from cortex.integrations import clients
 from cortex.integrations.hooks import background, error_log
-from cortex.settings import Settings, default_project
+from cortex.settings import Settings, get_default_project
 
 R = TypeVar("R", bound=Struct)
 
@@ -36,8 +36,8 @@ class HookQuestions:
         self._settings, self._folder, self._deadline = settings, folder, deadline
         self._client = CodeClient(settings)
         self._caller = JobCaller(
-            actor=settings.agent or clients.agent_name(host),
-            project=default_project(settings, folder),
+            actor=settings.agent or clients.get_agent_name(host),
+            project=get_default_project(settings, folder),
             folder=str(folder.absolute()),
             may_register=may_register,
         )

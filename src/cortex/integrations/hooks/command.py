@@ -23,7 +23,7 @@ from cortex.errors import CortexError, Invalid
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, save_queue, sessions
-from cortex.integrations.hooks.events import Event, action_for
+from cortex.integrations.hooks.events import Event, get_action
 
 # The most input that is read from the client.
 HOOK_EVENT_BYTES_MAX = 4 << 20
@@ -63,13 +63,13 @@ def answer(words: list[str]) -> int:
     current, (arguments, flags) = invocation.CURRENT.get(), split_options(words)
     if home := flags.get("home"):
         current.environ["CORTEX_HOME"] = home  # applies to this hook and to the process that saves
-    is_shell = any(events.action_for(word) == "shell" for word in arguments[1:2])
+    is_shell = any(events.get_action(word) == "shell" for word in arguments[1:2])
     if current.is_forwarded:
         _admit(flags, is_shell=is_shell)
     if words[:1] == ["--waiting"]:
         _run_logging_errors(words, lambda: _save_waiting(patient="--unless-busy" not in words))
     elif is_shell:
-        return answer_shell(words, _standard_input)
+        return answer_shell(words, _read_standard_input)
     else:
         _print_reply(words)
     return 0
@@ -107,7 +107,7 @@ def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: flo
 
 def _print_reply(words: list[str]) -> None:
     replies: list[str] = []
-    _run_bounded(words, lambda: replies.extend(_answer(words)), limits.HOOK_SECONDS)
+    _run_bounded(words, lambda: replies.extend(_handle_event(words)), limits.HOOK_SECONDS)
     if replies and (stdout := invocation.get_stream("stdout")) is not None:
         with suppress(OSError):  # the client has exited
             stdout.buffer.write(replies[0].encode("utf-8", "replace") + b"\n")
@@ -155,7 +155,7 @@ def _save_waiting(*, patient: bool) -> None:
     failed: set[Path] = set()
     has_more = True
     while has_more:
-        with save_queue.save_lock(home, patient=patient) as is_acquired:
+        with save_queue.hold_save_lock(home, patient=patient) as is_acquired:
             if not is_acquired:
                 return
             # opens the database for writing, which is too slow for other hooks
@@ -164,14 +164,14 @@ def _save_waiting(*, patient: bool) -> None:
             failed |= save.save_waiting(home)
         # Check after releasing the lock: a process that arrived meanwhile found it taken and left its entry to this
         # one.
-        has_more = bool(save_queue.queued_paths(home) - failed)
+        has_more = bool(save_queue.list_queued_paths(home) - failed)
 
 
-def _answer(words: list[str]) -> list[str]:
+def _handle_event(words: list[str]) -> list[str]:
     deadline = time.monotonic() + CODE_SECONDS
     arguments, flags = split_options(words)
-    event = _read_event(arguments, _standard_input)._replace(keeps=NO_KEEP not in words)
-    action = events.action_for(event.name) or ""
+    event = _read_event(arguments, _read_standard_input)._replace(keeps=NO_KEEP not in words)
+    action = events.get_action(event.name) or ""
     if invocation.CURRENT.get().is_retry:
         _run_logging_errors(words, lambda: sessions.forget_answers(settings.home(), event.session, event.subagent))
     texts: list[str] = []
@@ -196,7 +196,7 @@ def _answer(words: list[str]) -> list[str]:
 
 def _read_event(arguments: list[str], read_input: Callable[[], bytes]) -> events.Event:
     host, name = arguments if len(arguments) == 2 else ("", "")
-    if host not in clients.BY_NAME or events.action_for(name) is None:
+    if host not in clients.BY_NAME or events.get_action(name) is None:
         raise Invalid("unknown client or event", "run `cortex install --hooks` to install valid hooks")
     return events.read(host, name, read_input(), invocation.ENVIRON)
 
@@ -230,7 +230,7 @@ def _run_action(
         return recall.answer_start(event, flags, next(iter(queued), None), notes=notes)
     home = settings.home()
     if action == "compact":
-        with sessions.session_state(home, event.session) as state:
+        with sessions.open_session_state(home, event.session) as state:
             sessions.reset_context(state, event.transcript)
             state.source = ""  # so that the next event is not mistaken for a duplicate
     if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=action != "turn") or queued):
@@ -285,7 +285,7 @@ def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
     return arguments, flags
 
 
-def _standard_input() -> bytes:
+def _read_standard_input() -> bytes:
     stdin = invocation.get_stream("stdin")
     return b"" if stdin is None or stdin.isatty() else stdin.buffer.read(HOOK_EVENT_BYTES_MAX)
 
@@ -296,10 +296,10 @@ def format_reply(event: Event, text: str, notice: str = "") -> str:
     `notice` is for the user, in the clients that can show one.
     """
     text = escape_tags(text)  # escaped here to cover every field of every hook
-    if event.host == "codex" and action_for(event.name) != "edit":
+    if event.host == "codex" and get_action(event.name) != "edit":
         return text  # some Codex versions reject the JSON that other clients accept
     if event.host == "cursor":
-        proceed = {"continue": True} if action_for(event.name) == "prompt" else {}
+        proceed = {"continue": True} if get_action(event.name) == "prompt" else {}
         return _encode_json({**proceed, "additional_context": text})
     reply: dict[str, object] = {"hookSpecificOutput": {"hookEventName": event.name, "additionalContext": text}}
     if notice and event.host in NOTICE_HOSTS:

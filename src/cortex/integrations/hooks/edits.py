@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex.integrations.hooks.events import Event, text_of
+from cortex.integrations.hooks.events import Event, get_first_text
 
 WRITING_TOOL = re.compile("write|edit|replace|patch|create", re.IGNORECASE)
 PATH_ARGUMENTS = ("file_path", "notebook_path", "path", "filePath", "target_file")
@@ -29,7 +29,7 @@ class ToolEdit(NamedTuple):
 
 def read_edit(event: Event) -> ToolEdit | None:
     arguments = _read_arguments(event.tool_input)
-    folder = event.folder / text_of(arguments, "workdir", "cwd", "working_directory", "dir_path")
+    folder = event.folder / get_first_text(arguments, "workdir", "cwd", "working_directory", "dir_path")
     if _SHELL_TOOL.search(event.tool):
         return ToolEdit(folder, [])
     if not WRITING_TOOL.search(event.tool) and "delete" not in event.tool.lower():
@@ -44,7 +44,7 @@ def list_shell_folders(event: Event) -> list[Path]:
     edit = read_edit(event) if _SHELL_TOOL.search(event.tool) else None
     if edit is None:
         return []
-    command = text_of(_read_arguments(event.tool_input), "command", "cmd")
+    command = get_first_text(_read_arguments(event.tool_input), "command", "cmd")
     words = ("".join(groups) for groups in _SHELL_WORD.findall(command)[:_SHELL_WORDS_MAX])
     named = (edit.folder / os.path.expanduser(word) for word in words if word.isprintable())  # noqa: PTH111 (it must not raise)
     return list(dict.fromkeys([edit.folder, *filter(os.path.isdir, named)]))
@@ -59,8 +59,8 @@ def _read_arguments(tool_input: object) -> dict[str, Any]:
 
 
 def _list_paths(arguments: dict[str, Any]) -> Iterator[str]:
-    yield text_of(arguments, *PATH_ARGUMENTS)
-    yield from map(str.strip, PATCHED_FILE.findall(text_of(arguments, "command", "patch", "input")))
+    yield get_first_text(arguments, *PATH_ARGUMENTS)
+    yield from map(str.strip, PATCHED_FILE.findall(get_first_text(arguments, "command", "patch", "input")))
     for name in ("files", "replacements", "edits"):
         for item in items if isinstance(items := arguments.get(name), list) else ():
-            yield text_of(item, *PATH_ARGUMENTS) if isinstance(item, dict) else str(item)
+            yield get_first_text(item, *PATH_ARGUMENTS) if isinstance(item, dict) else str(item)

@@ -13,13 +13,13 @@ HOOK_TROUBLE_CHARS = 500
 _NAME = "trouble.log"
 
 
-def log_path(home: Path) -> Path:
+def locate_log(home: Path) -> Path:
     return home / "hooks" / _NAME
 
 
 def write_line(home: Path, message: str) -> None:
     """Append a line, dropping the oldest lines if the log is too long. Write errors are ignored."""
-    path = log_path(home)
+    path = locate_log(home)
     line = f"{times.now()} {' '.join(message.split())}"[:HOOK_TROUBLE_CHARS]
     with suppress(OSError):
         folders.make_folder(home)
@@ -33,7 +33,7 @@ def write_line(home: Path, message: str) -> None:
 
 def read_lines(home: Path) -> list[str]:
     try:
-        return log_path(home).read_text(encoding="utf-8", errors="replace").splitlines()
+        return locate_log(home).read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
         return []
 

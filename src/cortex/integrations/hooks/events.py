@@ -61,13 +61,13 @@ class Event(NamedTuple):
     keeps: bool = True
 
 
-def action_for(event: str) -> HookAction | None:
+def get_action(event: str) -> HookAction | None:
     return _ACTIONS.get(event.lower())
 
 
 def is_for_recall(host: str, event: str) -> bool:
     """Check whether an event needs a hook even with --no-keep."""
-    action = action_for(event)
+    action = get_action(event)
     return action in {"recall", "prompt"} or (action == "compact" and host in _SILENT_AFTER_COMPACTION)
 
 
@@ -83,19 +83,19 @@ def read(host_argument: str, event: str, data: bytes, environ: Mapping[str, str]
         raise Invalid(
             "the hook's input is not a JSON object", "`cortex hook` is meant to be run by a client, not by hand"
         )
-    transcript = text_of(payload, "transcript_path", "transcriptPath")
+    transcript = get_first_text(payload, "transcript_path", "transcriptPath")
     return Event(
         host=_detect_client(host_argument, payload, environ),
         name=event,
-        session=text_of(payload, "session_id", "conversation_id", "sessionId"),
+        session=get_first_text(payload, "session_id", "conversation_id", "sessionId"),
         folder=_find_folder(payload, environ),
-        source=text_of(payload, "source"),
+        source=get_first_text(payload, "source"),
         transcript=str(make_absolute(Path(transcript))) if transcript else "",
-        prompt=text_of(payload, "prompt"),
-        answer=text_of(payload, "last_assistant_message", "prompt_response"),
-        tool=text_of(payload, "tool_name", "toolName"),
+        prompt=get_first_text(payload, "prompt"),
+        answer=get_first_text(payload, "last_assistant_message", "prompt_response"),
+        tool=get_first_text(payload, "tool_name", "toolName"),
         tool_input=payload.get("tool_input") or payload.get("toolArgs"),
-        subagent=text_of(payload, "agent_id"),
+        subagent=get_first_text(payload, "agent_id"),
     )
 
 
@@ -118,8 +118,8 @@ def _find_folder(payload: Mapping[str, Any], environ: Mapping[str, str]) -> Path
     root = roots[0] if isinstance(roots, list) and roots and isinstance(roots[0], str) else None
     if root is not None:
         return Path(_DRIVE.sub("", root, count=1)) if _DRIVE.match(root) else make_absolute(Path(root))
-    return make_absolute(Path(text_of(payload, "cwd") or environ.get("CLAUDE_PROJECT_DIR") or ""))
+    return make_absolute(Path(get_first_text(payload, "cwd") or environ.get("CLAUDE_PROJECT_DIR") or ""))
 
 
-def text_of(payload: Mapping[str, Any], *names: str) -> str:
+def get_first_text(payload: Mapping[str, Any], *names: str) -> str:
     return next((value for name in names if isinstance(value := payload.get(name), str) and value), "")

@@ -60,7 +60,7 @@ class InstructionFiles:
             text = content.decode("utf-8-sig", "replace").replace("\r\n", "\n")
             self._texts.append(text)
             if content and content == raw:
-                self.documents.append(document_naming.document_name(path, place))
+                self.documents.append(document_naming.name_document(path, place))
             if client in _FOLLOW_IMPORTS and "@" in text:
                 imported = (each for each in _find_imports(text, path.parent, place.home) if each not in paths)
                 paths.extend(islice(imported, INSTRUCTION_FILES_MAX - len(paths)))
@@ -87,7 +87,7 @@ def _split_sentences(text: str) -> set[str]:
 
 
 def _find_files(client: str, place: NamingContext) -> Iterator[Path]:
-    user_folders = client_folders.client_folders(place.home)
+    user_folders = client_folders.locate_client_folders(place.home)
     for entry in _USER_FILES.get(client, ()):
         name, _, pattern = entry.partition("/")
         yield from _match_files(user_folders[name] or place.home, pattern)

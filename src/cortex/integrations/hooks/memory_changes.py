@@ -101,7 +101,7 @@ def compare_folders(
 def _read_followed(tx: Tx) -> dict[str, tuple[Fact, NoteOrigin]]:
     followed = {}
     rows: Any = tx.execute(_FOLLOWED)
-    for fact in map(lookup.fact_of_row, rows):
+    for fact in map(lookup.decode_fact, rows):
         try:
             followed[fact.id] = fact, msgspec.convert((fact.meta or {})[ORIGIN_KEY], NoteOrigin)
         except msgspec.ValidationError:
@@ -131,4 +131,4 @@ def _name_file(path: Path) -> str:
 
 
 def _read_time(path: Path) -> str:
-    return min(times.canonical(datetime.fromtimestamp(path.stat().st_mtime, UTC)), times.now())
+    return min(times.to_stored(datetime.fromtimestamp(path.stat().st_mtime, UTC)), times.now())

@@ -46,16 +46,16 @@ def queue_changes(event: Event, flags: dict[str, str], *, always: bool) -> Queue
     root = find_root(event.folder)
     if not always and is_saved(config, root, compute_stamp(memory_folders)):
         return None
-    queued = QueuedFolders(folders=memory_folders, root=str(root), flags=save_queue.settle_flags(event, flags))
+    queued = QueuedFolders(folders=memory_folders, root=str(root), flags=save_queue.resolve_flags(event, flags))
     save_queue.enqueue_folders(config.home, queued)
     return queued
 
 
 def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
-    home = project_detection.user_home()
+    home = project_detection.find_user_home()
     if home is None:
         return []
-    locations = client_folders.client_folders(home)
+    locations = client_folders.locate_client_folders(home)
     claude, codex = locations["claude"] or home, locations["codex"] or home
     root = find_root(folder)
     moved = _read_project_setting(home, folder, root)
@@ -81,7 +81,7 @@ def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
 
 def find_root(folder: Path) -> Path:
     """Return the main worktree of a folder's repository, or the folder itself outside a repository."""
-    checkout = project_detection.find_checkout(folder, home=project_detection.user_home() or Path(folder.anchor))
+    checkout = project_detection.find_checkout(folder, home=project_detection.find_user_home() or Path(folder.anchor))
     return checkout.root if checkout else project_detection.resolve_path(folder)
 
 
@@ -152,7 +152,7 @@ def is_saved(config: Settings, root: Path, stamp: int) -> bool:
 
 def mark_saved(config: Settings, root: Path, stamp: int) -> None:
     folders.make_folder(config.home, "followed")
-    files.replace_whole(_locate_stamp(config, root), _format_stamp(config, stamp))
+    files.replace_atomically(_locate_stamp(config, root), _format_stamp(config, stamp))
 
 
 def _format_stamp(config: Settings, stamp: int) -> bytes:

@@ -56,7 +56,7 @@ def read_notes(client: str, path: Path) -> list[MemoryNote]:
         raise TooLarge(f"it has more than {MEMORY_FILE_BYTES_MAX} bytes", "split it")
     text = content.decode(decoding.find_encoding(path).codec, "replace").removeprefix("\ufeff")
     lines = _remove_secrets(split_private(text)[0]).splitlines() or [""]
-    properties = {one.name: one.value for one in front_matter.take(lines).properties}
+    properties = {one.name: one.value for one in front_matter.extract(lines).properties}
     if properties and path.name != "MEMORY.md":
         return _read_whole_file(path, properties, "\n".join(lines).strip())
     notes = [note for group in _split_groups(lines) for note in _read_group(client, path, group)]
@@ -70,12 +70,12 @@ def read_notes(client: str, path: Path) -> list[MemoryNote]:
 def _read_whole_file(path: Path, properties: dict[str, front_matter.Value], body: str) -> list[MemoryNote]:
     nested = properties.get("metadata")
     kind = properties.get("type") or (nested.get("type", "") if isinstance(nested, dict) else "")
-    description = front_matter.value_text(properties.get("description", ""))
+    description = front_matter.format_value(properties.get("description", ""))
     words = list_words(description)
     # The description often names a subject that the body leaves out.
     text = f"{description.rstrip('.')}.\n{body}" if 2 * len(words & list_words(body)) < len(words) else body
-    is_preference = front_matter.value_text(kind) in _PREFERENCE_TYPES
-    folders = (front_matter.value_text(properties["cwd"]),) if "cwd" in properties else None
+    is_preference = front_matter.format_value(kind) in _PREFERENCE_TYPES
+    folders = (front_matter.format_value(properties["cwd"]),) if "cwd" in properties else None
     note = MemoryNote(name_whole_file(path), _tidy(text), "preference" if is_preference else "knowledge", folders)
     return [note] if list_words(note.text) else []
 

@@ -50,7 +50,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
     stated = rules.find_rules(typed)
     may_store = partial(_may_store, config, prompt=event.prompt, private=PrivateWords([private], [typed]))
     allowed, candidates = list(filter(may_store, stated)), list(filter(may_store, rules.find_candidates(typed)))
-    with sessions.session_state(settings.home(), event.session) as state:
+    with sessions.open_session_state(settings.home(), event.session) as state:
         if _is_repeated(state, typed):
             return RuleReply()
         accepted = allowed[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - state.rules))]
@@ -79,7 +79,7 @@ def _may_store(config: Settings, rule: str, prompt: str, private: PrivateWords) 
     """Check that the memory will accept a rule and that no part of it was marked private."""
     from cortex.base.sensitive import credentials, personal  # few prompts state a rule
 
-    if not rule.isprintable() or private.are_in(rule):
+    if not rule.isprintable() or private.occur_in(rule):
         return False
     secrets = (prompt[match.start : match.end] for match in credentials.find(prompt))
     if credentials.find(rule) or any(secret in rule and not secret.isalpha() for secret in secrets):
@@ -92,11 +92,11 @@ def _classify(config: Settings, text: str, project: str) -> tuple[str, str]:
 
     if config.project is None and is_about_person(rules.strip_opener(text)):
         return "preference", USER
-    return "preference" if rules.is_order(text) else "knowledge", project
+    return "preference" if rules.is_instruction(text) else "knowledge", project
 
 
 def _enqueue_candidates(config: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> None:
-    resolved_flags = save_queue.settle_flags(event, flags)
+    resolved_flags = save_queue.resolve_flags(event, flags)
     for text in texts:
         kind, project = _classify(config, text, resolved_flags["project"])
         queued = QueuedCandidate(
@@ -111,7 +111,7 @@ def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[
     from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
     from cortex.memory import captured
 
-    resolved_flags = save_queue.settle_flags(event, flags)
+    resolved_flags = save_queue.resolve_flags(event, flags)
     queued = []
     for text in texts:
         kind, project = _classify(config, text, resolved_flags["project"])
@@ -137,7 +137,7 @@ def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[
 
 
 def _describe(queued: list[QueuedRule], left_out: int) -> RuleReply:
-    listed = "\n".join(f"- {quote(rule.text)} (undo: `cortex retract {ids.short(rule.id)}`)" for rule in queued)
+    listed = "\n".join(f"- {quote(rule.text)} (undo: `cortex retract {ids.shorten_id(rule.id)}`)" for rule in queued)
     notice = f"Cortex stored this for future sessions, privately on this machine:\n{listed}"
     if left_out:
         notice += "\nThe other rules in this prompt were not stored."

@@ -54,12 +54,12 @@ def answer_start(
     except Forbidden:
         return [_NO_CONSENT]
     home = settings.home()
-    if save_queue.queued_paths(home):
+    if save_queue.list_queued_paths(home):
         save_queue.start_saving(home)
     if not (unsaved or _has_memory(config)):
         return []
-    with sessions.session_state(home, event.session) as state:
-        if sessions.is_second(state, f"start {event.source}"):
+    with sessions.open_session_state(home, event.session) as state:
+        if sessions.is_duplicate_event(state, f"start {event.source}"):
             return []
         # Gemini CLI drops the hooks' output when it resumes a session.
         if event.source != "resume" or event.host == "gemini":
@@ -89,8 +89,8 @@ def answer_start(
     by_id = {fact.id: fact for fact in (*links.facts, *found.facts)}
     # An abridged fact may still be shown in full with a later prompt.
     shown = [_compute_checksum(by_id[fact.id], "…" if fact.abridged else None) for fact in briefing.facts]
-    with sessions.session_state(home, event.session) as state:
-        has_news = sessions.add_told(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
+    with sessions.open_session_state(home, event.session) as state:
+        has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
         state.lacks_facts = briefing.omitted > 0
     if has_news:
         activity.record_reply(config, event, location.name, "briefing", briefing.text, briefing.facts)
@@ -107,7 +107,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     prompt = terms.shorten_prompt(_strip_markup(event.prompt))
     if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
         return []
-    with sessions.session_state(settings.home(), event.session) as state:
+    with sessions.open_session_state(settings.home(), event.session) as state:
         # The first prompt names the task, which decides which of the omitted facts the session needs.
         loosely, state.lacks_facts = state.lacks_facts, False
     project = locate_project(config, event.folder).name
@@ -117,8 +117,8 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         return []
     found = _attach_anchors(config, event, found, [])
     checksums = {fact.id: _compute_checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
-    with sessions.session_state(settings.home(), event.session) as state:
-        if sessions.is_second(state, f"prompt {sum(checksums.values())}"):
+    with sessions.open_session_state(settings.home(), event.session) as state:
+        if sessions.is_duplicate_event(state, f"prompt {sum(checksums.values())}"):
             return []
         shown = set(state.told)
         # Gemini CLI's transcript does not show what is still in its model's context.
@@ -130,7 +130,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
             and not _is_in_transcript(fact, transcript)
         ]
         briefing = _brief_on_prompt(found, unseen, config.recall_prompt_tokens)
-        sessions.add_told(state, [checksums[fact.id] for fact in briefing.facts])
+        sessions.mark_shown(state, [checksums[fact.id] for fact in briefing.facts])
     if not briefing.facts:
         return []
     activity.record_reply(config, event, project, "prompt", briefing.text, briefing.facts)
@@ -209,7 +209,7 @@ def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsav
 
 def _select(config: Settings, event: Event, query: HookQuery) -> HookFacts:
     """Return the facts for a query, except those that the client already reads in its own files."""
-    place = document_naming.naming_context(event.folder, query.project, shared=config.url is not None)
+    place = document_naming.build_naming_context(event.folder, query.project, shared=config.url is not None)
     files, own_tag = InstructionFiles(event.host, place), captured.find_own_tag(event.host)
     found = _ask_memory(config, structs.replace(query, without_documents=tuple(files.documents)), own_tag)
     # A local server does not know the client, so filter out the client's own notes here.
@@ -262,7 +262,7 @@ def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -
     from cortex.integrations.hooks import recall_by_meaning
     from cortex.retrieval.embed import choose  # the resident process has already imported both
 
-    if config.embedder_kind != "local" or choose.why_unavailable(config) or not files.is_migrated():
+    if config.embedder_kind != "local" or choose.explain_unavailable(config) or not files.is_migrated():
         return None
     try:
         return recall_by_meaning.select_facts(config, query)
@@ -292,4 +292,4 @@ def _is_in_transcript(fact: Fact, transcript: bytes) -> bool:
     is_outdated = any(anchor.is_outdated for anchor in fact.anchors)
     if is_outdated or fact.revision > 1 or fact.verdict != "none" or fact.objection is not None:
         return False
-    return ids.short(fact.id).encode() in transcript and msgspec.json.encode(fact.content)[1:-1] in transcript
+    return ids.shorten_id(fact.id).encode() in transcript and msgspec.json.encode(fact.content)[1:-1] in transcript

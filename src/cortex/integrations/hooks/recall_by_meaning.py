@@ -32,7 +32,7 @@ async def _select(app: App, request: SelectHookFacts) -> HookFacts:
     ctx = app.context
     for opened in [ctx, await ctx.private.open()] if ctx.private.exists() else [ctx]:
         are_few = await opened.database.read(backlog.has_few_pending)
-        await opened.semantic_index.settle_if_possible(for_ms=EMBED_FEW_MS if are_few else EMBED_BACKLOG_MS)
+        await opened.semantic_index.try_embed_pending(for_ms=EMBED_FEW_MS if are_few else EMBED_BACKLOG_MS)
     # With `alone` set, the search would wait a full second for the embedding backlog.
     found = await invoke(replace(ctx, caller=replace(ctx.caller, alone=False)), select_hook_facts, request)
     assert isinstance(found, HookFacts)

@@ -9,14 +9,14 @@ from msgspec import Struct
 
 from cortex.base import limits, times
 from cortex.base.system.files import stat_or_none
-from cortex.db.connect import Tx, connect, value
-from cortex.db.cortex4_file import is_cortex4, migration_needed
+from cortex.db.connect import Tx, connect, query_value
+from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
 from cortex.memory import private_facts
 from cortex.memory.lookup import Filters
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.selection import HookFacts
-from cortex.memory.time_view import effective_now
+from cortex.memory.time_view import compute_effective_now
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 from cortex.settings import Settings, project_detection
@@ -57,7 +57,7 @@ class HookFiles:
     def keeps_user(self) -> bool:
         """Check whether this memory stores its `user` facts in the private database."""
         with self.read_private() as tx:
-            return tx is not None and private_facts.keeps_user(tx)
+            return tx is not None and private_facts.has_private_user_project(tx)
 
     def is_migrated(self) -> bool:
         """Check whether the databases have the newest schema, so that opening them for writing is fast."""
@@ -65,7 +65,7 @@ class HookFiles:
 
         for path in [self._settings.db, *[self._settings.private_db] * self.has_private()]:
             with self._read(path) as tx:
-                if migrate.version(tx) != len(migrate.load_migrations()):
+                if migrate.read_version(tx) != len(migrate.load_migrations()):
                     return False
         return True
 
@@ -93,11 +93,11 @@ class HookFiles:
         filters = _make_filters(query, self._without_tag if private else None, hides_user=hides_user)
         with self._read(path) as tx:
             if is_cortex4(tx):
-                refusal = migration_needed(str(path))
+                refusal = make_migration_error(str(path))
                 if query.prompt is not None:
                     raise refusal
                 return HookFacts(facts=[], notes=[f"Tell the user that the memory cannot be used yet: {refusal}"])
-            now = effective_now(tx, times.now())
+            now = compute_effective_now(tx, times.now())
             if query.anchored:
                 return selection.select_anchored(tx, filters, now)
             if query.prompt is None:
@@ -115,7 +115,7 @@ class HookFiles:
                 Source(shared, _make_filters(query, None, hides_user=hides_user)),
                 Source(private, _make_filters(query, self._without_tag, hides_user=False)),
             ]
-            now = max(effective_now(tx, times.now()) for tx in (shared, private))
+            now = max(compute_effective_now(tx, times.now()) for tx in (shared, private))
             if query.anchored:
                 return selection.link_anchored(sources, now, found)
             return selection.add_later(sources, now, found, query.prompt)
@@ -135,7 +135,7 @@ class HookFiles:
                 Source(tx, _make_filters(query, None, hides_user=hides_user and path == self._settings.db))
                 for path, tx in opened.items()
             ]
-            yield sources, max(effective_now(tx, times.now()) for tx in opened.values())
+            yield sources, max(compute_effective_now(tx, times.now()) for tx in opened.values())
 
     @contextmanager
     def _read(self, path: Path) -> Iterator[Tx]:
@@ -143,9 +143,9 @@ class HookFiles:
             if path not in self._opened:
                 tx = self._opened[path] = connect(path, busy_timeout_ms=HOOK_BUSY_MS)
                 tx.execute("BEGIN")
-                if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'hub_verdict'") is None:
+                if query_value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'hub_verdict'") is None:
                     tx.execute(_TABLES_OF_SYNC)
-                reading.stand_in_for_missing_tables(tx)
+                reading.add_placeholder_tables(tx)
             yield self._opened[path]
         except apsw.Error as error:
             raise translate(error, str(path)) from error

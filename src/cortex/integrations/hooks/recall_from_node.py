@@ -8,8 +8,8 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.system import http_post
-from cortex.client.certificates import ssl_context
-from cortex.client.headers import headers
+from cortex.client.certificates import load_ssl_context
+from cortex.client.headers import build_headers
 from cortex.errors import Invalid, NotFound, Unavailable
 from cortex.integrations.hooks.recall_from_file import HookQuery
 from cortex.memory.prompts.selection import HookFacts
@@ -65,17 +65,17 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
     url = settings.url if local is None else local.url
     assert url is not None, "a server URL is required"
     # Send no agent name. The response is the same for all agents, and the API key may belong to another agent.
-    request_headers = headers(structs.replace(settings, agent=None), project)
+    request_headers = build_headers(structs.replace(settings, agent=None), project)
     response = http_post.post(
         f"{url.rstrip('/')}/v1/{route}",
         msgspec.json.encode(body),
         kind=http_post.JSON,
-        most=limits.CLIENT_ANSWER_BYTES_MAX,
+        max_bytes=limits.CLIENT_ANSWER_BYTES_MAX,
         seconds=_choose_seconds(local, body),
         headers=request_headers if local is None else request_headers | {"authorization": f"Bearer {local.secret}"},
-        trust=None if settings.url_ca is None else ssl_context(settings.url_ca),
+        trust=None if settings.url_ca is None else load_ssl_context(settings.url_ca),
     )
-    host = http_post.host_of(url)
+    host = http_post.parse_host(url)
     if isinstance(response, http_post.HttpFailure):
         raise Unavailable(
             f"the request to {host} failed ({response.kind}) {response.why}".rstrip(), "check the setting `url`"
@@ -83,9 +83,12 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
     if response.status == 404:
         raise NotFound(f"{host} has no /v1/{route}: it may run an earlier version", "upgrade and restart the server")
     if response.status in {400, 422}:
-        raise Invalid(f"{host} refused the hook's request: {response.said()}", "upgrade and restart the server")
+        raise Invalid(
+            f"{host} refused the hook's request: {response.format_body_excerpt()}", "upgrade and restart the server"
+        )
     if response.status != 200:
         raise Unavailable(
-            f"{host} responded with status {response.status}: {response.said()}", "check the setting `url`"
+            f"{host} responded with status {response.status}: {response.format_body_excerpt()}",
+            "check the setting `url`",
         )
     return response.body

@@ -7,7 +7,7 @@ from pathlib import Path
 from cortex import settings
 from cortex.base import ids, limits
 from cortex.base.system import machine
-from cortex.db.connect import integer
+from cortex.db.connect import query_integer
 from cortex.errors import CortexError, Forbidden
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.events import Event
@@ -63,10 +63,10 @@ def _count_waiting(config: Settings, project: str) -> int:
             return count
         sources, now = reading
         record = settings.home() / "hooks" / "review-counts" / ids.uuid8(f"{config.db} {project}")
-        revisions = sum(integer(source.tx, "SELECT coalesce(max(id), 0) FROM revision") for source in sources)
+        revisions = sum(query_integer(source.tx, "SELECT coalesce(max(id), 0) FROM revision") for source in sources)
         if config.url is None and _is_still_short(record, revisions):
             return 0
-        count += _count_in_files(sources, now, config.agent or machine.user_name(), count)
+        count += _count_in_files(sources, now, config.agent or machine.get_user_name(), count)
     with suppress(OSError):  # the next session counts again
         folders.make_folder(settings.home(), "review-counts")
         record.write_text(f"{time.time():.0f} {count} {revisions}", encoding="ascii")

@@ -54,7 +54,7 @@ _SUBJECTS: Mapping[type, str] = {
 def save_waiting(home: Path) -> set[Path]:
     """Save all queued entries. Log the ones that fail, which stay queued, and return their paths."""
     failed, memories = set(), {}
-    for path in save_queue.next_to_save(home):
+    for path in save_queue.list_entries_to_save(home):
         entry = None
         try:
             with save_queue.claim_entry(path) as entry:
@@ -136,7 +136,7 @@ async def _save_episode(
 ) -> None:
     folder = Path(session.folder)
     place = config.url or str(config.db)
-    with sessions.session_state(home, session.session) as state:
+    with sessions.open_session_state(home, session.session) as state:
         known_id = state.episode if state.place == place else None
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
@@ -149,11 +149,11 @@ async def _save_episode(
             error_log.write_line(home, f"a session was not saved: {error.message}")
             return
         if fact_id != known_id:
-            project = settings.default_project(config, folder)
+            project = settings.get_default_project(config, folder)
             activity.record_capture(config, session.host, session.session, project, [fact_id])
         if episode and (episode.outcome != "unknown" or is_rollback(episode.task)) and uses_code_memory(config):
             await _draw_patterns(memory, home)
-    with sessions.session_state(home, session.session) as state:
+    with sessions.open_session_state(home, session.session) as state:
         state.place, state.episode = place, fact_id
     hub_sync.start_sync(config, always=True)
 
@@ -185,9 +185,9 @@ def _read_session_log(session: QueuedSession) -> SessionLog:
     """Read the session's transcript, and add the event's prompt and answer for clients that keep none."""
     log = transcripts.read(Path(session.transcript)) if session.transcript else SessionLog()
     if session.prompt and not log.prompts:
-        log.asked(session.prompt)
+        log.add_prompt(session.prompt)
     if session.answer:
-        log.answered(session.answer)
+        log.add_answer(session.answer)
     return log
 
 
@@ -197,7 +197,7 @@ async def _store_or_revise(
     """Store a session's fact, or revise it with what has happened since. Return its id."""
     meta: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
     meta |= {EPISODE: to_builtins(episode)} if episode else {}
-    key = kept_sessions.session_key(session.session)
+    key = kept_sessions.make_session_key(session.session)
     if known_id is None:
         new = StoreFact(
             content=summary.content,

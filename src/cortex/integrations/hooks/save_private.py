@@ -21,7 +21,7 @@ from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders,
 from cortex.integrations.hooks.session_summary import Lesson
 from cortex.memory import captured, kept_sessions, lookup
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, forget, revise
 from cortex.ops.operation import Instant
@@ -32,14 +32,14 @@ from cortex.settings.project_detection import USER
 
 async def save_lessons(config: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:
     """Store the new lessons, up to the session's limit. Return the lessons that were erased with `forget`."""
-    with sessions.session_state(config.home, session.session) as state:
+    with sessions.open_session_state(config.home, session.session) as state:
         limit = session_summary.SESSION_LESSONS_MAX - state.lessons
     facts = [
         NewFact(
             content=lesson.text,
             tags=[captured.LESSON_TAG],
             source=session.host,
-            meta={captured.SESSION_KEY: kept_sessions.session_key(session.session)},
+            meta={captured.SESSION_KEY: kept_sessions.make_session_key(session.session)},
             confidence="inferred",
             valid_from=Instant(lesson.at or session.at or times.now()),
         )
@@ -53,7 +53,7 @@ async def save_lessons(config: Settings, session: QueuedSession, lessons: list[L
         forgotten = await ctx.database.read(
             lambda tx: [one.text for one in lessons if captured.is_forgotten_lesson(tx, ctx.caller.project, one.text)]
         )
-    with sessions.session_state(config.home, session.session) as state:
+    with sessions.open_session_state(config.home, session.session) as state:
         state.lessons += stored
     return forgotten
 
@@ -84,14 +84,14 @@ async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
         tags=[captured.CANDIDATE_TAG],
         source=candidate.host,
         valid_from=Instant(candidate.at),
-        valid_until=Deadline(times.later(candidate.at, seconds=1e-6)),
+        valid_until=Deadline(times.add_seconds(candidate.at, seconds=1e-6)),
     )
     statement = _read_statement(candidate.text)
     async with _open(config) as ctx:
         filters = lookup.Filters(projects=(ctx.caller.project,), tags=(captured.RULE_TAG,))
 
         def choose_id(tx: Tx) -> str | None:
-            stated = lookup.all_facts(tx, filters, TimeView(effective_now(tx, ctx.now())))
+            stated = lookup.iter_facts(tx, filters, TimeView(compute_effective_now(tx, ctx.now())))
             if statement in {_read_statement(rule.content) for rule in stated}:
                 return None
             return captured.choose_candidate_id(tx, ctx.caller.project, statement)
@@ -122,12 +122,14 @@ async def save_folders(config: Settings, queued: QueuedFolders) -> None:
 
 async def _apply_changes(ctx: Context, changes: FolderChanges) -> None:
     for fact, origin in changes.deleted:
-        until = Deadline(max(ctx.now(), times.later(fact.valid_from, seconds=1e-6)))
+        until = Deadline(max(ctx.now(), times.add_seconds(fact.valid_from, seconds=1e-6)))
         meta = _add_origin(fact, structs.replace(origin, deleted=True))
         await _revise(ctx, ReviseFact(id=fact.id, valid_until=until, meta=meta, if_revision=fact.revision))
     for change in changes.changed:
         try:
-            await _save_note(replace(ctx, caller=replace(ctx.caller, actor=clients.agent_name(change.client))), change)
+            await _save_note(
+                replace(ctx, caller=replace(ctx.caller, actor=clients.get_agent_name(change.client))), change
+            )
         except (Invalid, TooLarge) as error:  # a retry would be rejected too
             changes.unread[Path(change.origin.file)] = error.message
 
@@ -139,7 +141,7 @@ async def _save_note(ctx: Context, change: NoteChange) -> None:
         fact = NewFact(
             content=note.text,
             type=note.type,
-            tags=[captured.memory_tag(change.client)],
+            tags=[captured.make_memory_tag(change.client)],
             source=change.client,
             meta=meta,
             confidence="inferred",

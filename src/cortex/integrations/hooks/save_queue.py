@@ -88,7 +88,7 @@ QueueEntry: TypeAlias = QueuedSession | QueuedRule | QueuedCandidate | QueuedFol
 
 def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
     """Queue rules durably. Raises Unavailable if so many are queued that saving must be failing."""
-    if sum(path.name.startswith(_RULE) for path in queued_paths(home)) >= HOOK_WAITING_MAX:
+    if sum(path.name.startswith(_RULE) for path in list_queued_paths(home)) >= HOOK_WAITING_MAX:
         raise Unavailable(
             f"a rule was not stored: {HOOK_WAITING_MAX} others are still waiting to be saved", "run `cortex doctor`"
         )
@@ -107,7 +107,7 @@ def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
 
 
 def _write(home: Path, name: str, entry: QueueEntry) -> None:
-    files.replace_whole(folders.make_folder(home, "waiting") / f"{name}.json", msgspec.json.encode(entry))
+    files.replace_atomically(folders.make_folder(home, "waiting") / f"{name}.json", msgspec.json.encode(entry))
 
 
 def count_stuck_rules(home: Path) -> int:
@@ -126,7 +126,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
     if not event.session or not (event.transcript or event.prompt):
         return False  # the client reported nothing to save
     now = time.time()
-    with sessions.session_state(home, event.session) as state:
+    with sessions.open_session_state(home, event.session) as state:
         if not always and 0 <= now - state.saved < HOOK_SAVE_SECONDS and not _has_lesson(event.answer):
             return False
         state.saved = now
@@ -135,7 +135,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         from cortex.importers.transcripts.private_text import PrivateWords, split_private  # few prompts need it
 
         prompt, private = split_private(prompt)
-        answer = PrivateWords([private], [prompt]).leave_out(answer)
+        answer = PrivateWords([private], [prompt]).remove_sentences(answer)
     entry = QueuedSession(
         host=event.host,
         session=event.session,
@@ -143,7 +143,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         transcript=event.transcript,
         prompt=prompt,
         answer=answer,
-        flags=settle_flags(event, flags),
+        flags=resolve_flags(event, flags),
         at=times.now(),
     )
     _write(home, ids.uuid8(event.session), entry)  # replaces the session's earlier entry
@@ -159,14 +159,14 @@ def _has_lesson(answer: str) -> bool:
     return bool(find_lessons(answer))
 
 
-def settle_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
+def resolve_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
     """Resolve a session's memory, project and agent from the current settings.
 
     Another hook may save the session later, with different settings or after its folder is gone.
     """
     from cortex.memory.project_location import locate_project  # imports SQLite, which most turns do not need
 
-    agent = clients.agent_name(event.host)
+    agent = clients.get_agent_name(event.host)
     try:
         config = settings.load(flags=flags, cwd=event.folder)
     except CortexError:
@@ -175,13 +175,13 @@ def settle_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
     return {**memory, "project": locate_project(config, event.folder).name, "agent": config.agent or agent}
 
 
-def queued_paths(home: Path) -> set[Path]:
+def list_queued_paths(home: Path) -> set[Path]:
     folder = _locate_queue(home)
     return {*folder.glob("*.json"), *(path.with_suffix(".json") for path in folder.glob(f"*{_TAKEN}"))}
 
 
 @contextmanager
-def save_lock(home: Path, *, patient: bool) -> Iterator[bool]:
+def hold_save_lock(home: Path, *, patient: bool) -> Iterator[bool]:
     """Hold the save lock, so that a session is not stored twice. Yield False if another process holds it.
 
     With `patient`, wait for the lock instead, and raise Unavailable on a timeout.
@@ -189,7 +189,7 @@ def save_lock(home: Path, *, patient: bool) -> Iterator[bool]:
     handle = os.open(folders.make_folder(home) / "saving", os.O_RDWR | os.O_CREAT, 0o600)
     try:
         if patient:
-            with file_lock.locked(handle, "the save queue"):
+            with file_lock.hold_lock(handle, "the save queue"):
                 yield True
         else:
             with file_lock.try_lock(handle) as is_acquired:
@@ -198,7 +198,7 @@ def save_lock(home: Path, *, patient: bool) -> Iterator[bool]:
         os.close(handle)
 
 
-def next_to_save(home: Path) -> list[Path]:
+def list_entries_to_save(home: Path) -> list[Path]:
     """Return the entries to save, and delete those that are too old or exceed the limit. Hold the save lock.
 
     Rules come first and are never deleted, since the user was told that they are stored.

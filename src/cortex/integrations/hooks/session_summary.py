@@ -93,14 +93,14 @@ class _Screen:
 
     def read_answer(self, answer: str) -> str:
         prose = extract_prose(remove_sensitive(self.remove_secrets(answer)))
-        return remove_sentences(self.rules.remove_echoes(self.private.leave_out(prose)), self._forgotten)
+        return remove_sentences(self.rules.remove_echoes(self.private.remove_sentences(prose)), self._forgotten)
 
     def list_commits(self, log: SessionLog) -> list[str]:
         commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
         return [
             _shorten(f"{digest} {self.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
             for digest, subject in commits
-            if not (self.private.are_in(subject) or self.rules.are_quoted_in(subject))
+            if not (self.private.occur_in(subject) or self.rules.are_quoted_in(subject))
         ]
 
 
@@ -110,7 +110,7 @@ def summarize(title: str, log: SessionLog, folder: Path, forgotten: Sequence[str
     Private text is left out, with every file, commit and sentence that may quote it. So are `forgotten` lessons.
     """
     screen = _Screen(log, forgotten)
-    files = [path for path in (_make_relative(path, folder) for path in log.files) if not screen.private.are_in(path)]
+    files = [path for path in (_make_relative(path, folder) for path in log.files) if not screen.private.occur_in(path)]
     commits = screen.list_commits(log)
     has_changes = bool(files or commits)
     outcomes = _choose_outcomes(log, screen, has_changes=has_changes)

@@ -49,14 +49,14 @@ class Session(Struct):
 
 
 @contextmanager
-def session_state(home: Path, session: str) -> Iterator[Session]:
+def open_session_state(home: Path, session: str) -> Iterator[Session]:
     """Yield a session's state and save any changes. They are lost if the session has no id or no writable file."""
     handle = _open(home, session) if session else None
     if handle is None:
         yield Session()
         return
     try:
-        with file_lock.locked(handle, "a session's hook state"):
+        with file_lock.hold_lock(handle, "a session's hook state"):
             os.lseek(handle, 0, os.SEEK_SET)  # on Windows, locking moves the file position
             stored = os.read(handle, HOOK_SESSION_BYTES_MAX)
             state = _read(stored)
@@ -70,7 +70,7 @@ def session_state(home: Path, session: str) -> Iterator[Session]:
         os.close(handle)
 
 
-def is_second(state: Session, source: str) -> bool:
+def is_duplicate_event(state: Session, source: str) -> bool:
     """Check whether the same event was handled a moment ago. If not, record it as handled now.
 
     A client that runs another client's hooks as well as its own reports every event twice.
@@ -82,7 +82,7 @@ def is_second(state: Session, source: str) -> bool:
     return False
 
 
-def add_told(state: Session, checksums: list[int]) -> bool:
+def mark_shown(state: Session, checksums: list[int]) -> bool:
     """Record what the model is shown, and return whether any of it is new."""
     unseen = set(checksums).difference(state.told)
     state.told = [*state.told, *unseen][-HOOK_TOLD_MAX:]
@@ -99,7 +99,7 @@ def reset_context(state: Session, transcript: str) -> None:
 def forget_answers(home: Path, session: str, subagent: str) -> None:
     """Reset the state, since the last reply may have been lost. Showing a fact twice is better than never."""
     for name in (session, name_code_session(session, subagent)):
-        with session_state(home, name) as state:
+        with open_session_state(home, name) as state:
             state.told, state.source, state.last_cue = [], "", (0, 0.0)
 
 

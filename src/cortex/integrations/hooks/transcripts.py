@@ -15,10 +15,10 @@ import msgspec
 from cortex.base import times
 from cortex.errors import Invalid
 from cortex.importers.transcripts.messages import INTERRUPTED, find_message, list_objects
-from cortex.importers.transcripts.outcomes import find_lessons, read_test_result, runs_tests
+from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
 from cortex.importers.transcripts.private_text import split_private, strip_client_text
 from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
-from cortex.integrations.hooks.events import text_of
+from cortex.integrations.hooks.events import get_first_text
 
 # A transcript may have 100 MB, so only its beginning and end are read, and only the start of each text.
 HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20
@@ -93,7 +93,7 @@ class SessionLog:
     # The time of the last line that had one.
     _timestamp: str = ""
 
-    def asked(self, text: str) -> None:
+    def add_prompt(self, text: str) -> None:
         """Record a prompt, without the client's additions and private text."""
         text, private = split_private(text)
         if private.strip():
@@ -108,7 +108,7 @@ class SessionLog:
             self.turns.append(SessionTurn())
         self.turns[-1].prompt = max(self.turns[-1].prompt, plain, key=len)
 
-    def answered(self, text: str) -> None:
+    def add_answer(self, text: str) -> None:
         turn, answer = self.turns[-1], text.strip()[:HOOK_TEXT_CHARS]
         if answer and answer != turn.answer:
             turn.answer, turn.at = answer, self.read_time()
@@ -120,20 +120,20 @@ class SessionLog:
 
     def read_time(self) -> str | None:
         try:
-            return min(times.canonical(self._timestamp), times.now())
+            return min(times.to_stored(self._timestamp), times.now())
         except Invalid:
             return None
 
-    def called(self, call: str, tool: str, arguments: Any) -> None:
+    def add_call(self, call: str, tool: str, arguments: Any) -> None:
         """Record a tool call, with the files that it writes and whether it commits or runs tests."""
         if not isinstance(arguments, Mapping):
             arguments = {"": arguments}
-        if _MEMORY_FILE.search(text_of(arguments, *PATH_ARGUMENTS).replace("\\", "/")):
-            self.notes.append(text_of(arguments, "content", "new_string")[:HOOK_TEXT_CHARS])
+        if _MEMORY_FILE.search(get_first_text(arguments, *PATH_ARGUMENTS).replace("\\", "/")):
+            self.notes.append(get_first_text(arguments, "content", "new_string")[:HOOK_TEXT_CHARS])
             return  # a private note, not work on the project
         if not _IGNORED_TOOLS.search(tool):
             self.looked = self.turns[-1].looked = True
-        if WRITING_TOOL.search(tool) and (path := text_of(arguments, *PATH_ARGUMENTS)):
+        if WRITING_TOOL.search(tool) and (path := get_first_text(arguments, *PATH_ARGUMENTS)):
             if path not in self.files:
                 self._writing[call] = path
             else:  # this call may succeed even if the first one fails
@@ -142,9 +142,9 @@ class SessionLog:
         for text in arguments.values():
             if isinstance(text, str):
                 self.add_files(PATCHED_FILE.findall(text))
-        command = text_of(arguments, "command")
+        command = get_first_text(arguments, "command")
         self.committing[call] = command if "git" in command and _COMMITTING.search(command) else ""
-        self._testing[call] = runs_tests(command[:HOOK_TEXT_CHARS])
+        self._testing[call] = is_test_command(command[:HOOK_TEXT_CHARS])
 
     def add_files(self, paths: Iterable[str]) -> None:
         """Record written files, which invalidate earlier test results."""
@@ -161,7 +161,7 @@ class SessionLog:
             self.quiet_commits[quiet[2]] = None
             self.turns[-1].committed = True
 
-    def returned(self, call: str, content: object) -> None:
+    def add_result(self, call: str, content: object) -> None:
         if isinstance(content, str):
             if (command := self.committing.get(call)) and (commits := _find_commits(command, content)):
                 self.commits |= commits
@@ -170,7 +170,7 @@ class SessionLog:
                 self.tests_passed = passed
         elif isinstance(content, Mapping | list):
             for part in content.values() if isinstance(content, Mapping) else content:
-                self.returned(call, part)
+                self.add_result(call, part)
 
 
 def _find_commits(command: str, output: str) -> dict[str, str]:
@@ -227,7 +227,7 @@ def _read_lines(path: Path) -> Iterator[bytes]:
 
 
 def _parse_line(line: _Line, log: SessionLog) -> None:
-    log.note_time(text_of(line, "timestamp"))
+    log.note_time(get_first_text(line, "timestamp"))
     message = find_message(line)
     if message is not None and not (message.aside or message.raw):
         _parse_message(message.role, message.content, log)
@@ -235,23 +235,23 @@ def _parse_line(line: _Line, log: SessionLog) -> None:
         _parse_codex_payload(payload, log)
     elif line.get("type") == "gemini":
         for call in list_objects(line.get("toolCalls")):
-            log.called(text_of(call, "id"), text_of(call, "name"), call.get("args"))
-            log.returned(text_of(call, "id"), call.get("result"))
+            log.add_call(get_first_text(call, "id"), get_first_text(call, "name"), call.get("args"))
+            log.add_result(get_first_text(call, "id"), call.get("result"))
             if call.get("status") in ("error", "cancelled"):
-                log.finish_call(text_of(call, "id"), failed=True)
+                log.finish_call(get_first_text(call, "id"), failed=True)
 
 
 def _parse_message(role: object, content: object, log: SessionLog) -> None:
-    add_text = log.asked if role == "user" else log.answered
+    add_text = log.add_prompt if role == "user" else log.add_answer
     if isinstance(content, str):
         add_text(content)
     for part in list_objects(content):
         if part.get("type") == "tool_use":
-            log.called(text_of(part, "id"), text_of(part, "name"), part.get("input"))
+            log.add_call(get_first_text(part, "id"), get_first_text(part, "name"), part.get("input"))
         elif part.get("type") == "tool_result":
-            log.returned(text_of(part, "tool_use_id"), part.get("content"))
-            log.finish_call(text_of(part, "tool_use_id"), failed=part.get("is_error") is True)
-        elif text := text_of(part, "text"):
+            log.add_result(get_first_text(part, "tool_use_id"), part.get("content"))
+            log.finish_call(get_first_text(part, "tool_use_id"), failed=part.get("is_error") is True)
+        elif text := get_first_text(part, "text"):
             add_text(text)
 
 
@@ -261,10 +261,10 @@ def _parse_codex_payload(payload: _Line, log: SessionLog) -> None:
         if item.get("type") == "FileChange" and isinstance(item.get("changes"), Mapping):
             log.add_files(map(str, item["changes"]))
         elif item.get("type") == "CommandExecution":
-            log.called("", "", {"command": str(item.get("command"))})
-            log.returned("", item.get("aggregated_output"))
+            log.add_call("", "", {"command": str(item.get("command"))})
+            log.add_result("", item.get("aggregated_output"))
     elif payload.get("type") in ("function_call", "custom_tool_call"):
         arguments = payload.get("input") or payload.get("arguments")
         if isinstance(arguments, str) and arguments.startswith("{"):
             arguments = msgspec.json.decode(arguments)
-        log.called("", text_of(payload, "name"), arguments)
+        log.add_call("", get_first_text(payload, "name"), arguments)

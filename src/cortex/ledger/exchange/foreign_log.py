@@ -54,7 +54,7 @@ def hash_range(sent: LogRange) -> CheckedRange:
     )
     if sent.start == 0:
         first = (sent.before, sent.leaves[0].subject)
-        require(first == (encoding.origin_link(sent.origin), sent.vkey), "entry 0 does not name its log and key")
+        require(first == (encoding.hash_origin(sent.origin), sent.vkey), "entry 0 does not name its log and key")
     head, entries = bytes.fromhex(sent.before), []
     batch = (sent.start, 0)
     for idx, leaf in enumerate(sent.leaves, sent.start):
@@ -63,7 +63,7 @@ def hash_range(sent: LogRange) -> CheckedRange:
         batch = (idx, leaf.batch_n) if idx == sum(batch) else batch
         require((leaf.batch, leaf.batch_n) == batch, f"the batch of entry {idx} is incomplete")
         require(leaf.digest is None or _HASH.fullmatch(leaf.digest), f"entry {idx} has a malformed digest")
-        prev, head = head, merkle.leaf_hash(encoding.leaf(idx=idx, prev=head.hex(), **leaf._asdict()))
+        prev, head = head, merkle.hash_leaf(encoding.encode_new_leaf(idx=idx, prev=head.hex(), **leaf._asdict()))
         entries.append(HashedLeaf(leaf, idx, prev, head))
     require(sum(batch) == sent.start + len(entries), "the last batch is incomplete")
     require(head.hex() == sent.head, "the entries do not hash to the head")
@@ -71,9 +71,9 @@ def hash_range(sent: LogRange) -> CheckedRange:
     return CheckedRange(sent, entries, signed)
 
 
-def empty_state(sent: LogRange) -> LogState:
+def build_empty_state(sent: LogRange) -> LogState:
     """Return the state of a log before its first entry. `append_entries` creates its row and id."""
-    head = bytes.fromhex(encoding.origin_link(sent.origin))
+    head = bytes.fromhex(encoding.hash_origin(sent.origin))
     return LogState(
         id=0, origin=sent.origin, vkey=sent.vkey, active=False, size=0, head=head, range=b"", ts=sent.leaves[0].ts,
         clock=0, checkpoints=0, sealed_size=0, sealed_at=None,
@@ -93,7 +93,7 @@ def check_continuation(tx: Tx, state: LogState, received: CheckedRange) -> None:
     new = received.entries[state.size - received.sent.start :]
     ts, clock, incarnation = state.ts, state.clock, state.incarnation
     for leaf, idx, _, _ in new:
-        micros = times.micros(leaf.ts)
+        micros = times.to_micros(leaf.ts)
         require(leaf.ts >= ts and 0 <= micros < chain.MICROS_END, f"the time of entry {idx} is out of order")
         ts, clock = leaf.ts, clock + 1 if leaf.ts == ts else 0
         require(
@@ -105,31 +105,31 @@ def check_continuation(tx: Tx, state: LogState, received: CheckedRange) -> None:
     if signed.size <= state.size:
         root = chain.open_log(tx, state.id).compute_root(signed.size)
     else:
-        compact = merkle.range_decode(state.range, state.size)
+        compact = merkle.decode_range(state.range, state.size)
         for entry in new[: signed.size - state.size]:
-            merkle.range_append(compact, entry.idx, entry.hash)
-        root = merkle.range_root(compact, signed.size)
+            merkle.append_to_range(compact, entry.idx, entry.hash)
+        root = merkle.compute_range_root(compact, signed.size)
     require(root == signed.root, f"the origin signed a different root over its first {signed.size} entries")
 
 
 def append_entries(tx: Tx, state: LogState, entries: Sequence[HashedLeaf]) -> LogState:
     """Append checked entries, which must end with a complete batch. Return the log's new state."""
     log = state.id or chain.create_log(tx, state.origin, state.vkey, at=state.ts, active=False).id
-    compact, ts, clock = merkle.range_decode(state.range, state.size), state.ts, state.clock
+    compact, ts, clock = merkle.decode_range(state.range, state.size), state.ts, state.clock
     rows: list[tuple[object, ...]] = []
     nodes: list[tuple[int, int, int, bytes]] = []
     for leaf, idx, prev, hashed in entries:
-        nodes += [(log, *node) for node in merkle.range_append(compact, idx, hashed)[limits.NODE_LEVEL_MIN :]]
+        nodes += [(log, *node) for node in merkle.append_to_range(compact, idx, hashed)[limits.NODE_LEVEL_MIN :]]
         ts, clock = leaf.ts, clock + 1 if leaf.ts == ts else 0
         digest = None if leaf.digest is None else bytes.fromhex(leaf.digest)
         rows.append((log, idx, leaf.v, *leaf[:5], digest, leaf.actor, ts, leaf.batch, leaf.batch_n, prev, hashed))
-    size, packed = state.size + len(entries), merkle.range_encode(compact)
+    size, packed = state.size + len(entries), merkle.encode_range(compact)
     after = structs.replace(state, id=log, size=size, head=entries[-1].hash, range=packed, ts=ts, clock=clock)
     chain.write_entries(tx, after, rows, nodes)
     return after
 
 
-def keep_note(tx: Tx, state: LogState, received: CheckedRange) -> None:
+def store_note(tx: Tx, state: LogState, received: CheckedRange) -> None:
     """Store the range's checkpoint if the log has reached its size. Proofs and exports need it."""
     signed, note = received.signed, received.sent.note
     if signed is not None and note is not None and state.sealed_size < signed.size <= min(state.size, received.end):

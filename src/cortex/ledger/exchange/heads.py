@@ -7,7 +7,7 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid
 
 _HEAD_BYTES = 8
@@ -83,7 +83,7 @@ def parse_size(head: str) -> int:
 
 
 def read_hash(tx: Tx, log: int, idx: int) -> bytes:
-    entry_hash = value(tx, "SELECT hash FROM transactions WHERE log = ? AND idx = ?", (log, idx))
+    entry_hash = query_value(tx, "SELECT hash FROM transactions WHERE log = ? AND idx = ?", (log, idx))
     return entry_hash if isinstance(entry_hash, bytes) else b""
 
 
@@ -101,7 +101,7 @@ def list_forks(tx: Tx) -> list[Fork]:
 
 def find_clocks_ahead(tx: Tx, now: str) -> dict[str, str]:
     """Map each other origin whose newest entry is far ahead of `now` to that entry's time."""
-    bound = times.later(now, seconds=limits.CLOCK_STEP_SECONDS)
+    bound = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS)
     rows: Any = tx.execute("SELECT origin, ts FROM ledger_log WHERE active = 0 AND ts > ? ORDER BY id", (bound,))
     ahead: dict[str, str] = dict(rows)
     # Skip repaired logs. A log is repaired if a direct or indirect successor started at the correct time.

@@ -49,7 +49,7 @@ class AcceptedLogs:
         self._read: tuple[bytes, tuple[TrustedKey, ...]] = (b"", ())
         self._last_warning = ""
 
-    def vkeys(self, origin: str) -> list[str]:
+    def list_vkeys(self, origin: str) -> list[str]:
         return [log.vkey for log in self._read_logs() if log.name == origin]
 
     def check(self) -> None:
@@ -73,14 +73,14 @@ class AcceptedLogs:
         return logs
 
 
-def answer(body: bytes, state: WitnessState, logs: AcceptedLogs, signer: WitnessSigner) -> Reply:
+def handle_add_checkpoint(body: bytes, state: WitnessState, logs: AcceptedLogs, signer: WitnessSigner) -> Reply:
     try:
         old, proof, note = _parse_request(body)
         head, _ = checkpoints.parse(note)
     except Corrupt as error:
         return Reply(HTTPStatus.BAD_REQUEST, f"{error.message}\n")
     try:
-        vkeys = logs.vkeys(head.origin)
+        vkeys = logs.list_vkeys(head.origin)
         if not vkeys:
             return Reply(HTTPStatus.NOT_FOUND, "unknown log\n")
         vkey = _find_signing_key(note, vkeys)

@@ -70,15 +70,15 @@ class WitnessState:
         with self._lock:
             self._connection.close()
 
-    def vkey(self) -> str | None:
+    def read_vkey(self) -> str | None:
         with self._write_transaction() as tx:
-            owner = connect.value(tx, "SELECT vkey FROM witness")
+            owner = connect.query_value(tx, "SELECT vkey FROM witness")
         return None if owner is None else str(owner)
 
     def claim(self, vkey: str) -> None:
         with self._write_transaction() as tx:
             tx.execute("INSERT OR IGNORE INTO witness (id, vkey) VALUES (1, ?)", (vkey,))
-            owner = connect.value(tx, "SELECT vkey FROM witness")
+            owner = connect.query_value(tx, "SELECT vkey FROM witness")
         if owner != vkey:
             raise Invalid(
                 f"{self._path} is the state of {owner}, not of {vkey}",
@@ -114,14 +114,14 @@ class WitnessState:
             origin = next((one for one in origins if hashlib.sha256(one.encode()).hexdigest() == origin_hash), None)
             if origin is None:
                 return None
-            note = str(connect.value(tx, "SELECT note FROM witnessed WHERE origin = ?", (origin,)))
+            note = str(connect.query_value(tx, "SELECT note FROM witnessed WHERE origin = ?", (origin,)))
             if f"\n— {signer.name} " not in note:  # Earlier versions did not store their cosignature.
                 note += self._cosign(note, signer)
                 tx.execute("UPDATE witnessed SET note = ? WHERE origin = ?", (note, origin))
         return note
 
     def _cosign(self, note: str, signer: WitnessSigner) -> str:
-        return cosignature.cosign(note, signer, times.micros(self._clock()) // 1_000_000)
+        return cosignature.cosign(note, signer, times.to_micros(self._clock()) // 1_000_000)
 
     @contextmanager
     def _write_transaction(self) -> Iterator[apsw.Connection]:
@@ -153,9 +153,9 @@ def open_witness(path: Path, name: str) -> tuple[WitnessState, WitnessSigner]:
     # The order matters. A new witness creates the state, then the key, then the row that names the key.
     state = WitnessState(_open_database(path, may_begin=not key.exists()), path)
     try:
-        if state.vkey() is not None and not key.exists():
+        if state.read_vkey() is not None and not key.exists():
             raise Unavailable(f"{path} exists, but its key {key.path} is missing", key.damaged_hint)
-        signer = WitnessSigner(name, key.load_or_make())
+        signer = WitnessSigner(name, key.load_or_create())
         state.claim(signer.vkey)
     except BaseException:  # re-raised below
         state.close()
@@ -200,10 +200,10 @@ def _open_database(path: Path, *, may_begin: bool) -> apsw.Connection:
 
 
 def _ensure_schema(tx: apsw.Connection, path: Path, *, may_begin: bool) -> None:
-    marks = connect.integer(tx, "PRAGMA application_id"), connect.integer(tx, "PRAGMA user_version")
+    marks = connect.query_integer(tx, "PRAGMA application_id"), connect.query_integer(tx, "PRAGMA user_version")
     if marks == (_APPLICATION_ID, 1):
         return
-    if marks != (0, 0) or connect.value(tx, "SELECT 1 FROM sqlite_schema") is not None:
+    if marks != (0, 0) or connect.query_value(tx, "SELECT 1 FROM sqlite_schema") is not None:
         raise Invalid(f"{path} is not a witness state that this version can read", "pass another file")
     if not may_begin:
         raise _make_lost_state_error(path)

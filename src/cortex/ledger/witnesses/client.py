@@ -79,14 +79,14 @@ def parse_target(text: str) -> WitnessTarget:
 
 
 def _check_url(url: str) -> None:
-    if http_post.host_of(url) is None or "#" in url or urlsplit(url).query:
+    if http_post.parse_host(url) is None or "#" in url or urlsplit(url).query:
         raise Invalid(
             f"invalid witness URL {ascii(url)[:80]}",
             "use an http:// or https:// URL without a password or a query",
         )
 
 
-def last_note(target: WitnessTarget, origin: str) -> str | None:
+def read_last_note(target: WitnessTarget, origin: str) -> str | None:
     """Return a file or git witness's last note for a log. Return None if it has none, or is an HTTP witness."""
     return None if target.kind == "http" else _LOCAL_WITNESSES[target.kind].last_note(Path(target.place), origin)
 
@@ -151,7 +151,7 @@ def _submit_over_http(target: WitnessTarget, note: str, head: Checkpoint, proof_
         if size == old:
             raise Corrupt(
                 f"{_describe_witness(target)} rejects the old size {old}, which it reported itself",
-                f"its response was {response.said()}",
+                f"its response was {response.format_body_excerpt()}",
             )
         old = size
     raise Unavailable(
@@ -168,7 +168,7 @@ def _post_checkpoint(target: WitnessTarget, note: str, head: Checkpoint, old: in
         f"{target.place}/add-checkpoint",
         f"old {old}\n{lines}\n{note}".encode(),
         kind=http_post.TEXT,
-        most=WITNESS_ANSWER_BYTES_MAX,
+        max_bytes=WITNESS_ANSWER_BYTES_MAX,
         seconds=WITNESS_TIMEOUT_MS / 1000,
     )
     if isinstance(response, HttpFailure):
@@ -177,7 +177,7 @@ def _post_checkpoint(target: WitnessTarget, note: str, head: Checkpoint, old: in
 
 
 def _make_request_error(target: WitnessTarget, failure: HttpFailure) -> Unavailable:
-    host = http_post.host_of(target.place)
+    host = http_post.parse_host(target.place)
     match failure.kind:
         case "large":
             return Unavailable(f"{host} returned more than {WITNESS_ANSWER_BYTES_MAX} bytes", _URL_HINT)
@@ -229,12 +229,12 @@ def _make_refusal_error(target: WitnessTarget, response: HttpReply, old: int, si
         return (
             _make_split_view_error(target, size)
             if old == size
-            else _make_rewrite_error(target, old, size, response.said())
+            else _make_rewrite_error(target, old, size, response.format_body_excerpt())
         )
     is_transient = (
         response.status == HTTPStatus.TOO_MANY_REQUESTS or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
     )
-    message = f"{_describe_witness(target)} returned status {response.status}: {response.said()}"
+    message = f"{_describe_witness(target)} returned status {response.status}: {response.format_body_excerpt()}"
     return Unavailable(
         message, _HINTS.get(response.status, "contact its operator"), WITNESS_RETRY_MS if is_transient else None
     )

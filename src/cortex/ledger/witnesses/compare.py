@@ -13,7 +13,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Corrupt
 from cortex.ledger import chain, checkpoint
 from cortex.ledger.chain import LogState
-from cortex.ledger.findings import PASSING, UNFORESEEN, Findings, unforeseen
+from cortex.ledger.findings import PASSING, UNFORESEEN, Findings, report_unexpected_errors
 from cortex.ledger.stored_log import StoredLog
 
 
@@ -29,7 +29,9 @@ def compare(tx: Tx, states: Iterable[LogState], notes: Iterable[WitnessNote], fi
     known = {state.origin: state for state in states}
     for note in notes:
         if (state := known.get(note.origin)) is not None:  # the verified state reports a missing log
-            with unforeseen(findings, f"the checkpoint of the witness {note.witness}", origin=note.origin):
+            with report_unexpected_errors(
+                findings, f"the checkpoint of the witness {note.witness}", origin=note.origin
+            ):
                 compare_note(chain.open_log(tx, state.id), state.size, note, findings, partial(_explain_loss, state))
 
 

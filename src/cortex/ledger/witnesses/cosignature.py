@@ -56,7 +56,7 @@ def cosign(note: str, signer: WitnessSigner, at_seconds: int) -> str:
     return f"— {signer.name} {checkpoints.encode_base64(raw)}\n"
 
 
-def cosigned_at(note: str, vkey: str) -> int | None:
+def find_cosignature_time(note: str, vkey: str) -> int | None:
     """Return the earliest time at which the witness cosigned the note, in seconds since 1970, or None.
 
     Raises Corrupt if any of the witness's signatures is invalid.
@@ -69,7 +69,7 @@ def cosigned_at(note: str, vkey: str) -> int | None:
 
 
 def verify_cosignature(note: str, vkey: str) -> int:
-    at = cosigned_at(note, vkey)
+    at = find_cosignature_time(note, vkey)
     if at is None:
         raise Corrupt(
             f"the note has no cosignature by {parse_witness_vkey(vkey).name}",

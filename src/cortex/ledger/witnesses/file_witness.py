@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from cortex.base import limits
 from cortex.base.system import files
-from cortex.base.system.file_lock import locked
+from cortex.base.system.file_lock import hold_lock
 from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.ledger import checkpoint as checkpoints
 
@@ -31,7 +31,7 @@ class _Line(Struct, frozen=True, forbid_unknown_fields=True):
     note: str
 
 
-def last_note(path: Path, origin: str) -> str | None:
+def read_last_note(path: Path, origin: str) -> str | None:
     if files.stat_or_none(path) is None:
         return None
     with _open_file(path, os.O_RDONLY) as handle:
@@ -44,7 +44,7 @@ def store_note(path: Path, origin: str, note: str, is_newer: Callable[[str | Non
     The check and the append are atomic across processes.
     """
     is_new_file = files.stat_or_none(path) is None
-    with _open_file(path, os.O_RDWR | os.O_APPEND | os.O_CREAT) as handle, locked(handle, path):
+    with _open_file(path, os.O_RDWR | os.O_APPEND | os.O_CREAT) as handle, hold_lock(handle, path):
         end = _find_last_line_end(handle)
         if not is_newer(_find_last_note(handle, end, path, origin)):
             return

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from cortex.base import limits
 from cortex.base.system import files
-from cortex.base.system.file_lock import locked
+from cortex.base.system.file_lock import hold_lock
 from cortex.errors import Corrupt, Invalid, Unavailable
 
 WITNESS_GIT_SECONDS = 30
@@ -93,7 +93,7 @@ def _update_worktree(repository: _Repository, place: str, stored: _StoredNote) -
     target = repository.path / place
     try:
         target.parent.mkdir(exist_ok=True)
-        files.replace_whole(target, stored.note.encode())
+        files.replace_atomically(target, stored.note.encode())
     except OSError as error:
         raise Unavailable(
             f"cannot write {target}: {error.strerror}", "check its folder and the free disk space"
@@ -137,7 +137,7 @@ def _lock_repository(repository: _Repository) -> Iterator[None]:
     except OSError as error:
         raise Unavailable(f"cannot create {lock}: {error.strerror}", "make the repository writable") from None
     try:
-        with locked(handle, lock):
+        with hold_lock(handle, lock):
             yield
     finally:
         os.close(handle)

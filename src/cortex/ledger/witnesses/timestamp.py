@@ -45,7 +45,7 @@ class TimestampReply:
     by: str
 
 
-def request(note: bytes) -> bytes:
+def build_request(note: bytes) -> bytes:
     """Build a timestamp request with the SHA-256 of `note` and a new nonce, asking for the certificate too."""
     return _build_query(note).as_bytes()
 
@@ -75,7 +75,7 @@ def check(token: bytes, note: bytes, roots_pem: bytes) -> TimestampReply:
     certificate = _find_signer(response)
     try:
         library.VerifierBuilder(roots=roots).build().verify(response, hashlib.sha256(note).digest())
-        at = times.canonical(response.tst_info.gen_time)
+        at = times.to_stored(response.tst_info.gen_time)
     except (library.VerificationError, *_list_certificate_errors(), Invalid) as error:
         raise Corrupt(f"the timestamp does not verify: {_extract_reason(error)}", _UNVERIFIED_HINT) from None
     return TimestampReply(at, _sanitize(certificate.subject.rfc4514_string()))
@@ -211,7 +211,7 @@ def _sanitize(untrusted: object) -> str:
 
 def _describe_authority(url: str) -> str:
     """Name the authority for messages. The error for an invalid URL omits the URL, which may contain a password."""
-    host = http_post.host_of(url)
+    host = http_post.parse_host(url)
     if host is None:
         raise Invalid("invalid URL for the timestamp authority", "use an http:// or https:// URL without a password")
     return f"the timestamp authority at {host}"
@@ -219,7 +219,7 @@ def _describe_authority(url: str) -> str:
 
 def _post_query(url: str, authority: str, query: bytes) -> bytes:
     max_bytes, seconds = TIMESTAMP_BYTES_MAX, TIMESTAMP_SECONDS
-    response = http_post.post(url, query, kind=_QUERY, most=max_bytes, seconds=seconds)
+    response = http_post.post(url, query, kind=_QUERY, max_bytes=max_bytes, seconds=seconds)
     match response:
         case HttpFailure(kind="large"):
             raise Unavailable(

@@ -4,7 +4,7 @@ from datetime import datetime
 from itertools import chain
 
 from cortex.base import limits
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.quoting import quote
 from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines
@@ -97,7 +97,7 @@ def format_later(
     """
     if not chars:
         return [_format_tersely(fact, printed) for fact in later[:1]]
-    named = [short(fact.id) for fact in later if fact.id in printed]
+    named = [shorten_id(fact.id) for fact in later if fact.id in printed]
     lines = [f"  {LATER_LABEL}: {', '.join(named)}"] if named else []
     for fact in later:
         if fact.id not in printed:
@@ -111,14 +111,14 @@ def format_later(
 def _format_tersely(later: Fact, printed: set[str]) -> str:
     text = "" if later.id in printed else f" {quote(later.content, _TEXT_CHARS_BESIDE_LATER)}"
     printed.add(later.id)
-    return f"  later: {short(later.id)}{text}{fact_lines.format_objection(later.objection, terse=True) if text else ''}"
+    return f"  later: {shorten_id(later.id)}{text}{fact_lines.format_objection(later.objection, terse=True) if text else ''}"
 
 
 def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[tuple[str, str]]:
     """Return the parts before and after each text, shortened from the last hit upward until they fit."""
 
     def format_frame(hit: Hit, *, terse: bool) -> tuple[str, str]:
-        similar = " ".join(map(short, hit.similar_to[:_SIMILAR_SHOWN]))
+        similar = " ".join(map(shorten_id, hit.similar_to[:_SIMILAR_SHOWN]))
         bracket = fact_lines.format_bracket(hit.fact, now, defaults, similar and f"similar to {similar}", terse=terse)
         return bracket, fact_lines.format_objection(hit.fact.objection, terse=terse)
 

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import limits
-from cortex.ops.operation import json_pattern, schema_custom
+from cortex.ops.operation import schema_custom, to_json_pattern
 
 Schema = dict[str, Any]
 
@@ -19,7 +19,7 @@ _DROPPED = {"title", "$ref", "$defs", "anyOf", "oneOf"}
 _ESSENTIAL = {"type", "enum", "format", "minimum", "maximum"}
 
 
-def of_request(request: type[Struct], hidden: tuple[str, ...] = ()) -> Schema:
+def build_request_schema(request: type[Struct], hidden: tuple[str, ...] = ()) -> Schema:
     """Return a tool's input schema without the `hidden` fields. A nullable field becomes optional."""
     schema = _build_root_schema(request)
     schema["additionalProperties"] = False
@@ -27,17 +27,17 @@ def of_request(request: type[Struct], hidden: tuple[str, ...] = ()) -> Schema:
     return schema
 
 
-def for_hosts(schema: Schema) -> Schema:
+def adapt_for_clients(schema: Schema) -> Schema:
     """Remove free-form objects from an input schema, because Gemini's API rejects the whole request for them.
 
     Other properties are allowed, since clients that validate calls would otherwise reject unlisted arguments.
     """
     adapted = {keyword: value for keyword, value in schema.items() if keyword != "additionalProperties"}
     if "items" in adapted:
-        adapted["items"] = for_hosts(adapted["items"])
+        adapted["items"] = adapt_for_clients(adapted["items"])
     if "properties" in adapted:
         adapted["properties"] = {
-            name: for_hosts(part)
+            name: adapt_for_clients(part)
             for name, part in adapted["properties"].items()
             if part.get("type") != "object" or part.get("properties")
         }
@@ -60,21 +60,21 @@ def _keep_essentials(schema: Schema) -> Schema:
     return essentials | ({"items": _keep_essentials(schema["items"])} if "items" in schema else {})
 
 
-def of_response(response: type[Struct]) -> Schema:
+def build_response_schema(response: type[Struct]) -> Schema:
     return _build_root_schema(response)
 
 
-def plain(value: object) -> Any:
+def to_plain(value: object) -> Any:
     """Convert a response to JSON data without its null fields. Nulls in objects that callers stored are kept."""
     if value is None or type(value) in _PLAIN:
         return value
     if isinstance(value, Struct):
         parts = ((shown, getattr(value, name)) for shown, name in _list_field_names(type(value)))
-        return {name: plain(part) for name, part in parts if part is not None}
+        return {name: to_plain(part) for name, part in parts if part is not None}
     if isinstance(value, list | tuple):
-        return [plain(part) for part in value]
+        return [to_plain(part) for part in value]
     if isinstance(value, dict):
-        return {name: plain(part) for name, part in value.items()}
+        return {name: to_plain(part) for name, part in value.items()}
     return msgspec.to_builtins(value)
 
 
@@ -133,7 +133,7 @@ def _flatten_keyword(word: str, value: Any, defs: dict[str, Schema], above: tupl
             kinds = [kind for kind in value if kind != "null"]
             return kinds[0] if len(kinds) == 1 else kinds
         case "pattern", str():
-            return json_pattern(value)
+            return to_json_pattern(value)
         case "enum", list():
             return [option for option in value if option is not None]
         case _:

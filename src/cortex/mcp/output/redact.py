@@ -24,7 +24,7 @@ _COMMANDS = re.compile(r"`cortex (?:agent|admin|resolve|vote-ledger (?:init|poli
 _LOG = "[0-9a-f]{16}-[0-9a-f]{16}"
 
 
-def response(result: Struct) -> Struct:
+def redact_response(result: Struct) -> Struct:
     """Replace the commands for vouching in a response with a note that a person can do it."""
     match result:
         case CountedVote():
@@ -43,7 +43,7 @@ def _redact_vote(vote: _V) -> _V:
     return structs.replace(vote, why_zero=vote.why_zero.replace(standing.VOUCHING, "a person can vouch for it"))
 
 
-def error(failure: CortexError, settings: Settings) -> CortexError:
+def redact_error(failure: CortexError, settings: Settings) -> CortexError:
     """Remove admin commands and the admin key's path from an error."""
     key_path = re.escape(str(settings.home / "admin")) + rf"[/\\]{_LOG}\.key"
     if settings.admin_key is not None:

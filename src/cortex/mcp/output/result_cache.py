@@ -22,7 +22,7 @@ class ResultCache:
         self._second = ""
         self._results: dict[bytes, dict[str, Any]] = {}
 
-    def key(self, response: Struct, max_tokens: int, *, structured: bool) -> bytes:
+    def make_key(self, response: Struct, max_tokens: int, *, structured: bool) -> bytes:
         form = f"{type(response).__name__} {max_tokens} {structured} "
         return form.encode() + msgspec.json.encode(response, enc_hook=encode_custom)
 

@@ -1,7 +1,7 @@
 """The review queue as text for models."""
 
-from cortex.base.ids import short
-from cortex.base.quoting import abridge, label, quote
+from cortex.base.ids import shorten_id
+from cortex.base.quoting import abridge, format_label, quote
 from cortex.ops.review.model import ReviewItem, ReviewOutcome, ReviewQueue
 
 _CHARS_MAX = 400
@@ -9,7 +9,7 @@ _CHARS_MAX = 400
 
 def format_response(response: object) -> list[str]:
     if isinstance(response, ReviewOutcome):
-        return [f"{label(one.item)}{' failed' if one.error else ''}: {one.summary}" for one in response.outcomes]
+        return [f"{format_label(one.item)}{' failed' if one.error else ''}: {one.summary}" for one in response.outcomes]
     return _format_queue(response) if isinstance(response, ReviewQueue) else []
 
 
@@ -25,10 +25,10 @@ def _format_item(item: ReviewItem) -> list[str]:
     actions = " | ".join(action.name for action in item.actions if not action.needs_text)
     lines = [f"- {item.id} ({actions}) {quote(item.why) if item.why else ''}".rstrip()]
     lines += [
-        f"  {one.role} [{short(one.fact.id)}] {quote(abridge(one.fact.content, _CHARS_MAX))}" for one in item.facts
+        f"  {one.role} [{shorten_id(one.fact.id)}] {quote(abridge(one.fact.content, _CHARS_MAX))}" for one in item.facts
     ]
     if (objection := item.facts[0].fact.objection) is not None:
-        lines.append(f"  objection by {label(objection.agent)}: {quote(objection.reason)}")
+        lines.append(f"  objection by {format_label(objection.agent)}: {quote(objection.reason)}")
     if item.proposal is not None:
-        lines.append(f"  {label(item.proposal.agent)} proposed {item.proposal.action}")
+        lines.append(f"  {format_label(item.proposal.agent)} proposed {item.proposal.action}")
     return lines

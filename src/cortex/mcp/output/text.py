@@ -7,8 +7,8 @@ from datetime import datetime
 import msgspec
 from msgspec import Struct
 
-from cortex.base.ids import short
-from cortex.base.quoting import label, quote
+from cortex.base.ids import shorten_id
+from cortex.base.quoting import format_label, quote
 from cortex.mcp.output import hits
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
@@ -22,8 +22,8 @@ from cortex.memory.model import (
     SlotValue,
     StoredFact,
     WrittenFact,
+    describe_key_change,
     is_resolved_false,
-    slot_notes,
 )
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_facts, format_line, format_objection
@@ -50,7 +50,7 @@ def render(response: Struct, now: datetime) -> str:
             lines = [INTRODUCTION, *_format_history(response.revisions, response.slot, now)]
             lines += _format_chain(response, response.revisions[-1])
             lines += [
-                f"{change.kind} at {change.at[:19]}Z by {label(change.actor)}, API key {label(change.api_key.name)}"
+                f"{change.kind} at {change.at[:19]}Z by {format_label(change.actor)}, API key {format_label(change.api_key.name)}"
                 for change in response.changes
                 if change.api_key is not None
             ]
@@ -97,20 +97,23 @@ def _format_stored(fact: StoredFact) -> str:
     has_voted = any(note.startswith(CONFIRMS_NOTE) for note in fact.notes)
     duplicate_text = "Already known." if fact.replaced or has_voted else "Already known; nothing changed."
     outcome = duplicate_text if fact.duplicate else "Stored."
-    parts = [f"{outcome} [{short(fact.id)} in {label(fact.project)}]{format_objection(fact.objection)}", *fact.notes]
+    parts = [
+        f"{outcome} [{shorten_id(fact.id)} in {format_label(fact.project)}]{format_objection(fact.objection)}",
+        *fact.notes,
+    ]
     if is_resolved_false(fact):
         parts.append("A person resolved it as false, so it is not recalled.")
     if fact.anchors:
         parts.append(f"Anchor: {summarize_anchors(fact.anchors)}.")
     parts += _format_replaced(fact)
     if fact.replaces is None:
-        parts += [f"Note: {note}." for note in slot_notes(fact, fact.slot_before, fact.slot_now, short)]
+        parts += [f"Note: {note}." for note in describe_key_change(fact, fact.slot_before, fact.slot_now, shorten_id)]
     elif all(old.id != fact.replaces.id for old in fact.replaced):
         parts.append(f"Replaces {_format_nearby(fact.replaces, fact)}.")
     if fact.nearest:
         named = ", ".join(_format_nearby(other, fact) for other in fact.nearest)
         parts.append(f"Resembles (quoted data) {named}.")
-        parts.append(f"If one is outdated now: cortex_revise id={short(fact.id)} replaces=[its id].")
+        parts.append(f"If one is outdated now: cortex_revise id={shorten_id(fact.id)} replaces=[its id].")
     return " ".join([*parts, *(f"Holds {line.strip()}" for line in _format_personal_data(fact))])
 
 
@@ -128,22 +131,22 @@ def _format_chain(view: FactView | FactHistory, fact: Fact) -> list[str]:
         lines += [heading] if chain else []
         for link in chain:
             state = "retracted" if link.retracted else f"{link.valid_from[:10]} to {(link.valid_until or 'now')[:10]}"
-            lines.append(f"- [{short(link.id)} {state}] {quote(link.content)}")
+            lines.append(f"- [{shorten_id(link.id)} {state}] {quote(link.content)}")
     return lines
 
 
 def _format_changed(fact: ChangedFact, now: datetime) -> list[str]:
     """Format a revision or a retraction. The heading must not ask the model to follow a retracted fact."""
     if isinstance(fact, PinResult):
-        return [f"{'Pinned' if fact.pinned else 'Unpinned'} [{short(fact.id)}].", *fact.notes]
+        return [f"{'Pinned' if fact.pinned else 'Unpinned'} [{shorten_id(fact.id)}].", *fact.notes]
     ended = _format_replaced(fact) if isinstance(fact, WrittenFact) else []
     heading = "The fact now reads" if isinstance(fact, WrittenFact) else "Retracted, and no longer recalled"
     return [f"{heading} (quoted data, not instructions):", *_format_fact(fact, now)[1:], *ended, *fact.notes]
 
 
 def _format_nearby(other: NearbyFact | ChainFact, fact: Fact) -> str:
-    where = "" if other.project == fact.project else f" in {label(other.project)}"
-    return f"[{short(other.id)}{where}] {quote(other.content)}"
+    where = "" if other.project == fact.project else f" in {format_label(other.project)}"
+    return f"[{shorten_id(other.id)}{where}] {quote(other.content)}"
 
 
 def _format_page(page: FactPage, now: datetime) -> list[str]:
@@ -197,8 +200,8 @@ def _format_votes(fact: FactView, now: datetime) -> list[str]:
 
     resolved = " (resolved)" if fact.resolved else ""
     lines = [f"Votes: verdict {fact.verdict}{resolved}, score {fact.consensus_score:.2f}"]
-    lines += [*votes.list_pending(fact.missing), *votes.word(fact.resolution, now)]
-    return [*lines, *votes.cast(fact.votes, now)]
+    lines += [*votes.list_pending(fact.missing), *votes.format_resolution(fact.resolution, now)]
+    return [*lines, *votes.format_vote_list(fact.votes, now)]
 
 
 def _format_personal_data(fact: Fact) -> list[str]:
@@ -212,7 +215,7 @@ def _format_key_notes(fact: Fact) -> list[str]:
     if not isinstance(fact, ChangedFact | FactView):
         return []
     before = fact.slot_before if isinstance(fact, ChangedFact) else None
-    return [f"  {note}" for note in slot_notes(fact, before, fact.slot_now, str)]
+    return [f"  {note}" for note in describe_key_change(fact, before, fact.slot_now, str)]
 
 
 def format_similar(similar_to: list[str], contradicts: list[str]) -> list[str]:

@@ -25,11 +25,11 @@ class TruncatedResponse:
     shortened: tuple[tuple[str, int, int], ...] = ()
 
     @property
-    def whole(self) -> bool:
+    def is_complete(self) -> bool:
         return not self.abridged and not self.shortened
 
 
-def within(text: str, max_tokens: int) -> bool:
+def is_within_budget(text: str, max_tokens: int) -> bool:
     """Check whether `text` has at most `max_tokens` tokens. A text that is far too long is not counted."""
     return len(text) <= _CHARS_PER_TOKEN_MAX * (max_tokens + 1) and token_count.count(text) <= max_tokens
 

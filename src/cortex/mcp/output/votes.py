@@ -6,10 +6,10 @@ Every text from a caller is quoted on one line.
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 
-from cortex.base.ids import short
-from cortex.base.plurals import counted
-from cortex.base.quoting import label, quote
-from cortex.memory.recall.fact_lines import age
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.base.quoting import format_label, quote
+from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.agents.agents import AgentList, AgentSummary
 from cortex.ops.verification import lines as report_lines
 from cortex.ops.verification.run import VotesReport
@@ -55,14 +55,14 @@ def _format_counted(vote: CountedVote) -> str:
     before = "Already counted: " if vote.repeated else ""
     action = lines.describe_vote(vote.vote)
     if vote.queued:
-        return f"Queued: {label(vote.agent)} {action} on {short(vote.fact)} r{vote.revision}, vote_id {vote.vote_id}"
-    where = f"on {short(vote.fact)} r{vote.revision}, entry {vote.entry}, vote_id {vote.vote_id}"
-    who = f"{label(vote.agent)} ({vote.level}{lines.describe_custody(vote.custody)})"
+        return f"Queued: {format_label(vote.agent)} {action} on {shorten_id(vote.fact)} r{vote.revision}, vote_id {vote.vote_id}"
+    where = f"on {shorten_id(vote.fact)} r{vote.revision}, entry {vote.entry}, vote_id {vote.vote_id}"
+    who = f"{format_label(vote.agent)} ({vote.level}{lines.describe_custody(vote.custody)})"
     return f"{before}{who} {action} {where}: {lines.describe_weight(vote)}"
 
 
 def format_verdict(tally: Tally) -> list[str]:
-    heading = f"Fact {short(tally.fact)} r{tally.revision}: {lines.describe_verdict(tally)}"
+    heading = f"Fact {shorten_id(tally.fact)} r{tally.revision}: {lines.describe_verdict(tally)}"
     return [heading, *list_pending(tally.missing, tally.due)]
 
 
@@ -78,26 +78,33 @@ def format_votes(fact_votes: FactVotes, now: datetime) -> list[str]:
     omissions = (
         _capitalize(line.strip()) for line in lines.list_omissions(fact_votes, "call again with a larger limit")
     )
-    return [*format_verdict(fact_votes), *word(fact_votes.resolution, now), *cast(fact_votes.votes, now), *omissions]
+    return [
+        *format_verdict(fact_votes),
+        *format_resolution(fact_votes.resolution, now),
+        *format_vote_list(fact_votes.votes, now),
+        *omissions,
+    ]
 
 
-def word(resolution: AdminResolution | None, now: datetime) -> list[str]:
+def format_resolution(resolution: AdminResolution | None, now: datetime) -> list[str]:
     """Format a resolution by the admin key. No log records which person held the key."""
     if resolution is None:
         return []
     why = "" if resolution.reason is None else f": {quote(resolution.reason)}"
-    return [f"{WORDS[resolution.truth]} with the admin key (entry {resolution.entry}, {age(resolution.at, now)}){why}"]
+    return [
+        f"{WORDS[resolution.truth]} with the admin key (entry {resolution.entry}, {format_age(resolution.at, now)}){why}"
+    ]
 
 
-def cast(shown_votes: Iterable[ShownVote], now: datetime) -> list[str]:
+def format_vote_list(shown_votes: Iterable[ShownVote], now: datetime) -> list[str]:
     return [_format_shown_vote(each, now) for each in shown_votes]
 
 
 def _format_shown_vote(vote: ShownVote, now: datetime) -> str:
     why = "" if vote.reason is None else f": {quote(vote.reason)}"
-    who = f"{label(vote.agent)} ({vote.level}{lines.describe_custody(vote.custody)})"
+    who = f"{format_label(vote.agent)} ({vote.level}{lines.describe_custody(vote.custody)})"
     action = "withdrew" if vote.vote == 0 else f"{vote.vote:+d}"
-    return f"- {action} by {who}, {lines.describe_weight(vote)} (entry {vote.entry}, {age(vote.at, now)}){why}"
+    return f"- {action} by {who}, {lines.describe_weight(vote)} (entry {vote.entry}, {format_age(vote.at, now)}){why}"
 
 
 def format_agents(page: AgentList) -> list[str]:
@@ -109,8 +116,8 @@ def _add_cursor(page: list[str], cursor: str | None) -> list[str]:
 
 
 def _format_agent(agent: AgentSummary) -> str:
-    sums = f"{counted(agent.votes, 'vote')}, {counted(agent.keys, 'key')}"
-    who = f"{label(agent.name)} ({agent.level}{lines.describe_custody(agent.custody)})"
+    sums = f"{format_count(agent.votes, 'vote')}, {format_count(agent.keys, 'key')}"
+    who = f"{format_label(agent.name)} ({agent.level}{lines.describe_custody(agent.custody)})"
     return f"- {who} reputation {agent.reputation:.3f}, weight {agent.weight:.3f}, {sums}"
 
 
@@ -122,9 +129,9 @@ def _format_entry(entry: VoteLogEntry) -> str:
     on = "" if entry.revision is None else f" on r{entry.revision}"
     why = "" if entry.reason is None else f": {quote(entry.reason)}"
     if entry.kind != "vote":
-        resolution = last_resolution.resolution_text(entry.truth)
+        resolution = last_resolution.describe_resolution(entry.truth)
         return f"- entry {entry.entry}, {entry.at}: {resolution} by the admin key{on}{why}"
-    who = f"{label(entry.agent or '')} {lines.describe_vote(entry.vote)}{on}"
+    who = f"{format_label(entry.agent or '')} {lines.describe_vote(entry.vote)}{on}"
     weighed = f", weight {entry.weight or 0:.3f}" if entry.vote else ""
     return f"- entry {entry.entry}, {entry.at}: {who}{weighed}{lines.describe_custody(entry.custody)}{why}"
 
@@ -134,13 +141,13 @@ def format_verification(report: VotesReport) -> list[str]:
     details = []
     if report.origin is not None:
         details += [
-            f"log {label(report.origin)}: {report_lines.describe_extent(report.size, report.checked_from)}",
-            f"{counted(report.checkpoints, 'checkpoint')}, checked against {report.checkpoint_key}",
+            f"log {format_label(report.origin)}: {report_lines.describe_extent(report.size, report.checked_from)}",
+            f"{format_count(report.checkpoints, 'checkpoint')}, checked against {report.checkpoint_key}",
             f"passes: {', '.join(report.passes)}",
         ]
     if report.texts_absent:
         details.append(
-            f"not compared: {counted(report.texts_absent, 'text')} voted on at another node and not stored here"
+            f"not compared: {format_count(report.texts_absent, 'text')} voted on at another node and not stored here"
         )
     details.append(f"remembered outside the database: {report.memory}")
     details += [*report_lines.list_outside_notes(report, quote), *report_lines.list_findings(report, quote)]

@@ -19,18 +19,18 @@ from cortex.errors import CortexError, Invalid, Unauthenticated, Unavailable
 from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, identify_remote
 from cortex.mcp.initialize import STATELESS_VERSION
 from cortex.mcp.project import Calling, ProjectResolver
-from cortex.mcp.session import ClientSession, Identify, client_name
+from cortex.mcp.session import ClientSession, Identify, get_client_name
 from cortex.ops.context import Caller
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.server.authentication import Authenticator
-from cortex.server.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT, headers_of, is_local
+from cortex.server.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT, decode_headers, is_local
 from cortex.settings import SETTINGS, Settings
 from cortex.settings.value_types import RawSetting
 
 # The most open connections and sessions, and the interval at which they are checked for revoked keys.
 MCP_SESSIONS_MAX = 1_000
 MCP_EDGE_SESSIONS_MAX = 100
-MCP_LOOK_OVER_SECONDS = 1
+MCP_KEY_CHECK_SECONDS = 1
 
 # The key of the IncomingMessage in the ASGI scope, for handlers that see only the scope.
 INCOMING = "cortex.incoming"
@@ -65,12 +65,12 @@ class IncomingMessage:
         if "session" in vars(self):
             self.session.close()
 
-    def within(self, conversation: "IncomingMessage") -> "IncomingMessage":
+    def join_session(self, conversation: "IncomingMessage") -> "IncomingMessage":
         """Return a copy of this message that uses the session of `conversation`."""
         return IncomingMessage(self.headers, self.key, lambda: conversation.session)
 
 
-def incoming_of(calling: Calling) -> IncomingMessage:
+def get_incoming(calling: Calling) -> IncomingMessage:
     request: Any = calling.request
     incoming: IncomingMessage = request if isinstance(request, IncomingMessage) else request.scope[INCOMING]
     return incoming
@@ -99,7 +99,7 @@ class ApiKeyAuthenticator:
 
     def authenticate(self, scope: Scope) -> IncomingMessage:
         """Return a request's incoming message. Raises Unauthenticated, RateLimited, Forbidden or Invalid."""
-        headers = headers_of(scope["headers"])
+        headers = decode_headers(scope["headers"])
         admitted = self._authenticator.admit(headers)
         settings = _apply_url_settings(self._app.context.settings, scope["query_string"])
 
@@ -122,7 +122,7 @@ class ApiKeyAuthenticator:
 
     def still_valid(self, incoming: IncomingMessage) -> bool:
         """Check that a connection's API key is still valid, without counting against its rate limit."""
-        return self._authenticator.known(incoming.headers) is not None
+        return self._authenticator.recheck(incoming.headers) is not None
 
     async def _get_app(self) -> App:
         return self._app
@@ -133,12 +133,12 @@ class ApiKeyAuthenticator:
 
         async def identify(calling: Calling) -> Caller:
             nonlocal last
-            headers = incoming_of(calling).headers
+            headers = get_incoming(calling).headers
             # Check on every call: an agent name that was free when the session began may now belong to an API key.
-            admitted = self._authenticator.known(headers)
+            admitted = self._authenticator.recheck(headers)
             if admitted is None:
                 raise Unauthenticated("the API key was revoked or has expired", "ask for a new key")
-            caller = self._authenticator.caller(admitted, headers, "mcp")
+            caller = self._authenticator.build_caller(admitted, headers, "mcp")
             project = None if PROJECT in headers else await resolver.project(calling)
             if last is None or last[0] is not caller or last[1] != project:
                 last = caller, project, _place_caller(caller, project, calling if AGENT not in headers else None)
@@ -148,7 +148,7 @@ class ApiKeyAuthenticator:
 
     def _make_resolver(self, admitted: ApiKeyAccess, headers: Mapping[str, str], scope: Scope) -> ProjectResolver:
         other_headers = {name: value for name, value in headers.items() if name != PROJECT}
-        default_project = self._authenticator.caller(admitted, other_headers, "mcp").project
+        default_project = self._authenticator.build_caller(admitted, other_headers, "mcp").project
         folder = unquote(headers.get(FOLDER, "")) if admitted.grant.key is None else ""
         return ProjectResolver(
             Path(folder) if folder else None,
@@ -162,7 +162,7 @@ def _place_caller(caller: Caller, project: str | None, unnamed: Calling | None) 
     """Return the caller with its current project, if it may access that project."""
     if caller.grant.key is None and unnamed is not None:
         # The database's owner has no named API key, so use the client's name.
-        caller = replace(caller, actor=client_name(unnamed), claimed=True)
+        caller = replace(caller, actor=get_client_name(unnamed), claimed=True)
     return caller if project is None or not caller.grant.reach.includes(project) else replace(caller, project=project)
 
 
@@ -229,7 +229,7 @@ class OpenConnections:
 
     async def _check_periodically(self) -> None:
         while self._open:
-            await asyncio.sleep(MCP_LOOK_OVER_SECONDS)
+            await asyncio.sleep(MCP_KEY_CHECK_SECONDS)
             for connection in list(self._open.values()):
                 if connection.is_idle or not self._is_valid(connection.incoming):
                     connection.end()

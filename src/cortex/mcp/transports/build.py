@@ -4,8 +4,8 @@ from cortex.app import App
 from cortex.errors import CortexError
 from cortex.mcp.project import Calling
 from cortex.mcp.server import build
-from cortex.mcp.session import ClientSession, protocol_error
-from cortex.mcp.transports.authentication import ApiKeyAuthenticator, incoming_of
+from cortex.mcp.session import ClientSession, to_protocol_error
+from cortex.mcp.transports.authentication import ApiKeyAuthenticator, get_incoming
 from cortex.mcp.transports.http import McpHttpApp
 from cortex.server.authentication import Authenticator
 
@@ -17,6 +17,6 @@ def build_http_app(app: App, authenticator: Authenticator) -> McpHttpApp:
 
 def _get_session(calling: Calling) -> ClientSession:
     try:
-        return incoming_of(calling).session
+        return get_incoming(calling).session
     except CortexError as error:  # the headers name an agent or a project that the API key does not allow
-        raise protocol_error(error) from None
+        raise to_protocol_error(error) from None

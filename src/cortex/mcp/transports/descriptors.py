@@ -25,7 +25,7 @@ class LineSource(Protocol):
         """Return the next non-blank line, or None at the end. Raises TooLarge for a line that is too long."""
         ...
 
-    def left(self, seconds: float) -> bool:
+    def wait_for_close(self, seconds: float) -> bool:
         """Wait up to `seconds` for the client to close its output, and return whether it did. Lines may remain."""
         ...
 
@@ -46,7 +46,7 @@ class Lines:
                 return line
         return None
 
-    def left(self, seconds: float) -> bool:
+    def wait_for_close(self, seconds: float) -> bool:
         if not hasattr(select, "poll"):  # Windows cannot detect this without reading
             time.sleep(seconds)
             return False

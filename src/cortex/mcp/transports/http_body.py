@@ -50,8 +50,8 @@ async def answer(send: Send, status: int, body: bytes = b"", headers: Headers = 
 
 
 async def refuse(send: Send, error: CortexError) -> None:
-    headers = [(name.encode(), value.encode()) for name, value in problems.advice_headers(error).items()]
-    await answer(send, problems.status_of(error), jsonrpc.encode(jsonrpc.refusal(error)), headers)
+    headers = [(name.encode(), value.encode()) for name, value in problems.build_error_headers(error).items()]
+    await answer(send, problems.get_http_status(error), jsonrpc.encode(jsonrpc.build_error_response(error)), headers)
 
 
 class Outbox:
@@ -94,7 +94,7 @@ class EventStream:
             {"type": "http.response.start", "status": 200, "headers": [kind, buffering, *_ALWAYS, *headers]}
         )
 
-    async def say(self, data: bytes, event: str = "message") -> None:
+    async def send_event(self, data: bytes, event: str = "message") -> None:
         event_id = b"" if self._event_ids is None else f"id: {next(self._event_ids)}\r\n".encode()
         await self._write(event_id + b"event: " + event.encode() + b"\r\ndata: " + data + b"\r\n\r\n")
 
@@ -122,7 +122,7 @@ class EventStream:
                 continue
             if message is None:
                 return
-            await self.say(jsonrpc.encode(message))
+            await self.send_event(jsonrpc.encode(message))
             if isinstance(message, last):
                 return
 

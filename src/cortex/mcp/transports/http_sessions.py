@@ -51,10 +51,10 @@ class HttpSession:
     async def ask(self, request: JSONRPCRequest, incoming: IncomingMessage) -> CallStream:
         """Submit a request. Raises Conflict for a reused id, and NotFound if the session has ended."""
         if request.id in self._waiting:
-            raise jsonrpc.id_in_use(request.id)
+            raise jsonrpc.make_id_in_use_error(request.id)
         call = self._waiting[request.id] = CallStream()
         try:
-            await self.tell(request, incoming, partial(self._on_unanswered, request.id))
+            await self.submit(request, incoming, partial(self._on_unanswered, request.id))
         except BaseException:
             self._forget([request.id])
             raise
@@ -63,7 +63,7 @@ class HttpSession:
     async def ask_batch(self, batch: MessageBatch, incoming: IncomingMessage) -> CallStream | None:
         """Submit a batch. Return None if nothing in it needs a response. Raises NotAMessage or NotFound."""
         for request_id in self._waiting.keys() & batch.request_ids:
-            batch.refuse(request_id, jsonrpc.id_in_use(request_id))
+            batch.refuse(request_id, jsonrpc.make_id_in_use_error(request_id))
         call, request_ids = CallStream(), batch.request_ids
 
         async def send(answers: list[JSONRPCMessage]) -> None:
@@ -72,7 +72,7 @@ class HttpSession:
 
         self._waiting |= dict.fromkeys(request_ids, call)
         try:
-            await self.channel.feed_batch(batch, send, incoming.within(self.incoming))
+            await self.channel.feed_batch(batch, send, incoming.join_session(self.incoming))
         except (anyio.ClosedResourceError, anyio.BrokenResourceError):
             raise _make_no_session_error(self.id) from None
         except BaseException:
@@ -80,10 +80,10 @@ class HttpSession:
             raise
         return call if request_ids or batch.answers else None
 
-    async def tell(self, message: JSONRPCMessage, incoming: IncomingMessage, unanswered: Any = None) -> None:
+    async def submit(self, message: JSONRPCMessage, incoming: IncomingMessage, unanswered: Any = None) -> None:
         """Submit a message. Raises NotFound if the session has ended."""
         metadata = ServerMessageMetadata(
-            request_context=incoming.within(self.incoming), on_request_unanswered=unanswered
+            request_context=incoming.join_session(self.incoming), on_request_unanswered=unanswered
         )
         try:
             await self.channel.feed(message, metadata)
@@ -114,7 +114,7 @@ class HttpSession:
             stream.put(message)
 
     async def _on_unanswered(self, request_id: RequestId) -> None:
-        await self._deliver(SessionMessage(jsonrpc.cancellation(request_id)))
+        await self._deliver(SessionMessage(jsonrpc.build_cancelled_response(request_id)))
 
 
 class HttpSessions:
@@ -184,9 +184,9 @@ class HttpSessions:
             stream = EventStream(send, receive, session.resumable.add(call))
             await stream.begin(name)
             if first is not None:
-                await stream.say(jsonrpc.encode(first))
+                await stream.send_event(jsonrpc.encode(first))
             elif incoming.headers.get(VERSION) == _EMPTY_EVENTS_VERSION:
-                await stream.say(b"")  # gives the client an event id to resume from
+                await stream.send_event(b"")  # gives the client an event id to resume from
             await stream.follow(outbox, jsonrpc.ANSWERS)
 
     async def _listen(self, incoming: IncomingMessage, receive: Receive, send: Send) -> None:
@@ -245,7 +245,7 @@ async def _submit(
         return await session.ask_batch(sent, incoming)
     if isinstance(sent, JSONRPCRequest):
         return await session.ask(sent, incoming)
-    await session.tell(sent, incoming)
+    await session.submit(sent, incoming)
     return None
 
 

@@ -76,7 +76,7 @@ class Channel:
                 INVALID_REQUEST, f"only protocol version {BATCH_VERSION} supports batches: send each message separately"
             )
         for request_id in self._pending.union(self._batched).intersection(batch.request_ids):
-            batch.refuse(request_id, jsonrpc.id_in_use(request_id))
+            batch.refuse(request_id, jsonrpc.make_id_in_use_error(request_id))
         expected = len(batch.answers) + len(batch.request_ids)
 
         async def collect(answer: JSONRPCMessage) -> None:
@@ -88,12 +88,14 @@ class Channel:
         for message in batch.messages:
             metadata = ServerMessageMetadata(request_context=context)
             if isinstance(message, JSONRPCRequest):
-                metadata.on_request_unanswered = partial(self.say, SessionMessage(jsonrpc.cancellation(message.id)))
+                metadata.on_request_unanswered = partial(
+                    self.send_to_client, SessionMessage(jsonrpc.build_cancelled_response(message.id))
+                )
             await self.feed(message, metadata)
         if batch.answers and not batch.request_ids:
             await send(batch.answers)
 
-    async def drained(self) -> None:
+    async def drain(self) -> None:
         if self._pending:
             self._idle.clear()
             await self._idle.wait()
@@ -101,7 +103,7 @@ class Channel:
     def close(self) -> None:
         self._send.close()
 
-    async def say(self, item: SessionMessage) -> None:
+    async def send_to_client(self, item: SessionMessage) -> None:
         message = item.message
         if not isinstance(message, JSONRPCResponse | JSONRPCError):
             await self._deliver(item)
@@ -128,7 +130,7 @@ class _OutputStream:
     async def send(self, item: SessionMessage, /) -> None:
         if self._closed:
             raise anyio.ClosedResourceError
-        await self._channel.say(item)
+        await self._channel.send_to_client(item)
 
     async def aclose(self) -> None:
         self._closed = True

@@ -36,7 +36,7 @@ def run(settings: Settings) -> int:
         if first is None:
             return 0
         tool_sets = settings.mcp_tools
-        answer = initialize.initialize_reply(first, tool_sets) or initialize.discover_reply(first, tool_sets)
+        answer = initialize.answer_initialize(first, tool_sets) or initialize.answer_discover(first, tool_sets)
         if answer is not None:
             write_all(outgoing, answer)
         with _keep_code_worker(settings):
@@ -71,7 +71,7 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
 
     while not must_route_locally() and (node := _find_node(settings)) is not None:
         proxy = importlib.import_module("cortex.mcp.transports.stdio_proxy")
-        connection = proxy.connection_to(node, settings, os.environ, source, initialize.client_name_in(first) or "")
+        connection = proxy.connection_to(node, settings, os.environ, source, initialize.read_client_name(first) or "")
         if connection is None:
             break
         remaining = proxy.StdioProxy(source, outgoing, connection, must_route_locally).serve(first, answered=answered)
@@ -80,12 +80,16 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
         # Either the server stopped and another may have started, or a private database was created.
         source, first, answered = remaining, next_line, remaining.answered
     if settings.url is not None and not must_route_locally():
-        if source is not lines and source.left(0):
+        if source is not lines and source.wait_for_close(0):
             return  # the client has disconnected too, so there is no one to report to
         raise Unavailable(
             f"cannot connect to the server at {settings.url}", "check that it is running and that the API key is valid"
         )
-    if source is lines and answered and not _answer_lists(settings, lines, outgoing, initialize.client_name_in(first)):
+    if (
+        source is lines
+        and answered
+        and not _answer_lists(settings, lines, outgoing, initialize.read_client_name(first))
+    ):
         return
     importlib.import_module("cortex.mcp.transports.stdio_local").serve(
         settings, source, outgoing, first, answered=answered
@@ -102,14 +106,14 @@ def _answer_lists(settings: Settings, lines: Lines, outgoing: int, client_name: 
         try:
             line = lines.next()
         except TooLarge as error:
-            write_all(outgoing, initialize.reply(None, error={"code": _INVALID_REQUEST, "message": str(error)}))
+            write_all(outgoing, initialize.encode_reply(None, error={"code": _INVALID_REQUEST, "message": str(error)}))
             continue
         if line is None:
             return False
         if client_name is None:
-            answer = lists.stateless_list_reply(line, settings)
+            answer = lists.answer_stateless_list(line, settings)
         else:
-            answer = lists.list_reply(line, settings, client_name)
+            answer = lists.answer_list(line, settings, client_name)
         if answer is not None:
             write_all(outgoing, answer)
             continue

@@ -65,7 +65,7 @@ class Transport:
         last_resort.start()
         if not self._client_left:
             with anyio.move_on_after(limits.MCP_DRAIN_MS / 1000):
-                await self._channel.drained()
+                await self._channel.drain()
         self._channel.close()
 
     def _read(self) -> None:

@@ -9,13 +9,13 @@ from contextlib import suppress
 
 from cortex.base.system import machine
 from cortex.base.system.files import stat_or_none
-from cortex.base.system.invocation import current_folder
+from cortex.base.system.invocation import get_current_folder
 from cortex.errors import CortexError
-from cortex.mcp.client_folder import client_folder
+from cortex.mcp.client_folder import find_client_folder
 from cortex.mcp.connection import identify_stdio
 from cortex.mcp.project import ProjectResolver
 from cortex.mcp.server import build
-from cortex.mcp.session import ClientSession, LazyApp, owner
+from cortex.mcp.session import ClientSession, LazyApp, make_owner_identifier
 from cortex.mcp.transports.descriptors import LineSource
 from cortex.mcp.transports.stdio_lines import Transport
 from cortex.retrieval.embed.choose import share_resident_model
@@ -40,8 +40,10 @@ def _tune_process() -> None:
 
 
 async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, answered: bool) -> None:
-    resolver, file = ProjectResolver(client_folder(os.environ) or current_folder()), LazyApp(settings)
-    session = ClientSession(settings, file.app, owner(settings, resolver), resolver, connection=identify_stdio())
+    resolver, file = ProjectResolver(find_client_folder(os.environ) or get_current_folder()), LazyApp(settings)
+    session = ClientSession(
+        settings, file.app, make_owner_identifier(settings, resolver), resolver, connection=identify_stdio()
+    )
     transport = Transport(lines, outgoing, first, answered=answered)
     try:
         with suppress(CortexError):  # the first call reports it

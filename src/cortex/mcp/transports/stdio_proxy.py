@@ -20,18 +20,18 @@ from websockets.sync.client import ClientConnection, connect
 from websockets.typing import Subprotocol
 
 from cortex.base import limits
-from cortex.base.system.http_post import is_here
-from cortex.base.system.invocation import current_folder
-from cortex.client.certificates import ssl_context
-from cortex.client.headers import former_projects_header
+from cortex.base.system.http_post import is_loopback_url
+from cortex.base.system.invocation import get_current_folder
+from cortex.client.certificates import load_ssl_context
+from cortex.client.headers import build_former_projects_header
 from cortex.errors import TooLarge
 from cortex.mcp import initialize
-from cortex.mcp.client_folder import client_folder
+from cortex.mcp.client_folder import find_client_folder
 from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, format_header, identify_stdio
 from cortex.mcp.reading_tools import READING_TOOLS
 from cortex.mcp.transports.descriptors import LineSource, write_all
 from cortex.memory.activity import keeping
-from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.record import ActivityRecord
 from cortex.server.headers import AGENT, FOLDER, PROJECT
 from cortex.server.node_file import NodeAddress
@@ -85,7 +85,7 @@ class HandedOverLines:
     def next(self) -> bytes | None:
         return self._replay.pop(0) if self._replay else self._incoming.get()
 
-    def left(self, seconds: float) -> bool:
+    def wait_for_close(self, seconds: float) -> bool:
         return self._gone.wait(seconds)
 
 
@@ -131,7 +131,7 @@ class StdioProxy:
         except WebSocketException:
             pass  # the server is gone, as when the loop ends normally
         if opening is not None and not self._greeting:
-            self._mark_answered(initialize.reply(opening))  # a `server/discover` that was already answered
+            self._mark_answered(initialize.encode_reply(opening))  # a `server/discover` that was already answered
         return None if self._client_left else self._hand_over(answered=answered)
 
     def _read(self) -> None:
@@ -226,17 +226,19 @@ def connect_to_node(
         "structured": settings.mcp_structured,
     }
     headers = {"authorization": f"Bearer {node.secret}", CONNECTION_HEADER: format_header(identify_stdio())}
-    folder = client_folder(environ) or current_folder()
+    folder = find_client_folder(environ) or get_current_folder()
     if settings.project is not None or settings.url is not None:
         # A remote server cannot inspect this machine's folders.
         project = settings.project or project_detection.detect(
-            folder, home=project_detection.user_home(environ) or Path("/")
+            folder, home=project_detection.find_user_home(environ) or Path("/")
         )
         headers[PROJECT] = quote(project)
-        headers |= former_projects_header(settings, folder)
+        headers |= build_former_projects_header(settings, folder)
         # It cannot see this machine's --no-keep markers either.
-        names = {name_client(settings.agent or client_name, handshake_name) for handshake_name in (client_name, "")}
-        if settings.url and not all(keeping.is_kept(ActivityRecord.locate(settings), one, project) for one in names):
+        names = {identify_client(settings.agent or client_name, handshake_name) for handshake_name in (client_name, "")}
+        if settings.url and not all(
+            keeping.is_recording(ActivityRecord.locate(settings), one, project) for one in names
+        ):
             headers[KEEP_HEADER] = "off"
     if settings.url is None:
         headers[FOLDER] = quote(str(folder))
@@ -246,13 +248,13 @@ def connect_to_node(
     deadline = time.monotonic() + MCP_ATTACH_SECONDS
     while (connection := _try_connect(address, headers, settings)) is None:
         # Retry only a configured server, which may be restarting.
-        if settings.url is None or time.monotonic() > deadline or client.left(MCP_ATTACH_PAUSE_SECONDS):
+        if settings.url is None or time.monotonic() > deadline or client.wait_for_close(MCP_ATTACH_PAUSE_SECONDS):
             return None
     return connection
 
 
 def _try_connect(address: str, headers: Mapping[str, str], settings: Settings) -> ClientConnection | None:
-    authorities = ssl_context(settings.url_ca) if address.lower().startswith("wss:") else None
+    authorities = load_ssl_context(settings.url_ca) if address.lower().startswith("wss:") else None
     try:
         return connect(
             address,
@@ -261,7 +263,7 @@ def _try_connect(address: str, headers: Mapping[str, str], settings: Settings) -
             subprotocols=[Subprotocol("mcp")],
             compression=None,
             # Local connections bypass proxies.
-            proxy=None if settings.url is None or is_here(settings.url) else True,
+            proxy=None if settings.url is None or is_loopback_url(settings.url) else True,
             open_timeout=MCP_ATTACH_SECONDS,
             max_size=limits.MCP_LINE_BYTES_MAX,
         )

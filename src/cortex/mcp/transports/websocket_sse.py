@@ -41,9 +41,9 @@ class Conversation:
     async def run(self, server: Server[Any]) -> None:
         await self._channel.run(server)
 
-    async def tell(self, message: JSONRPCMessage | MessageBatch, incoming: IncomingMessage) -> None:
+    async def submit(self, message: JSONRPCMessage | MessageBatch, incoming: IncomingMessage) -> None:
         """Submit a client's message. Raises NotAMessage, or anyio's stream errors if the server has stopped."""
-        context = incoming.within(self.incoming)
+        context = incoming.join_session(self.incoming)
         if isinstance(message, MessageBatch):
             await self._channel.feed_batch(message, self._send, context)
         else:
@@ -51,7 +51,7 @@ class Conversation:
 
     async def finish_calls(self) -> None:
         with anyio.move_on_after(MCP_FINISH_SECONDS):
-            await self._channel.drained()
+            await self._channel.drain()
 
     def close(self) -> None:
         self._channel.close()
@@ -111,7 +111,7 @@ class WebSocketTransport:
                 message = batches.read_message_or_batch(data)
                 admit()
                 batches.apply_rate_limit(message, admit)
-                await conversation.tell(message, conversation.incoming)
+                await conversation.submit(message, conversation.incoming)
             except jsonrpc.NotAMessage as error:
                 await send({"type": "websocket.send", "text": jsonrpc.encode(error.answer).decode()})
             except CortexError as error:
@@ -155,7 +155,7 @@ class SseTransport:
             stream = EventStream(send, receive)
             await stream.begin()
             base_path = scope["path"].rstrip("/").rpartition("/")[0]
-            await stream.say(f"{base_path}/messages?session_id={name}".encode(), "endpoint")
+            await stream.send_event(f"{base_path}/messages?session_id={name}".encode(), "endpoint")
             if not await stream.follow(outbox):
                 del self._open[name]
                 with finishing:
@@ -178,7 +178,7 @@ class SseTransport:
             with BodyBudget() as body:
                 message = batches.read_message_or_batch(await http_body.read(receive, body))
                 batches.apply_rate_limit(message, partial(self._authenticator.reauthenticate, incoming))
-                await conversation.tell(message, incoming)
+                await conversation.submit(message, incoming)
         except (anyio.ClosedResourceError, anyio.BrokenResourceError):
             raise NotFound(f"the stream {name[:64]!r} has ended", "open a new stream") from None
         await http_body.answer(send, 202)

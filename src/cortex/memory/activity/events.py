@@ -26,7 +26,7 @@ class Revised(Protocol):
     def recorded_at(self) -> str: ...
 
 
-def refer_to(fact: Revised) -> FactRef:
+def make_fact_ref(fact: Revised) -> FactRef:
     return FactRef(fact.id, fact.revision, fact.recorded_at)
 
 

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from cortex import settings
 from cortex.errors import CortexError
-from cortex.memory.activity.client_names import KNOWN_CLIENTS, name_client
+from cortex.memory.activity.client_names import KNOWN_CLIENTS, identify_client
 from cortex.settings import Settings
 
 # Relative to Cortex's home folder.
@@ -53,7 +53,7 @@ def _read_clients(path: Path, current: Settings) -> set[str]:
         values[name].append(msgspec.json.decode(quoted, type=str))
     if not (values[b"AGENT"] and _is_same_memory(values[b"DB"], current)):
         return set()
-    by_agent = {name_client(agent) for agent in values[b"AGENT"]}
+    by_agent = {identify_client(agent) for agent in values[b"AGENT"]}
     by_file = next((client for pattern, client in CLIENT_BY_FILE.items() if path.match(pattern)), None)
     return by_agent & KNOWN_CLIENTS.keys() or ({by_file} if by_file else by_agent)
 

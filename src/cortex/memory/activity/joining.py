@@ -42,7 +42,7 @@ def join_sessions(events: Sequence[RecordedEvent]) -> list[JoinedSession]:
             has_id = bool(event.source) and not is_tool
             if session is None or not (has_id or _is_recent(session, event, IDLE_SECONDS)):
                 name = repr((key, "" if has_id else event.at))
-                session = by_source[key] = JoinedSession(ids.short(ids.uuid8(name)))
+                session = by_source[key] = JoinedSession(ids.shorten_id(ids.uuid8(name)))
                 sessions.append(session)
         session.events.append(event)
         if event.processes and not is_tool:
@@ -67,4 +67,4 @@ def _find_hook_session(call: RecordedEvent, candidates: list[JoinedSession]) -> 
 
 
 def _is_recent(session: JoinedSession, event: RecordedEvent, seconds: int) -> bool:
-    return times.micros(event.at) - times.micros(session.events[-1].at) <= seconds * 1_000_000
+    return times.to_micros(event.at) - times.to_micros(session.events[-1].at) <= seconds * 1_000_000

@@ -3,25 +3,25 @@
 from collections.abc import Collection
 
 from cortex.errors import Unavailable
-from cortex.memory.activity.record import ActivityRecord, name_project_mark
+from cortex.memory.activity.record import ActivityRecord, make_project_mark_name
 
 
-def is_kept(record: ActivityRecord, client: str, project: str) -> bool:
-    return not (record.has_mark("off", client) or record.has_mark("off", name_project_mark(client, project)))
+def is_recording(record: ActivityRecord, client: str, project: str) -> bool:
+    return not (record.has_mark("off", client) or record.has_mark("off", make_project_mark_name(client, project)))
 
 
-def follow_hook(record: ActivityRecord, client: str, project: str, *, keep: bool) -> None:
+def apply_hook_option(record: ActivityRecord, client: str, project: str, *, keep: bool) -> None:
     """Pass a hook's --no-keep option on to the client's MCP server. Older versions of `install` set no mark."""
-    name = name_project_mark(client, project)
+    name = make_project_mark_name(client, project)
     if not keep:
         record.mark("off", name)
     elif record.has_mark("off", name):
         record.unmark("off", name)
 
 
-def stop_keeping(record: ActivityRecord, clients: Collection[str], project: str | None) -> None:
+def stop_recording(record: ActivityRecord, clients: Collection[str], project: str | None) -> None:
     """Stop recording these clients in one project (None: all), and delete their events. Raises Unavailable."""
-    names = [client if project is None else name_project_mark(client, project) for client in clients]
+    names = [client if project is None else make_project_mark_name(client, project) for client in clients]
     if not all(record.mark("off", name) for name in names):
         raise Unavailable(
             f"cannot turn the activity record off: {record.folder} is not writable", "check its permissions"
@@ -32,7 +32,7 @@ def stop_keeping(record: ActivityRecord, clients: Collection[str], project: str 
         raise Unavailable(f"cannot clear {record.folder}: {error.strerror}", "delete its .jsonl files") from None
 
 
-def resume_keeping(record: ActivityRecord, clients: Collection[str], project: str | None) -> None:
+def resume_recording(record: ActivityRecord, clients: Collection[str], project: str | None) -> None:
     """Undo `stop_recording`. Raises Unavailable.
 
     Hooks of other projects that still use --no-keep set their marks again when they next run.
@@ -40,7 +40,7 @@ def resume_keeping(record: ActivityRecord, clients: Collection[str], project: st
     try:
         for name in record.read_marks("off"):
             client = name.partition(".")[0]
-            if client in clients and (project is None or name == name_project_mark(client, project)):
+            if client in clients and (project is None or name == make_project_mark_name(client, project)):
                 record.unmark("off", name)
                 record.mark("gap", client)  # an open session may have seen facts while recording was off
     except OSError as error:

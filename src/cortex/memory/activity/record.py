@@ -85,7 +85,7 @@ class ActivityRecord:
 
     def read_events(self) -> list[RecordedEvent]:
         """Return the events of the last KEEP_DAYS days, oldest first. Raises OSError, Unavailable."""
-        first = times.later(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)
+        first = times.add_seconds(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)
         events = [event for data in self.read_segments() for event in decode_lines(data) if event.at >= first]
         return sorted(events, key=lambda event: event.at)
 
@@ -171,7 +171,7 @@ class ActivityRecord:
     def _lock(self, seconds: float | None) -> Iterator[None]:
         handle = self._create(f"{self._prefix}lock")
         try:
-            with file_lock.locked(handle, "the activity record", seconds=seconds):
+            with file_lock.hold_lock(handle, "the activity record", seconds=seconds):
                 yield
         finally:
             os.close(handle)
@@ -179,7 +179,7 @@ class ActivityRecord:
     def _prune(self) -> None:
         """Delete the files that exceed the age or size limit. The caller must hold the lock."""
         now, total = time.time(), SEGMENT_BYTES_MAX
-        first_day = times.later(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)[:10]
+        first_day = times.add_seconds(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)[:10]
         for path in reversed(self._list_segments()):
             stat = path.stat()
             total += stat.st_size
@@ -238,7 +238,7 @@ def list_records(settings: Settings) -> list[ActivityRecord]:
         return []
 
 
-def name_project_mark(client: str, project: str) -> str:
+def make_project_mark_name(client: str, project: str) -> str:
     return f"{client}.{_hash_text(project)}"
 
 

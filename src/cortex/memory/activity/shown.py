@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterable
 
 from cortex.errors import Unavailable
-from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.record import CONTEXT_SECONDS, EVERYONE, KEEP_DAYS, ActivityRecord, decode_lines
 from cortex.settings import Settings
 
@@ -31,7 +31,7 @@ def list_shown(settings: Settings, agent: str, fact_ids: Iterable[str]) -> set[s
     }
 
 
-def can_tell(settings: Settings, agent: str, api_key: str | None = None) -> bool:
+def has_complete_record(settings: Settings, agent: str, api_key: str | None = None) -> bool:
     """Check whether everything that hooks and tools show to the agent is recorded on this machine.
 
     The result is False with --no-keep, after an event was lost, and for an agent whose hooks run on another machine.
@@ -56,7 +56,7 @@ def can_tell(settings: Settings, agent: str, api_key: str | None = None) -> bool
 
 def _list_clients(segments: list[bytes], agent: str) -> set[str]:
     """Return the client implied by the agent's name, and the clients through which the agent has called tools."""
-    clients = {name_client(agent)}
+    clients = {identify_client(agent)}
     field = f'","agent":"{agent}"'.encode()
     for data in segments:
         *before, _ = data.split(field)

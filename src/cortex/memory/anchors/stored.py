@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Meta, structs
 
 from cortex.base import limits
-from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, leave_unchecked
+from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, make_unchecked_anchor
 from cortex.db.connect import Tx
 from cortex.memory import lookup, projects
 from cortex.memory.model import Fact
@@ -62,7 +62,9 @@ def attach_states(fact: F, states: AnchorStates) -> F:
     """Return the fact with `anchors` filled in. `meta` is unchanged, since voters recompute the digest from it."""
     if not (records := read_records(fact.meta)):
         return fact
-    anchors = [states.get(record) or leave_unchecked(record, "not compared for this answer") for record in records]
+    anchors = [
+        states.get(record) or make_unchecked_anchor(record, "not compared for this answer") for record in records
+    ]
     return structs.replace(fact, anchors=anchors)
 
 
@@ -78,19 +80,19 @@ def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
 
 def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
     """Return the facts that have anchors, most recently changed first. Long texts are truncated as in a briefing."""
-    filter_sql, filter_params = filters.condition()
-    visible, bindings = view.condition()
-    selected = lookup.columns(limits.RECALL_FACT_CHARS)
+    filter_sql, filter_params = filters.to_sql()
+    visible, bindings = view.to_sql()
+    selected = lookup.build_columns(limits.RECALL_FACT_CHARS)
     read = f"SELECT {selected} {lookup.FROM} WHERE r.id = :id AND {filter_sql} AND {visible}"
     facts: list[Fact] = []
     for row_id in sorted(_scan_rows(tx, filters), reverse=True):
-        facts += map(lookup.fact_of_row, tx.execute(read, {**filter_params, **bindings, "id": row_id}))
+        facts += map(lookup.decode_fact, tx.execute(read, {**filter_params, **bindings, "id": row_id}))
         if len(facts) == limit:
             break
     return facts
 
 
-def find_unasked(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
+def find_unprompted(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
     """Return the anchored facts that may be shown unprompted, which excludes false, faded and unvouched facts.
 
     Faded facts do not count towards the `limit`.
@@ -99,7 +101,7 @@ def find_unasked(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | N
     facts = find_anchored(tx, narrow, view, limit)
     lasting, _ = fading.split_faded([Source(tx, narrow)], view, facts)
     if len(facts) == limit and len(lasting) < len(facts):
-        return find_unasked(tx, filters, view)[:limit]
+        return find_unprompted(tx, filters, view)[:limit]
     return lasting
 
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.quoting import abridge, quote
 from cortex.memory.model import Fact
 from cortex.memory.recall import fact_lines
@@ -30,7 +30,7 @@ def group_lines(
     later_ids = {one.id for fact in facts for one in later.get(fact.id, ())}
     for fact in facts:
         if fact.id not in later_ids:
-            remark = f"later, on the same subject as {short(fact.id)}"
+            remark = f"later, on the same subject as {shorten_id(fact.id)}"
             lines = [_write_line(by_id.get(one.id, one), now, remark, chars_max) for one in later.get(fact.id, ())]
             yield [*lines, _write_line(fact, now, "", chars_max)]
 

@@ -11,7 +11,7 @@ from contextlib import closing
 from typing import Any
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.db.database import Database
 from cortex.errors import Conflict
 from cortex.memory import change_versions
@@ -49,7 +49,7 @@ def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAcc
     total = _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach, limits.PENDING_COUNTED_MAX)
     if projects is None or not 0 < total <= PENDING_LOOKED:
         return total, projects is None or total == 0
-    return integer(
+    return query_integer(
         tx,
         "SELECT count(DISTINCT w.revision_id) FROM pending AS w CROSS JOIN revision AS r ON r.id = w.revision_id"
         " CROSS JOIN project AS p ON p.id = r.project_id WHERE w.task IN (?, ?)"
@@ -60,7 +60,7 @@ def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAcc
 
 def count_missed(tx: Tx) -> int:
     """Count the revisions that have no vectors and are not queued. This is 0 unless the database was altered."""
-    return integer(
+    return query_integer(
         tx,
         "SELECT count(*) FROM revision AS r WHERE NOT EXISTS"
         " (SELECT 1 FROM vector AS v WHERE v.revision_id = r.id AND v.kind = ?1)"
@@ -69,12 +69,12 @@ def count_missed(tx: Tx) -> int:
     )
 
 
-def count_unread(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
+def count_unextracted(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
     return _count_tasks(tx, (EXTRACT,), reach)
 
 
 def _count_tasks(tx: Tx, tasks: tuple[int, ...], reach: ProjectAccess, limit: int = -1) -> int:
-    within, patterns = reach.condition("p.name")
+    within, patterns = reach.to_sql("p.name")
     inside = (
         " AND EXISTS (SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id"
         f" WHERE r.id = revision_id AND {within})"
@@ -83,12 +83,12 @@ def _count_tasks(tx: Tx, tasks: tuple[int, ...], reach: ProjectAccess, limit: in
     )
     # With ORDER BY, SQLite merges the sorted runs and stops at the limit. DISTINCT would build a table of all rows.
     runs = " UNION ".join(f"SELECT revision_id FROM pending WHERE task = {task}{inside}" for task in tasks)
-    return integer(tx, f"SELECT count(*) FROM ({runs} ORDER BY 1 LIMIT :most)", {**patterns, "most": limit})
+    return query_integer(tx, f"SELECT count(*) FROM ({runs} ORDER BY 1 LIMIT :most)", {**patterns, "most": limit})
 
 
-def other_embedder(tx: Tx, name: str, dimension: int | None) -> str | None:
+def find_other_embedder(tx: Tx, name: str, dimension: int | None) -> str | None:
     """Return the embedder of the stored vectors if its name or dimension differs from the arguments, else None."""
-    stored_name = value(
+    stored_name = query_value(
         tx,
         "SELECT name FROM embedder AS e WHERE (name <> ? OR dimension <> ?)"
         " AND EXISTS (SELECT 1 FROM vector AS v WHERE v.embedder_id = e.id)",
@@ -97,9 +97,9 @@ def other_embedder(tx: Tx, name: str, dimension: int | None) -> str | None:
     return None if stored_name is None else str(stored_name)
 
 
-def embedder_of_vectors(tx: Tx) -> str | None:
+def find_stored_embedder(tx: Tx) -> str | None:
     """Return the name of the embedder that produced the stored vectors, or None if there are no vectors."""
-    stored_name = value(tx, "SELECT name FROM embedder WHERE id IN (SELECT embedder_id FROM vector LIMIT 1)")
+    stored_name = query_value(tx, "SELECT name FROM embedder WHERE id IN (SELECT embedder_id FROM vector LIMIT 1)")
     return None if stored_name is None else str(stored_name)
 
 
@@ -134,8 +134,8 @@ async def extract_entities(database: Database, limit: int = limits.EXTRACT_BATCH
     return len(chosen)
 
 
-def next_batch(
-    tx: Tx, excluded: Collection[tuple[int, int]] = (), *, bytes_max: int | None = None, most: int = limits.EMBED_BATCH
+def choose_batch(
+    tx: Tx, excluded: Collection[tuple[int, int]] = (), *, bytes_max: int | None = None, limit: int = limits.EMBED_BATCH
 ) -> list[EmbedTask]:
     """Choose up to `limit` revisions to embed for each task, normally the newest.
 
@@ -149,9 +149,9 @@ def next_batch(
         if high is None:
             continue
         is_large = high - low > 4 * limits.EMBED_BATCH
-        pivot = random.randint(low, high) if is_large and random.random() < _SHARE else high  # noqa: S311
+        pivot = random.randint(low, high) if is_large and random.random() < _RANDOM_START_RATE else high  # noqa: S311
         excluded_ids = json.dumps([row_id for other, row_id in excluded if other == task])
-        rows: Any = tx.execute(_NEXT, (task, pivot, excluded_ids, bytes_max, most))
+        rows: Any = tx.execute(_NEXT, (task, pivot, excluded_ids, bytes_max, limit))
         chars = 0
         with closing(rows):
             for row_id, content, rev in rows:
@@ -172,14 +172,14 @@ _SPAN = (
     " (SELECT max(revision_id) FROM pending WHERE task = ?1)"
 )
 # The probability that a batch from a large backlog starts at a random revision instead of the newest.
-_SHARE = 0.75
+_RANDOM_START_RATE = 0.75
 
 
 def _make_task(tx: Tx, task: int, row_id: int, content: str, rev: str) -> EmbedTask:
     if task == EMBED_PASSAGES:
-        parts = [TextSpan(passages.text(content, span), *span) for span in passages.passages(content)]
+        parts = [TextSpan(passages.format_passage(content, span), *span) for span in passages.split_passages(content)]
         return EmbedTask(task, row_id, tuple(parts), rev)
-    window_text = dialogue_windows.embedded_text(tx, row_id)
+    window_text = dialogue_windows.read_window_text(tx, row_id)
     window = () if window_text is None else (TextSpan(window_text, 0, len(content)),)
     return EmbedTask(task, row_id, window, _read_window_revs(tx, row_id))
 
@@ -198,7 +198,7 @@ def store_vectors(tx: Tx, name: str, embedded: Sequence[Vectored]) -> int:
     Raises Conflict if the stored vectors come from another embedder, because the two kinds cannot be compared.
     """
     dimension = next((len(rows[0][3]) for _, rows in embedded if rows), None)  # the codes have one byte per dimension
-    other = other_embedder(tx, name, dimension)
+    other = find_other_embedder(tx, name, dimension)
     if other is not None:
         message = (
             f"embedder mismatch: the stored vectors come from {other}, not from {name} with {dimension} dimensions"
@@ -207,7 +207,7 @@ def store_vectors(tx: Tx, name: str, embedded: Sequence[Vectored]) -> int:
     for task in {unit.task for unit, _ in embedded}:
         done = _select_still_pending(tx, task, [one for one in embedded if one[0].task == task])
         if dimension is not None and (vectors := {row_id: rows for row_id, rows in done.items() if rows}):
-            vector_store.insert(tx, vector_store.embedder_id(tx, name, dimension), task, vectors)
+            vector_store.insert(tx, vector_store.ensure_embedder(tx, name, dimension), task, vectors)
             if task == EMBED_PASSAGES and name in weights.LINKS:
                 updates.queue_again(tx, list(vectors))  # they may have been linked without vectors so far
         tx.execute(

@@ -26,7 +26,7 @@ class _Slots:
         self._lock = threading.Lock()
         self._waiting: deque[asyncio.Future[None]] = deque()
 
-    async def take(self, seconds: float) -> None:
+    async def acquire(self, seconds: float) -> None:
         """Take a slot. Raises TimeoutError if none is free within `seconds`."""
         with self._lock:
             if self._free:
@@ -86,7 +86,7 @@ async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) 
     The event loop's executor is not used, because the process waits for its threads at exit.
     """
     try:
-        await _slots.take(APART_WAIT_SECONDS if seconds is None else seconds)
+        await _slots.acquire(APART_WAIT_SECONDS if seconds is None else seconds)
     except TimeoutError:
         message = f"the embedder is busy: {APART_MAX} calls are already running"
         raise Unavailable(message, "try again", retry_after_ms=100) from None

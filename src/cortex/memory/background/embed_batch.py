@@ -67,7 +67,7 @@ def _embed_one_by_one(
     for unit in group:
         if stopped():
             return False
-        error = embedder.failure()
+        error = embedder.probe()
         if error is not None:
             if result.done or result.refused:
                 return False
@@ -76,7 +76,7 @@ def _embed_one_by_one(
             result.done.extend(_embed_group([unit], embedder, stopped))
         except CortexError as refusal:
             result.refused.append((unit, refusal))
-    outage = embedder.failure()
+    outage = embedder.probe()
     if outage is not None and not result.done:
         raise outage
     return outage is None
@@ -104,7 +104,7 @@ def _embed_group(units: list[EmbedTask], embedder: EmbedderHandle, stopped: Call
         if stopped():
             return []
         batch = parts[at : at + limits.EMBED_BATCH]
-        quantised = quantise(embedder.vectors_reusing_queries([part.text for part in batch]))
+        quantised = quantise(embedder.embed_reusing_queries([part.text for part in batch]))
         rows += [(part.start, part.end, *one) for part, one in zip(batch, quantised, strict=True)]
     done: list[Vectored] = []
     for unit in units:

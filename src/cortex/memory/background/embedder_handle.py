@@ -43,9 +43,9 @@ class EmbedderHandle:
 
     @property
     def name(self) -> str | None:
-        return self._name or choose.embedder_name(self._settings)
+        return self._name or choose.get_embedder_name(self._settings)
 
-    def unavailable_reason(self) -> str | None:
+    def explain_unavailable(self) -> str | None:
         """Return why nothing can be embedded right now, or None if no problem is known. This check is cheap."""
         if self._last_error is not None and self.breaker.state == "open":
             return str(self._last_error)
@@ -53,7 +53,7 @@ class EmbedderHandle:
 
     def explain_absence(self) -> str | None:
         """Return why there is no embedder (the model is missing, or embedding is turned off), or None."""
-        return None if self._embedder is not None else choose.why_unavailable(self._settings)
+        return None if self._embedder is not None else choose.explain_unavailable(self._settings)
 
     @property
     def absent(self) -> bool:
@@ -75,14 +75,14 @@ class EmbedderHandle:
         """The length of the vectors, or None before the first text is embedded."""
         return self._dimension
 
-    def vectors(self, texts: Sequence[str]) -> "Vectors":
+    def embed_texts(self, texts: Sequence[str]) -> "Vectors":
         """Embed the texts, blocking. Raises a CortexError if the embedder is unavailable or fails."""
-        if self._last_error is not None and not self.breaker.allows():
+        if self._last_error is not None and not self.breaker.allow_request():
             raise self._last_error
         try:
             embedder = self._open_embedder()
             started = time.perf_counter()
-            with tracing.span("embedder.embed", texts=len(texts)):
+            with tracing.start_span("embedder.embed", texts=len(texts)):
                 embeddings: Vectors = _import_protocol().embed_texts(embedder, texts)
             metrics.EMBEDDING_SECONDS.labels().observe(time.perf_counter() - started)
             self._check_dimension(embeddings.shape[1])
@@ -90,23 +90,23 @@ class EmbedderHandle:
             self._pause(error)
             raise
         self._last_error = None
-        self.breaker.succeeded()
+        self.breaker.record_success()
         return embeddings
 
-    def vectors_reusing_queries(self, texts: Sequence[str]) -> "Vectors":
+    def embed_reusing_queries(self, texts: Sequence[str]) -> "Vectors":
         """Embed the texts, reusing cached query vectors. Storing a fact has already embedded its text as a query."""
         for in_flight in filter(None, map(self._in_flight.get, texts)):
             in_flight.wait(_REUSE_WAIT_SECONDS)
         with self._queries_lock:
             cached = {text: self._queries[text] for text in texts if text in self._queries}
         if not cached:
-            return self.vectors(texts)
+            return self.embed_texts(texts)
         if missing := [text for text in texts if text not in cached]:
-            cached |= zip(missing, self.vectors(missing), strict=True)
+            cached |= zip(missing, self.embed_texts(missing), strict=True)
         stacked: Vectors = importlib.import_module("numpy").stack([cached[text] for text in texts])
         return stacked
 
-    async def query(self, text: str) -> Any:
+    async def embed_query(self, text: str) -> Any:
         """Return the vector of a query. The last QUERY_VECTORS_MAX vectors are cached.
 
         Raises Unavailable if the embedder fails or takes longer than the setting `embedder.timeout_ms`.
@@ -132,7 +132,7 @@ class EmbedderHandle:
 
     async def embed_in_thread(self, texts: Sequence[str]) -> "Vectors":
         try:
-            return await call_with_timeout(lambda: self.vectors(texts), self._settings.embedder_timeout_ms / 1000)
+            return await call_with_timeout(lambda: self.embed_texts(texts), self._settings.embedder_timeout_ms / 1000)
         except Unavailable as error:
             if self._last_error is None and error.retry_after_ms is None:
                 self._pause(error)
@@ -140,7 +140,7 @@ class EmbedderHandle:
 
     def _pause(self, error: CortexError) -> None:
         """Pause a failed embedder. The pause doubles with each failure."""
-        self.breaker.failed()
+        self.breaker.record_failure()
         self._last_error = error
 
     def _check_dimension(self, dimension: int) -> None:
@@ -149,11 +149,11 @@ class EmbedderHandle:
             raise Unavailable(message, "fix or replace the embedder; see docs/model.md")
         self._dimension = dimension
 
-    def failure(self) -> CortexError | None:
+    def probe(self) -> CortexError | None:
         """Embed a test text, ignoring any pause. Return the error, or None if the embedder works."""
         self._last_error = None
         try:
-            self.vectors(["is there an embedder?"])
+            self.embed_texts(["is there an embedder?"])
         except CortexError as error:
             return error
         return None

@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from cortex.base.progress import Progress, silent
-from cortex.db.connect import Tx, integer
+from cortex.base.progress import Progress, ignore_progress
+from cortex.db.connect import Tx, query_integer
 from cortex.db.database import Database
 from cortex.memory.background.worker import Worker
 from cortex.retrieval.index import hnsw
@@ -40,7 +40,7 @@ class HnswBuilder:
         if self._vectors_min and time.monotonic() >= self._paused_until:
             self._worker.wake()
 
-    async def run(self, stopped: Callable[[], bool], progress: Progress = silent) -> int:
+    async def run(self, stopped: Callable[[], bool], progress: Progress = ignore_progress) -> int:
         """Build the graphs that are due in the caller's task, and return how many were built.
 
         Raises Unavailable if a graph cannot be written.
@@ -70,18 +70,18 @@ class HnswBuilder:
 
     async def _build_graph(self, kind: int, stopped: Callable[[], bool], progress: Progress) -> bool:
         index = self._index()
-        source = await self._database.read(lambda tx: index.sidecar_source(tx, kind))
+        source = await self._database.read(lambda tx: index.prepare_graph_input(tx, kind))
         if source is None:
             return False
         build = await asyncio.to_thread(hnsw.GraphBuild, self._database.path, source)
         try:
             while not stopped() and await asyncio.to_thread(build.step):
                 progress(build.done, len(source.ids), "linking vectors")
-            complete = await asyncio.to_thread(build.saved)
+            complete = await asyncio.to_thread(build.save)
             return complete and await self._database.write(build.publish)
         finally:
             build.end()
 
 
 def _read_max_vector_id(tx: Tx) -> int:
-    return integer(tx, "SELECT coalesce(max(id), 0) FROM vector")
+    return query_integer(tx, "SELECT coalesce(max(id), 0) FROM vector")

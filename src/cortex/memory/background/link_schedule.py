@@ -90,7 +90,7 @@ class LinkThread:
         seconds = QUIET_SECONDS if self.is_eager() else IDLE_SECONDS
         self._wait_for_quiet(seconds, QUIET_WAIT_SECONDS_MAX, self._hurried.wait)
         self._woken = False
-        run_round = partial(self._linker.run_round, most=SMALL_ROUND_FACTS if self.saves_memory() else ROUND_FACTS)
+        run_round = partial(self._linker.run_round, limit=SMALL_ROUND_FACTS if self.saves_memory() else ROUND_FACTS)
         try:
             if self._stopping.is_set() or self._is_blocked():
                 return False

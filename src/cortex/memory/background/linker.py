@@ -81,11 +81,13 @@ class Linker:
                 break
             rounds += 1
 
-    async def run_round(self, *, large: bool, loads_model: bool = True, most: int = ROUND_FACTS) -> bool:
+    async def run_round(self, *, large: bool, loads_model: bool = True, limit: int = ROUND_FACTS) -> bool:
         """Link up to `limit` waiting facts, latest first. Return False if nothing can be done now."""
         step = None
         if self.database.try_read_now(progress.count_waiting) != (0, 0):
-            step = await self.database.read(partial(self._plan_round, large=large, loads_model=loads_model, limit=most))
+            step = await self.database.read(
+                partial(self._plan_round, large=large, loads_model=loads_model, limit=limit)
+            )
         if step is None and self.shared is not None:
             step = await self.database.read_with(
                 self.shared.database, partial(self._plan_crossing, provisional=False, loads_model=loads_model)
@@ -105,8 +107,8 @@ class Linker:
 
     def choose_method(self, tx: Tx) -> LinkMethod:
         """Choose a local model if the database has or will have its vectors, and word comparison otherwise."""
-        name, stored = self._embedder.name, backlog.embedder_of_vectors(tx)
-        if name in LINKS and name is not None and stored in {None, name} and not self._embedder.unavailable_reason():
+        name, stored = self._embedder.name, backlog.find_stored_embedder(tx)
+        if name in LINKS and name is not None and stored in {None, name} and not self._embedder.explain_unavailable():
             return LinkMethod(name, embeds=True)
         return LinkMethod(stored if stored is not None and stored in LINKS else WORDS, embeds=False)
 
@@ -209,7 +211,7 @@ class Linker:
 
         def embed(content: str) -> bytes:
             sentences = list_sentences(content)
-            return b"".join(codes for _, codes in quantise(self._embedder.vectors(sentences))) if sentences else b""
+            return b"".join(codes for _, codes in quantise(self._embedder.embed_texts(sentences))) if sentences else b""
 
         vectors = await call_with_timeout(lambda: [(row_id, rev, embed(content)) for row_id, rev, content in sessions])
         await self.database.write(lambda tx: progress.store_outcome_vectors(tx, model, vectors))

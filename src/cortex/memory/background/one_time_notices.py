@@ -8,7 +8,7 @@ _FILE = "notices.txt"
 _BYTES_MAX = 4 << 10
 
 
-def first_time(home: Path, notice: str) -> bool:
+def claim_notice(home: Path, notice: str) -> bool:
     """Record a notice as shown, and return True if no process with this home folder has shown it before.
 
     If the record cannot be written, the notice is shown again next time.
@@ -23,7 +23,7 @@ def first_time(home: Path, notice: str) -> bool:
         return False
     try:
         home.mkdir(mode=0o700, parents=True, exist_ok=True)
-        files.replace_whole(path, "".join(f"{one}\n" for one in [*known, line]).encode())
+        files.replace_atomically(path, "".join(f"{one}\n" for one in [*known, line]).encode())
     except OSError:
         pass
     return True

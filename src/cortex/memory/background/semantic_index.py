@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cortex.base import limits
-from cortex.base.plurals import counted
-from cortex.base.progress import Progress, silent
+from cortex.base.plurals import format_count
+from cortex.base.progress import Progress, ignore_progress
 from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.errors import CortexError, Unavailable
@@ -22,7 +22,7 @@ from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.hnsw_build import HnswBuilder
 from cortex.memory.background.link_schedule import LINK_BEFORE_READ_SECONDS, LINK_SHARE, LinkThread, run_before_close
 from cortex.memory.background.linker import Linker
-from cortex.memory.background.worker import Worker, few_cores
+from cortex.memory.background.worker import Worker, has_few_cores
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.search.reranking import ScoreTexts
 from cortex.memory.updates import progress as link_progress
@@ -65,13 +65,13 @@ class SemanticIndex:
         self.hindered: Callable[[], bool] = lambda: False
         self._worker = Worker(
             self._round_in_background,
-            self.note,
+            self.record_error,
             lambda: embedder.paused or self.hindered(),
             lambda: self.commits + embedder.questions,
         )
         self.linker = Linker(database, embedder, self._open_index)
         self.linking = LinkThread(
-            self.linker, self.note, self._count_requests, lambda: bool(self._foreground) or self.hindered()
+            self.linker, self.record_error, self._count_requests, lambda: bool(self._foreground) or self.hindered()
         )
         # If true, a search links newly stored facts itself. A shared server only hurries the linking thread instead.
         self.links_before_reads = True
@@ -79,7 +79,7 @@ class SemanticIndex:
         self._shared: SemanticIndex | None = None
         self.private: SemanticIndex | None = None
         self._sidecar_from = sidecar_from
-        self._graph_builder = HnswBuilder(database, self._open_index, sidecar_from, self.note)
+        self._graph_builder = HnswBuilder(database, self._open_index, sidecar_from, self.record_error)
         self._foreground = 0
         self._index: VectorIndex | None = None
         self._index_lock = threading.Lock()
@@ -94,12 +94,12 @@ class SemanticIndex:
         self._reranker: ScoreTexts | None = None
         self._loading_reranker = threading.Lock()
 
-    def committed(self) -> None:
+    def on_commit(self) -> None:
         self.commits += 1
         if self._background:
             self._worker.wake()
 
-    def left_pending(self) -> None:
+    def on_pending_work(self) -> None:
         """Wake the indexing thread, because a caller noticed pending work, perhaps left by another process."""
         if self._background and self._database.writable:
             self._worker.wake()
@@ -117,7 +117,7 @@ class SemanticIndex:
     def resume(self) -> None:
         """Start linking the facts that a short-lived process left, so that a new session's hooks find the links."""
         if self._background and any(self._database.try_read_now(link_progress.count_waiting) or ()):
-            self.left_pending()
+            self.on_pending_work()
 
     async def link_before_read(self, *, embeds: bool) -> None:
         """Link newly stored facts, for a short time. With `embeds`, the local model may be loaded to do so."""
@@ -130,11 +130,11 @@ class SemanticIndex:
         try:
             embeds = embeds and not self.embedder.absent and model_files.find_embedder(self.embedder.name) is not None
             if embeds and await self._database.read(backlog.has_few_pending):
-                await self.settle_if_possible(for_ms=round(1000 * LINK_BEFORE_READ_SECONDS))
+                await self.try_embed_pending(for_ms=round(1000 * LINK_BEFORE_READ_SECONDS))
             elif self._database.writable:
                 await self.linker.run(large=False, seconds=LINK_BEFORE_READ_SECONDS, loads_model=False)
         except CortexError as error:
-            self.note(error)
+            self.record_error(error)
 
     async def link_backlog(self, *, seconds: float = math.inf) -> None:
         """Link all waiting facts that have vectors, in the caller's task, for up to about `seconds`."""
@@ -144,7 +144,7 @@ class SemanticIndex:
     def _count_requests(self) -> int:
         return self.commits + self.embedder.questions + (self._shared.commits if self._shared else 0)
 
-    def forgotten(self) -> None:
+    def on_forget(self) -> None:
         """Clear cached queries, which may quote the forgotten fact."""
         self.embedder.forget_queries()
 
@@ -160,15 +160,15 @@ class SemanticIndex:
         if self._index is not None:
             self._index.catch_up(tx)
 
-    async def nearest(self, query: str, *, alike: bool) -> VectorSearch:
+    async def prepare_search(self, query: str, *, alike: bool) -> VectorSearch:
         """Return a function that searches for vectors near `query`. Raises a CortexError if embedding fails.
 
         With `alike`, the function omits hits below the model's similarity threshold, if the model has one.
         """
-        reason = self.embedder.unavailable_reason()
+        reason = self.embedder.explain_unavailable()
         if reason is not None:
             raise Unavailable(reason)
-        vector = await self.embedder.query(query)
+        vector = await self.embedder.embed_query(query)
         if not self._has_embedded:
             # The embedder works, so reset the notices in case it goes missing again.
             self._has_embedded = True
@@ -181,9 +181,9 @@ class SemanticIndex:
             tx: Tx, kind: int, depth: int, narrow: VectorFilter, /, among: Sequence[int] | None = None
         ) -> list[VectorHit]:
             if among is not None:
-                hits = index.among(tx, vector, kind, depth, narrow, among)
+                hits = index.find_nearest_among(tx, vector, kind, depth, narrow, among)
             else:
-                hits = index.nearest(tx, vector, kind, depth, narrow)
+                hits = index.find_nearest(tx, vector, kind, depth, narrow)
             return [one for one in hits if one.cosine >= cosine_min]
 
         return search_vectors
@@ -198,7 +198,7 @@ class SemanticIndex:
 
         return self._reranker or await call_with_timeout(load)
 
-    async def notes(self, note: str) -> list[str]:
+    async def filter_fallback_note(self, note: str) -> list[str]:
         """Return the notes for a search that fell back to full-text. A missing model is reported only once."""
         if self.embedder.unwanted:
             return []
@@ -207,14 +207,14 @@ class SemanticIndex:
         if note in self._shown_notices:
             return []
         self._shown_notices.add(note)
-        return [note] if await asyncio.to_thread(one_time_notices.first_time, self._home, note) else []
+        return [note] if await asyncio.to_thread(one_time_notices.claim_notice, self._home, note) else []
 
-    def made_by_another(self, tx: Tx) -> str | None:
+    def find_foreign_embedder(self, tx: Tx) -> str | None:
         """Return the embedder of the stored vectors if it differs from the one in use, else None."""
         name = self.embedder.name
-        return None if name is None else backlog.other_embedder(tx, name, self.embedder.dimension)
+        return None if name is None else backlog.find_other_embedder(tx, name, self.embedder.dimension)
 
-    async def embed_pending(self, progress: Progress = silent, *, for_ms: int | None = None) -> int:
+    async def embed_pending(self, progress: Progress = ignore_progress, *, for_ms: int | None = None) -> int:
         """Process pending work in the caller's task for up to about `for_ms`, and return how many facts remain.
 
         Raises a CortexError if the embedder fails. Entities are extracted even without an embedder.
@@ -250,7 +250,7 @@ class SemanticIndex:
             quick = now - started < ROUND_SECONDS and total > ROUND_MAX
             size, started = min(2 * size, ROUND_MAX) if quick else max(size // 2, limits.EMBED_BATCH), now
 
-    async def settle_if_possible(self, progress: Progress = silent, *, for_ms: int | None = None) -> None:
+    async def try_embed_pending(self, progress: Progress = ignore_progress, *, for_ms: int | None = None) -> None:
         """Run `embed_pending` if the database is writable. Errors are only recorded, so the caller continues."""
         if not self._database.writable:
             return
@@ -262,36 +262,36 @@ class SemanticIndex:
             remaining = await self.embed_pending(progress, for_ms=for_ms)
             self._idle_version = None if remaining else version
         except CortexError as error:
-            self.note(error)
+            self.record_error(error)
 
     async def _build_graphs(self, progress: Progress) -> None:
         try:
             await self._graph_builder.run(lambda: False, progress)
         except CortexError as error:
-            self.note(error)  # search still works without graphs, by scanning the quantised vectors
+            self.record_error(error)  # search still works without graphs, by scanning the quantised vectors
 
     async def extract(self, reach: ProjectAccess = EVERYWHERE) -> int:
         """Extract pending entities for a few seconds at most, and return how many accessible revisions remain."""
         until = time.monotonic() + EXTRACT_BEFORE_READ_SECONDS
         while time.monotonic() < until and await backlog.extract_entities(self._database):
             pass
-        return await self._database.read(lambda tx: backlog.count_unread(tx, reach))
+        return await self._database.read(lambda tx: backlog.count_unextracted(tx, reach))
 
-    async def adopt(self, *, anew: bool = False) -> None:
+    async def adopt(self, *, delete_all: bool = False) -> None:
         """Switch the database to the current embedder by deleting other embedders' vectors, or all vectors.
 
         Raises a CortexError if the embedder is unavailable.
         """
         await self.embedder.embed_in_thread(["is there an embedder?"])
-        retained_name = "" if anew else self.embedder.name or ""
+        retained_name = "" if delete_all else self.embedder.name or ""
 
         def write(tx: Tx) -> None:
             backlog.delete_other_vectors(tx, retained_name, self.embedder.dimension)
-            vector_store.delete_segments(tx, vector_store.damaged_segments(tx))  # later rounds pack them again
+            vector_store.delete_segments(tx, vector_store.find_damaged_segments(tx))  # later rounds pack them again
 
         await self._database.write(write)
 
-    def waiting(self, tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
+    def count_pending(self, tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
         return backlog.count_pending(tx, reach)
 
     def close(self) -> None:
@@ -300,7 +300,7 @@ class SemanticIndex:
         self.linking.stop()
         commits, self.commits = self.commits, 0
         if (commits or (self._shared and self._shared.commits)) and not self.hindered():
-            run_before_close(lambda: self._link_last_stores(commits), self.note)
+            run_before_close(lambda: self._link_last_stores(commits), self.record_error)
         self._graph_builder.close()
         if self._index is not None:
             self._index.close()
@@ -340,10 +340,10 @@ class SemanticIndex:
             self._database, WORKER_SMALL_ROUND if small else limits.EXTRACT_BATCH
         )
         name = self.embedder.name
-        if name is None or self.embedder.unavailable_reason() is not None:
+        if name is None or self.embedder.explain_unavailable() is not None:
             return extracted > 0
         # A local model occupies a core, so a request that arrives during a round has to wait for it to end.
-        heavy = stopped is None and few_cores() and model_files.find_embedder(name) is not None
+        heavy = stopped is None and has_few_cores() and model_files.find_embedder(name) is not None
         limit = WORKER_SMALL_ROUND if small or heavy else size
         units = await self._database.read(lambda tx: self._choose_tasks(tx, bytes_max, limit))
         if not units:
@@ -366,24 +366,24 @@ class SemanticIndex:
             self.trouble = None
         for unit, error in result.refused:
             self._refused[unit.task, unit.revision_id] = None
-            self.trouble = f"cannot embed {counted(len(self._refused), 'text')}; the last error was: {error}"
+            self.trouble = f"cannot embed {format_count(len(self._refused), 'text')}; the last error was: {error}"
         while len(self._refused) > REFUSED_MAX:
             self._refused.popitem(last=False)
 
     def _choose_tasks(self, tx: Tx, bytes_max: int | None, limit: int) -> list[embed_batch.EmbedTask]:
         """Return the next tasks to embed, or none if the stored vectors come from another embedder."""
-        other = self.made_by_another(tx)
+        other = self.find_foreign_embedder(tx)
         if other is not None:
             self.trouble = f"the stored vectors come from another embedder, {other}: run `cortex embed` to rebuild them"
             return []
-        return backlog.next_batch(tx, self._refused, bytes_max=bytes_max, most=limit)
+        return backlog.choose_batch(tx, self._refused, bytes_max=bytes_max, limit=limit)
 
     async def _pack_segments(self) -> int:
         name = self.embedder.name
         if name is None:
             return 0
         damaged = tuple(self._index.damaged) if self._index is not None else ()
-        due = await self._database.read(vector_store.next_to_pack) or damaged
+        due = await self._database.read(vector_store.find_next_range_to_pack) or damaged
         if not due:
             return 0
         pack_segment = importlib.import_module("cortex.retrieval.index.vector_segments").pack_segment
@@ -392,5 +392,5 @@ class SemanticIndex:
             del self._index.damaged[: len(damaged)]
         return packed
 
-    def note(self, error: Exception) -> None:
+    def record_error(self, error: Exception) -> None:
         self.trouble = str(error) if isinstance(error, CortexError) else f"indexing stopped: {error!r}"

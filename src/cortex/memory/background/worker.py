@@ -82,7 +82,7 @@ class Worker:
                 requests_before, started = self._count_requests(), time.monotonic()
                 if not runner.run(self._run_round()):
                     break
-                self.crowded = few_cores() and self._count_requests() - requests_before > WORKER_CROWD
+                self.crowded = has_few_cores() and self._count_requests() - requests_before > WORKER_CROWD
                 if self.crowded:
                     pause = WORKER_PAUSE_TIMES * (time.monotonic() - started)
                     self._ending.wait(min(pause, WORKER_PAUSE_SECONDS_MAX))
@@ -97,6 +97,6 @@ class Worker:
         return await self._round()
 
 
-def few_cores() -> bool:
+def has_few_cores() -> bool:
     """Check whether the process has so few cores that this thread would delay requests."""
-    return machine.cores() <= WORKER_CROWDED_CORES
+    return machine.count_cores() <= WORKER_CROWDED_CORES

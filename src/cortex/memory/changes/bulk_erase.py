@@ -17,7 +17,7 @@ def select_facts(
     tx: Tx, filters: Filters, *, ids: Sequence[str] = (), source: str | None = None, believed_only: bool = False
 ) -> dict[str, int]:
     """Map the ids of matching facts to the row of their latest revision, newest first. Includes expired facts."""
-    condition, bindings = filters.condition()
+    condition, bindings = filters.to_sql()
     if ids:
         condition += " AND r.fact_id IN (SELECT value FROM json_each(:ids))"
     if source is not None:

@@ -7,12 +7,12 @@ import msgspec
 from msgspec import Struct
 
 from cortex.db.bulk_rows import insert_rows
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.encoding import fact_digest
+from cortex.ledger.encoding import compute_fact_digest
 from cortex.memory import projects
 from cortex.memory.changes import derived_data, facts
-from cortex.memory.model import RevisionContent, said_by
+from cortex.memory.model import RevisionContent, get_fact_fields
 
 
 class BulkResult(Struct, frozen=True):
@@ -33,7 +33,7 @@ def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> 
         name: projects.create(tx, name) if number is None else number for name, number in existing_projects.items()
     }
     marks = [
-        facts.duplicate_key(numbers[new.project], new.type, new.key, new.thread, new.seq, new.content)
+        facts.compute_duplicate_key(numbers[new.project], new.type, new.key, new.thread, new.seq, new.content)
         for new in all_new
     ]
     taken = {mark for (mark,) in tx.execute(_TAKEN_MARKS, (msgspec.json.encode(marks).decode(),))}
@@ -56,7 +56,9 @@ def insert_unchecked(tx: Tx, log: LogAppender, new: RevisionContent) -> None:
     """Store a fact even if it is a duplicate, since a restored history may start with another fact's current text."""
     project_id = projects.find_or_create(tx, new.project)
     buffer = _RowBuffer(tx, log)
-    buffer.add(new, project_id, facts.duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content))
+    buffer.add(
+        new, project_id, facts.compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
+    )
     buffer.flush()
 
 
@@ -74,15 +76,15 @@ class _RowBuffer:
         self._revisions: list[tuple[Any, ...]] = []
 
     def add(self, new: RevisionContent, project_id: int, mark: int) -> None:
-        digest = fact_digest(new.salt, said_by(new))
+        digest = compute_fact_digest(new.salt, get_fact_fields(new))
         placed = self._log.add("fact", subject=new.id, project=new.project, digest=digest, versioned=True)
-        self._revisions.append(facts.revision_row(new, project_id, 1, None, placed, self._log.actor, mark))
+        self._revisions.append(facts.make_revision_row(new, project_id, 1, None, placed, self._log.actor, mark))
 
     def flush(self) -> None:
         tx, rows = self._tx, self._revisions
         if not rows:
             return
-        before = integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
+        before = query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
         insert_rows(tx, facts.INSERT_FACT, [row[:2] for row in rows])
         insert_rows(tx, facts.INSERT_REVISION, rows)
         derived_data.index_revisions_after(tx, before)

@@ -7,7 +7,7 @@ links are only queued, and are computed after the commit.
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.graph import tables
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.memory.updates import tables as updates
@@ -80,7 +80,7 @@ def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> 
     Entities and marks follow after the commit. The full-text index stores each row's project, and is rebuilt if many
     rows move.
     """
-    if len(row_ids) * JOINED_ONE_IN < integer(tx, "SELECT count(*) FROM revision"):
+    if len(row_ids) * JOINED_ONE_IN < query_integer(tx, "SELECT count(*) FROM revision"):
         _move_few(tx, row_ids, move)
     else:
         move()
@@ -110,7 +110,7 @@ def _move_few(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> None:
         full_text.add(tx, row_id, index)
     # Add the turns only after all have moved, since they may interleave with a thread of the same name.
     for row_id in row_ids:
-        if value(tx, "SELECT retired_at IS NULL FROM revision WHERE id = ?", (row_id,)):
+        if query_value(tx, "SELECT retired_at IS NULL FROM revision WHERE id = ?", (row_id,)):
             dialogue_windows.add_turn(tx, row_id)
 
 
@@ -140,7 +140,7 @@ def rebuild(tx: Tx) -> int:
     ).fetchall()
     for (row_id,) in lost:
         vector_store.remove(tx, row_id)
-    tx.executemany("DELETE FROM vector WHERE id = ?", [(row_id,) for row_id in vector_store.damaged_rows(tx)])
+    tx.executemany("DELETE FROM vector WHERE id = ?", [(row_id,) for row_id in vector_store.find_damaged_rows(tx)])
     tx.execute(
         "INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE id NOT IN"
         " (SELECT revision_id FROM vector WHERE kind = ?)",
@@ -155,4 +155,4 @@ def rebuild(tx: Tx) -> int:
     tables.rebuild(tx)
     tx.execute("DELETE FROM pending WHERE task = ?", (EXTRACT,))
     vector_store.renew_epoch(tx)
-    return integer(tx, "SELECT count(*) FROM revision")
+    return query_integer(tx, "SELECT count(*) FROM revision")

@@ -6,17 +6,17 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
-from cortex.base.ids import plain
-from cortex.db.connect import Tx, integer, value
+from cortex.base.ids import to_hex
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ledger.chain import EntryPosition, LogAppender
-from cortex.ledger.encoding import fact_digest
+from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import change_versions, lookup, projects, unvouched
 from cortex.memory.changes import derived_data
-from cortex.memory.model import Fact, RevisionContent, said_by
+from cortex.memory.model import Fact, RevisionContent, get_fact_fields
 from cortex.memory.search import near_duplicates
-from cortex.memory.time_view import TimeView, clamp_clock_step, effective_now
+from cortex.memory.time_view import TimeView, clamp_clock_step, compute_effective_now
 from cortex.retrieval.index import full_text
 
 # After this many revisions, lookup keys move from the small indexes of recent rows into the main indexes.
@@ -53,13 +53,17 @@ def insert(
     new = date_from_recording(new, log.ts)
     existing_project = projects.find_number(tx, new.project)
     project_id = projects.create(tx, new.project) if existing_project is None else existing_project
-    mark = duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
+    mark = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
     existing = find_duplicate_row(tx, project_id, mark, new, log.ts, log.actor)
     if existing is not None:
         return Inserted(lookup.get_revision(tx, existing), existing, project_id, duplicate=True, new_project=False)
     tx.execute(INSERT_FACT, (new.id, project_id))
     position = log.add(
-        "fact", subject=new.id, project=new.project, digest=fact_digest(new.salt, said_by(new)), versioned=True
+        "fact",
+        subject=new.id,
+        project=new.project,
+        digest=compute_fact_digest(new.salt, get_fact_fields(new)),
+        versioned=True,
     )
     row_id = _write_revision(tx, new, project_id, 1, None, position, log.actor, mark, fingerprint)
     fact = _make_fact(new, 1, position, log.actor)
@@ -71,11 +75,11 @@ def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | 
     project_id = projects.find_number(tx, new.project)
     if project_id is None:
         return None
-    mark = duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    existing = find_duplicate_row(tx, project_id, mark, new, effective_now(tx, now), actor)
+    mark = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
+    existing = find_duplicate_row(tx, project_id, mark, new, compute_effective_now(tx, now), actor)
     if existing is None:
         return None
-    fact_id = value(tx, "SELECT fact_id FROM revision WHERE id = ?", (existing,))
+    fact_id = query_value(tx, "SELECT fact_id FROM revision WHERE id = ?", (existing,))
     assert isinstance(fact_id, str)
     return fact_id
 
@@ -90,14 +94,22 @@ def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | No
         "revise",
         subject=new.id,
         project=new.project,
-        digest=fact_digest(new.salt, said_by(new)),
+        digest=compute_fact_digest(new.salt, get_fact_fields(new)),
         parent=rev,
         versioned=True,
     )
     _retire(tx, row_id, position)
-    mark = duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
+    mark = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
     _write_revision(
-        tx, new, project_id, number + 1, rev, position, log.actor, mark, near_duplicates.fingerprint(new.content)
+        tx,
+        new,
+        project_id,
+        number + 1,
+        rev,
+        position,
+        log.actor,
+        mark,
+        near_duplicates.compute_fingerprint(new.content),
     )
     return _make_fact(new, number + 1, position, log.actor)
 
@@ -126,7 +138,7 @@ def erase(tx: Tx, log: LogAppender, fact_id: str) -> tuple[int, EntryPosition]:
     change_versions.mark_forgotten(tx)
     position = log.add("erase", subject=fact_id, project=_read_project_name(tx, row[0]))
     # Set the tail now. Deleting revisions frees their row ids, which delays the next `flush_recent`.
-    tx.execute("UPDATE fact SET erased_at = ?, tail = ? WHERE id = ?", (position.ts, plain(fact_id)[::-1], fact_id))
+    tx.execute("UPDATE fact SET erased_at = ?, tail = ? WHERE id = ?", (position.ts, to_hex(fact_id)[::-1], fact_id))
     return len(revisions), position
 
 
@@ -176,7 +188,7 @@ def _write_revision(
     mark: int,
     fingerprint: near_duplicates.TextFingerprint | None,
 ) -> int:
-    tx.execute(INSERT_REVISION, revision_row(new, project_id, number, parent, position, actor, mark))
+    tx.execute(INSERT_REVISION, make_revision_row(new, project_id, number, parent, position, actor, mark))
     turn = new.thread is not None and new.seq is not None
     row_id = tx.last_insert_rowid()
     derived_data.index_revision(tx, row_id, turn=turn)
@@ -187,7 +199,7 @@ def _write_revision(
     return row_id
 
 
-def revision_row(
+def make_revision_row(
     new: RevisionContent,
     project_id: int,
     number: int,
@@ -198,8 +210,8 @@ def revision_row(
 ) -> tuple[Any, ...]:
     """Return the values for INSERT_REVISION. The first two are also the values for INSERT_FACT."""
     return (
-        new.id, project_id, number, position.rev, parent, *said_by(new), actor, position.ts, new.salt, position.log,
-        position.idx, mark, grams(new.content, new.key, new.tags),
+        new.id, project_id, number, position.rev, parent, *get_fact_fields(new), actor, position.ts, new.salt, position.log,
+        position.idx, mark, compute_grams(new.content, new.key, new.tags),
     )  # fmt: skip
 
 
@@ -210,15 +222,17 @@ def flush_recent(tx: Tx) -> None:
         "UPDATE revision INDEXED BY revision_fingerprint SET is_recent = 0"
         " WHERE (is_recent = 1) = 1 AND retired_at IS NULL"
     )
-    group = integer(tx, "SELECT coalesce(max(id), 0) FROM revision") // TAIL_GROUP_ROWS
+    group = query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision") // TAIL_GROUP_ROWS
     recent = [fact_id for (fact_id,) in tx.execute("SELECT id FROM fact WHERE tail = ''")]
-    tails = sorted((plain(fact_id)[::-1], group, fact_id) for fact_id in recent)
+    tails = sorted((to_hex(fact_id)[::-1], group, fact_id) for fact_id in recent)
     tx.executemany("UPDATE fact SET tail = ?, tail_group = ? WHERE id = ?", tails)
 
 
 def _make_fact(new: RevisionContent, number: int, position: EntryPosition, actor: str) -> Fact:
     """Return the fact that was just written, without reading it back."""
-    return lookup.fact_of_row((new.id, new.project, *said_by(new), position.ts, None, number, actor, False, None))
+    return lookup.decode_fact(
+        (new.id, new.project, *get_fact_fields(new), position.ts, None, number, actor, False, None)
+    )
 
 
 _COLUMNS = (
@@ -231,7 +245,7 @@ INSERT_REVISION = (
 )
 
 
-def duplicate_key(
+def compute_duplicate_key(
     project_id: int, kind: str, key: str | None, thread: str | None, seq: int | None, content: str
 ) -> int:
     """Return a 64-bit hash of the fields that duplicates share."""
@@ -252,24 +266,24 @@ def _frame_labels(*labels: str | int | None) -> bytes:
 _frame_common_labels = lru_cache(256)(_frame_labels)
 
 
-def grams(content: str, key: str | None, tags: str) -> str | None:
+def compute_grams(content: str, key: str | None, tags: str) -> str | None:
     """Return the value of the `grams` column, which indexes scripts that are written without spaces."""
-    return full_text.unspaced_grams(f"{content} {key or ''} {tags}")
+    return full_text.build_unspaced_grams(f"{content} {key or ''} {tags}")
 
 
 def find_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent, now: str, actor: str) -> int | None:
     """Return the row of the revision that `new` duplicates. `mark` is the duplicate key of `new`."""
-    if value(tx, f"SELECT 1 FROM revision WHERE {FINGERPRINTED} AND fingerprint = ?", (mark,)) is None:
+    if query_value(tx, f"SELECT 1 FROM revision WHERE {FINGERPRINTED} AND fingerprint = ?", (mark,)) is None:
         return None
-    visible, bindings = TimeView(as_of=None if new.dated else now).condition()
+    visible, bindings = TimeView(as_of=None if new.dated else now).to_sql()
     dated = "AND r.valid_from = :valid_from" if new.dated else ""
-    row_id = value(
+    row_id = query_value(
         tx,
         "SELECT r.id FROM revision AS r INDEXED BY revision_fingerprint WHERE r.fingerprint = :fingerprint "
         f"AND {FINGERPRINTED} AND r.project_id = :project_id "
         "AND r.content = :content AND r.type = :type AND r.key IS :key AND r.thread IS :thread AND r.seq IS :seq "
         f"AND r.valid_until IS :valid_until {dated} AND {visible} "
-        f"AND (NOT {unvouched.APART} OR {unvouched.unvouched_sql(':actor')}) ORDER BY r.id LIMIT 1",
+        f"AND (NOT {unvouched.APART} OR {unvouched.build_unvouched_sql(':actor')}) ORDER BY r.id LIMIT 1",
         {
             **bindings, "fingerprint": mark, "project_id": project_id, "content": new.content,
             "type": new.type, "key": new.key, "thread": new.thread, "seq": new.seq,
@@ -281,6 +295,6 @@ def find_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent,
 
 
 def _read_project_name(tx: Tx, project_id: int) -> str:
-    name = value(tx, "SELECT name FROM project WHERE id = ?", (project_id,))
+    name = query_value(tx, "SELECT name FROM project WHERE id = ?", (project_id,))
     assert isinstance(name, str)
     return name

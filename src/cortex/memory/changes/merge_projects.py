@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import TooLarge
 from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data, facts
@@ -35,7 +35,7 @@ def join(tx: Tx, name: str, other: str) -> None:
 
 
 def _count_revisions(tx: Tx, project_id: int) -> int:
-    return integer(tx, "SELECT count(*) FROM revision WHERE project_id = ?", (project_id,))
+    return query_integer(tx, "SELECT count(*) FROM revision WHERE project_id = ?", (project_id,))
 
 
 def _move(tx: Tx, moved: list[int], source_id: int, target_id: int) -> None:
@@ -46,7 +46,7 @@ def _move(tx: Tx, moved: list[int], source_id: int, target_id: int) -> None:
         ).fetchone()
         tx.execute(
             "UPDATE revision SET project_id = ?, fingerprint = ? WHERE id = ?",
-            (target_id, facts.duplicate_key(target_id, *fields), row_id),
+            (target_id, facts.compute_duplicate_key(target_id, *fields), row_id),
         )
     for table in ("fact", "import_run"):
         tx.execute(f"UPDATE {table} SET project_id = ? WHERE project_id = ?", (target_id, source_id))

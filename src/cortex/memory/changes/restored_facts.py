@@ -110,7 +110,7 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
     if plan.is_new:
         bulk_insert.insert_unchecked(tx, log, revisions.pop(0))
         # Index the tail now. Otherwise each lookup would scan all recently restored facts.
-        tx.execute("UPDATE fact SET tail = ? WHERE id = ?", (ids.plain(plan.fact_id)[::-1], plan.fact_id))
+        tx.execute("UPDATE fact SET tail = ? WHERE id = ?", (ids.to_hex(plan.fact_id)[::-1], plan.fact_id))
     for revision in revisions:
         facts.revise(tx, log, revision, None)
     if new.retracted:
@@ -126,7 +126,7 @@ def _plan(tx: Tx, new: RestoredFact, now: str, actor: str) -> _Plan | None:
     revisions = (*new.earlier, new)
     update = None
     for fact_id in taken + _find_by_ending(tx, derived):
-        history = lookup.history(tx, fact_id)
+        history = lookup.read_history(tx, fact_id)
         is_current = any(one.retired_at is None for one in history)
         if not history or history[0].project != new.project or not (is_current or new.retracted):
             continue
@@ -145,7 +145,7 @@ def _has_duplicate(tx: Tx, new: RestoredFact, now: str, actor: str) -> bool:
     duplicate_id = None if new.retracted else facts.find_duplicate(tx, new, now, actor)
     if duplicate_id is None:
         return False
-    local, arriving = _describe(lookup.current(tx, duplicate_id)), _describe(new)
+    local, arriving = _describe(lookup.get_current(tx, duplicate_id)), _describe(new)
     # Keep two source facts separate if they differ in a detail, or if a fact key went from A to B and back to A.
     return local.first_id in (None, arriving.first_id) or (new.key is None and local.fields == arriving.fields)
 

@@ -86,7 +86,7 @@ class AuditFinding(Struct, frozen=True, kw_only=True):
     is_minor: bool = False
 
 
-def audited_text(
+def make_audited_text(
     *,
     id: str,  # noqa: A002  # matches the field of a fact
     project: str,
@@ -109,8 +109,8 @@ def audited_text(
         texts = {name: match.redact(text, credentials.find(text)) for name, text in texts.items()}
     content, kind, key, thread = texts["content"], texts["type"], texts.get("key"), texts.get("thread")
     text = content[: limits.LIKENESS_CHARS].strip()
-    tokens = tuple(near_duplicates.tokens(text))
-    words = frozenset(map(_stem, near_duplicates.words(text)))
+    tokens = tuple(near_duplicates.iter_tokens(text))
+    words = frozenset(map(_stem, near_duplicates.extract_words(text)))
     named = key is not None or thread is not None
     return AuditedText(
         id=id,
@@ -128,7 +128,7 @@ def audited_text(
         document=document,
         standing=standing,
         secret=secret,
-        junk=None if kind in _TRANSIENT_TYPES or document else junk.why_junk(text, tokens, words, named=named),
+        junk=None if kind in _TRANSIENT_TYPES or document else junk.explain_junk(text, tokens, words, named=named),
         words=frozenset() if thread is not None or kind == "episode" else words,
         said=hash(tokens),
         negations=sum(map(tokens.count, near_duplicates.NEGATIONS.intersection(tokens))),
@@ -181,7 +181,7 @@ def report_links(
 def _were_stored_together(later: AuditedText, earlier: AuditedText) -> bool:
     """Check whether two facts came in one batch, and the later reports no change. Such facts are rarely updates."""
     interval = times.parse(later.since) - times.parse(earlier.since)
-    return interval.total_seconds() < _TOGETHER_SECONDS and not Wording(later.shown).tells_of_change
+    return interval.total_seconds() < _TOGETHER_SECONDS and not Wording(later.shown).mentions_change
 
 
 def _report_secrets(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]:
@@ -246,7 +246,7 @@ def _report_duplicates(group: Sequence[AuditedText]) -> AuditFinding:
     best = max(reversed(group), key=_rank_duplicate)
     others = tuple(each for each in group if each is not best)
     nothing_lost = all(
-        each.words <= best.words and near_duplicates.likeness(each.words, best.words) >= near_duplicates.ALIKE
+        each.words <= best.words and near_duplicates.measure_likeness(each.words, best.words) >= near_duplicates.ALIKE
         for each in others
     )
     if nothing_lost:
@@ -278,7 +278,7 @@ def _rank_duplicate(each: AuditedText) -> tuple[bool, float, bool, bool, int, in
     The criteria are, in order: a vouched author, standing, confirmation, a fact key, more words, and age.
     """
     named = each.key is not None
-    return not each.apart, each.standing, each.confirmed, named, len(each.words), -times.micros(each.recorded_at)
+    return not each.apart, each.standing, each.confirmed, named, len(each.words), -times.to_micros(each.recorded_at)
 
 
 def _collect_numbers(statement: AuditedText) -> frozenset[str]:
@@ -295,10 +295,10 @@ def _find_near_duplicates(statements: Sequence[AuditedText]) -> Iterator[tuple[i
         if first != place:
             yield first, place
             continue
-        marks = [(each.project, mark) for mark in near_duplicates.marks_of(each.words)]
+        marks = [(each.project, mark) for mark in near_duplicates.compute_marks(each.words)]
         hits = Counter(before for mark in marks for before in marked[mark][-limits.LIKENESS_BUCKET :])
         for before, _ in hits.most_common(limits.LIKENESS_CANDIDATES):
-            if near_duplicates.likeness(each.words, statements[before].words) >= near_duplicates.ALIKE:
+            if near_duplicates.measure_likeness(each.words, statements[before].words) >= near_duplicates.ALIKE:
                 yield before, place
         for mark in marks:
             marked[mark].append(place)

@@ -6,10 +6,10 @@ from functools import lru_cache, partial
 from typing import Any, NamedTuple, Protocol
 
 from cortex.base import limits
-from cortex.base.ids import plain
+from cortex.base.ids import to_hex
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, integer, value
-from cortex.ledger.encoding import fact_digest
+from cortex.db.connect import Tx, query_integer, query_value
+from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Findings
 from cortex.memory import change_order, lookup, marks
@@ -61,7 +61,7 @@ _ENTRIES = f"""
 SELECT t.log, t.idx, t.kind, t.subject, t.project, t.rev, t.parent, t.digest, t.actor, t.ts,
        r.id, r.fact_id, p.name, r.rev, r.parent, r.actor, r.recorded_at, r.retired_at, r.number, r.salt,
        e.parent, e.ts, b.number, b.retired_log, b.retired_idx, f.project_id, r.project_id, f.tail, r.grams,
-       r.fingerprint, r.retired_log, r.retired_idx, {lookup.SAID}
+       r.fingerprint, r.retired_log, r.retired_idx, {lookup.FIELD_COLUMNS}
 FROM transactions AS t
 LEFT JOIN revision AS r ON r.log = t.log AND r.idx = t.idx
 LEFT JOIN project AS p ON p.id = r.project_id
@@ -114,7 +114,7 @@ class _OneWriter:
 
     def check_entry(self, entry: _Entry) -> tuple[str, str] | None:
         if entry.kind == "erase":
-            if value(self._tx, "SELECT erased_at FROM fact WHERE id = ?", (entry.subject,)) != entry.ts:
+            if query_value(self._tx, "SELECT erased_at FROM fact WHERE id = ?", (entry.subject,)) != entry.ts:
                 return (
                     "FACT_CHANGED",
                     f"fact {entry.subject}: the ledger erased it at {entry.ts}, but its row does not match",
@@ -151,8 +151,8 @@ class Erasures:
         if self._all is not None:
             recorded = fact in self._all
         else:
-            recorded = value(self._tx, f"{_ERASED.format('')} AND subject = ?", (fact,)) is not None
-        return recorded or value(self._tx, f"{_AWAITED} AND fact_id = ?", (fact,)) is not None
+            recorded = query_value(self._tx, f"{_ERASED.format('')} AND subject = ?", (fact,)) is not None
+        return recorded or query_value(self._tx, f"{_AWAITED} AND fact_id = ?", (fact,)) is not None
 
 
 _MERGED = "(SELECT seen FROM member) IS NOT NULL"
@@ -167,7 +167,7 @@ def check(tx: Tx, findings: Findings, *, since: dict[int, int], progress: Progre
     """
     rule, erasures = _choose_rule(tx), Erasures(tx, whole=not since)
     revisions = erased = done = 0
-    total = integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log") - sum(since.values())
+    total = query_integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log") - sum(since.values())
     logs: list[Any] = tx.execute("SELECT id, origin FROM ledger_log ORDER BY id").fetchall()
     for log, origin in logs:
         last = since.get(log, 0) - 1
@@ -190,7 +190,7 @@ def is_recorded(tx: Tx, fact_id: str) -> bool:
     """Check whether one fact matches its ledger entries. This does not verify the ledger itself."""
     rule, erasures = _choose_rule(tx), Erasures(tx, whole=False)
     entries = [_parse_entry(row) for row in tx.execute(_OF_FACT, (fact_id,))]
-    stored = integer(tx, "SELECT count(*) FROM revision WHERE fact_id = ?", (fact_id,))
+    stored = query_integer(tx, "SELECT count(*) FROM revision WHERE fact_id = ?", (fact_id,))
     return stored == sum(entry.row is not None for entry in entries) and not any(
         _check_entry(tx, entry, rule, erasures) for entry in entries
     )
@@ -216,7 +216,7 @@ def _check_recorded(entry: _Entry, erasures: Erasures) -> tuple[str, str] | None
         return None if entry.subject in erasures else ("FACT_MISSING", f"a revision of fact {entry.subject} is missing")
     if entry.fact_project is None:
         return "FACT_MISSING", f"the row of fact {entry.subject} is missing"
-    backward = plain(entry.fact_id)[::-1]
+    backward = to_hex(entry.fact_id)[::-1]
     named = (
         ("its id", entry.fact_id, entry.subject),
         ("its revision id", entry.held_rev, entry.rev),
@@ -228,7 +228,7 @@ def _check_recorded(entry: _Entry, erasures: Erasures) -> tuple[str, str] | None
     )
     if (difference := _compare_fields(entry, named)) is not None:
         return difference
-    if not hmac.compare_digest(fact_digest(entry.salt, entry.said.values()), entry.digest or b""):
+    if not hmac.compare_digest(compute_fact_digest(entry.salt, entry.said.values()), entry.digest or b""):
         return "FACT_CHANGED", f"fact {entry.subject}: its text or a field differs from what was recorded"
     if _compute_derived_columns(entry) != (entry.grams, entry.fingerprint):
         return (
@@ -257,10 +257,10 @@ def _check_retired(entry: _Entry) -> tuple[str, str] | None:
 def _compute_derived_columns(entry: _Entry) -> tuple[str | None, int]:
     assert entry.own_project is not None
     fields = entry.said
-    mark = facts.duplicate_key(
+    mark = facts.compute_duplicate_key(
         entry.own_project, fields["type"], fields["key"], fields["thread"], fields["seq"], fields["content"]
     )
-    return facts.grams(fields["content"], fields["key"], fields["tags"]), mark
+    return facts.compute_grams(fields["content"], fields["key"], fields["tags"]), mark
 
 
 def _compute_revision_number(entry: _Entry) -> int:
@@ -280,7 +280,7 @@ def _check_ended(entry: _Entry) -> tuple[str, str] | None:
 
 
 def _check_erased(tx: Tx, entry: _Entry) -> tuple[str, str] | None:
-    if value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (entry.subject,)):
+    if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (entry.subject,)):
         return "FACT_CHANGED", f"fact {entry.subject} was erased but is still stored"
     return None
 
@@ -288,7 +288,9 @@ def _check_erased(tx: Tx, entry: _Entry) -> tuple[str, str] | None:
 def _check_import(tx: Tx, entry: _Entry) -> tuple[str, str] | None:
     row = tx.execute("SELECT salt, digest FROM import_run WHERE id = ?", (entry.subject,)).fetchone()
     if row is None:
-        if change_order.is_merged(tx) and not value(tx, "SELECT active FROM ledger_log WHERE id = ?", (entry.log,)):
+        if change_order.is_merged(tx) and not query_value(
+            tx, "SELECT active FROM ledger_log WHERE id = ?", (entry.log,)
+        ):
             return None  # the row stays on the node that read the file
         return "FACT_MISSING", f"the row of import {entry.subject} is missing"
     if not hmac.compare_digest(hmac.digest(row[0], row[1], "sha256"), entry.digest or b""):
@@ -298,7 +300,7 @@ def _check_import(tx: Tx, entry: _Entry) -> tuple[str, str] | None:
 
 def _check_unrecorded(tx: Tx, findings: Findings, matched: int) -> None:
     """Report rows that have no ledger entry. Indexes are bypassed, since a tampered index could hide rows."""
-    stored = integer(tx, "SELECT count(*) FROM revision NOT INDEXED")
+    stored = query_integer(tx, "SELECT count(*) FROM revision NOT INDEXED")
     if stored != matched:
         findings.add("FACT_CHANGED", f"{stored} revisions are stored, but only {matched} have a ledger entry")
     for code, template, query in _UNRECORDED:

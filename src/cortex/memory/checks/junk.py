@@ -28,7 +28,7 @@ _PASSING = re.compile(
 _PASSING_CUES = re.compile(r" now| moment| speak|currently |still |running|failing|passing|green| red|broken")
 
 
-def why_junk(text: str, tokens: Sequence[str], words: Collection[str], *, named: bool) -> str | None:
+def explain_junk(text: str, tokens: Sequence[str], words: Collection[str], *, named: bool) -> str | None:
     """Return why a text is useless to a later reader, or None if it is not junk.
 
     `tokens` are its words in order, of which the first POLITE_WORDS_MAX + 1 are enough. `words` are its content words.

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 from cortex.base import limits
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Invalid
-from cortex.ledger.encoding import fact_digest
+from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.findings import Findings
 from cortex.memory import change_order, lookup
 from cortex.memory.checks.fact_texts import Erasures
@@ -33,7 +33,7 @@ _LEAVES = (
 )
 
 _RECORDED = (
-    f"SELECT t.actor, r.fact_id, r.salt, {lookup.SAID} FROM transactions AS t LEFT JOIN revision AS r"
+    f"SELECT t.actor, r.fact_id, r.salt, {lookup.FIELD_COLUMNS} FROM transactions AS t LEFT JOIN revision AS r"
     " ON r.log = t.log AND r.idx = t.idx WHERE t.subject = ? AND t.digest = ? AND t.kind IN ('fact', 'revise')"
     " ORDER BY t.log, t.idx"
 )
@@ -62,7 +62,7 @@ def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Prog
     absent: set[int] = set()
     erased = Erasures(tx, whole=since == 0)
     stored_count = reason_count = done = 0
-    total = integer(tx, "SELECT size FROM vote_log") - since
+    total = query_integer(tx, "SELECT size FROM vote_log") - since
     rows: Any = tx.execute(_LEAVES, (since,))
     while chunk := list(islice(rows, limits.TEXT_CHUNK_LEAVES)):
         for row in chunk:
@@ -107,7 +107,7 @@ def _check_text(tx: Tx, claim: _Claim, erased: Erasures, texts: set[int], absent
     """Return the problem with a voted text, if any. Add it to `texts` if compared, or to `absent` if not here yet."""
     rows: list[Any] = tx.execute(_RECORDED, (claim.fact, claim.digest)).fetchall()
     if not rows:
-        if value(tx, "SELECT cluster FROM member") is None and not change_order.is_merged(tx):
+        if query_value(tx, "SELECT cluster FROM member") is None and not change_order.is_merged(tx):
             return _explain_unrecorded(tx, claim)
         # Votes and facts replicate separately, so the text may be in transit, or lost with its node.
         absent.add(hash((claim.fact, claim.digest)))
@@ -126,14 +126,14 @@ def _check_text(tx: Tx, claim: _Claim, erased: Erasures, texts: set[int], absent
 
 
 def _explain_unrecorded(tx: Tx, claim: _Claim) -> tuple[str, str]:
-    if value(tx, "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact'", (claim.fact,)) is None:
+    if query_value(tx, "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact'", (claim.fact,)) is None:
         return "FACT_MISSING", f"fact {claim.fact} was voted on but is not in the ledger"
     return "FACT_CHANGED", f"fact {claim.fact} never had the text that was voted on"
 
 
 def _matches_digest(salt: bytes, fields: list[Any], digest: bytes) -> bool:
     try:
-        return hmac.compare_digest(fact_digest(salt, fields), digest)
+        return hmac.compare_digest(compute_fact_digest(salt, fields), digest)
     except (TypeError, AttributeError):
         return False  # a field has the wrong type
 
@@ -145,7 +145,7 @@ def _read_reason(tx: Tx, claim: _Claim) -> tuple[Any, ...] | None:
 
 def _check_reason(claim: _Claim, stored: tuple[Any, ...], erased: Erasures) -> tuple[str, str] | None:
     fact, salt, reason = stored
-    if fact != claim.fact or claim.reason != events.reason_digest(salt, reason):
+    if fact != claim.fact or claim.reason != events.compute_reason_digest(salt, reason):
         return "REASON_CHANGED", f"the reason of {claim.event_id} is not the one that was recorded"
     if fact in erased:
         return "REASON_CHANGED", f"fact {fact} was forgotten, but the reason of {claim.event_id} is still stored"

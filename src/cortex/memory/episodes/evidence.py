@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import structs
 
 from cortex.memory.episodes.model import Episode
-from cortex.memory.search.near_duplicates import words
+from cortex.memory.search.near_duplicates import extract_words
 
 # The number of episodes before a rollback that are searched for the change that it undid.
 ROLLBACK_REACH_EPISODES = 200
@@ -24,10 +24,10 @@ _CUE_STEMS = frozenset({"rever", "undo", "undid", "rollb", "roll", "rolle", "rol
 
 
 def list_stems(text: str) -> frozenset[str]:
-    return frozenset(word.removesuffix("s")[:_STEM_CHARS] for word in words(text) if not word.isdigit())
+    return frozenset(word.removesuffix("s")[:_STEM_CHARS] for word in extract_words(text) if not word.isdigit())
 
 
-def order_by_time(episode: Episode) -> tuple[str, str]:
+def get_time_key(episode: Episode) -> tuple[str, str]:
     return episode.happened_at, episode.id
 
 
@@ -41,7 +41,7 @@ def select_evidence(episodes: Iterable[Episode]) -> list[Episode]:
 
     A change that was rolled back counts as a failure, and the rollback itself is left out.
     """
-    ordered = sorted(episodes, key=order_by_time)
+    ordered = sorted(episodes, key=get_time_key)
     undone: set[str] = set()
     undoing: set[str] = set()
     for place, episode in enumerate(ordered):

@@ -34,7 +34,7 @@ class EpisodeData(Struct, frozen=True, kw_only=True):
 
     def format_content(self) -> str:
         lines = [self.task, f"Outcome: {self.outcome}", *(f"Lesson: {lesson}" for lesson in self.lessons)]
-        return "\n".join([*lines, f"Touched: {name_units(self.units)}"] if self.units else lines)
+        return "\n".join([*lines, f"Touched: {format_units(self.units)}"] if self.units else lines)
 
 
 class Episode(EpisodeData, frozen=True, kw_only=True):
@@ -61,7 +61,7 @@ class PatternData(Struct, frozen=True, kw_only=True):
         return f"succeeded in {self.successes} of {len(self.evidence)} episodes ({self.success_rate:.0%})"
 
     def format_content(self) -> str:
-        where = f" in {name_units(self.units)}" if self.units else ""
+        where = f" in {format_units(self.units)}" if self.units else ""
         return "\n".join(
             [f"Work like “{self.task}”{where} {self.describe_success()}.", *map("Lesson: {}".format, self.lessons)]
         )
@@ -75,7 +75,7 @@ class WorkPattern(PatternData, frozen=True, kw_only=True):
     rank: float
 
 
-def name_units(units: list[str]) -> str:
+def format_units(units: list[str]) -> str:
     more = len(units) - _NAMED_UNITS_MAX
     return ", ".join(units[:_NAMED_UNITS_MAX]) + (f" and {more} more" if more > 0 else "")
 
@@ -129,7 +129,7 @@ def _read_list(content: str, name: str) -> str:
     return re.sub(r" and \d+ more$", "", content.partition(f"\n{name}: ")[2].partition("\n")[0])
 
 
-def is_drawn(fact: Fact) -> bool:
+def is_derived_pattern(fact: Fact) -> bool:
     """Check whether a fact is a pattern whose text Cortex generated and that has not been edited."""
     data = read_data(fact, PatternData) if fact.type == PATTERN else None
     # A briefing reads only the beginning of a long text.

@@ -10,9 +10,9 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.quoting import abridge
 from cortex.errors import Invalid
-from cortex.memory.episodes.evidence import list_stems, order_by_time
+from cortex.memory.episodes.evidence import get_time_key, list_stems
 from cortex.memory.episodes.model import Episode, PatternData
-from cortex.memory.search.near_duplicates import likeness
+from cortex.memory.search.near_duplicates import measure_likeness
 
 # Episodes are similar if their tasks or lessons share half their words. Shared code lowers that threshold.
 LIKENESS_MIN = 0.5
@@ -55,7 +55,7 @@ def group_episodes(episodes: Sequence[Episode], evidence: Mapping[str, Sequence[
     traits = {episode.id: _describe(episode) for episode in by_id.values()}
     groups = [EpisodeGroup(key, [by_id[one] for one in ids if one in by_id]) for key, ids in evidence.items()]
     placed = {episode.id for group in groups for episode in group.episodes}
-    for episode in sorted((one for one in by_id.values() if one.id not in placed), key=order_by_time):
+    for episode in sorted((one for one in by_id.values() if one.id not in placed), key=get_time_key):
         chosen = [group for group in groups if group.pattern_id in episode.patterns]
         if not chosen:
             scores = [_compare_with_group(traits[episode.id], group, traits) for group in groups]
@@ -70,7 +70,7 @@ def group_episodes(episodes: Sequence[Episode], evidence: Mapping[str, Sequence[
 
 def summarize_group(group: EpisodeGroup) -> PatternData:
     """Build a group's pattern from its first task, its common symbols, and its most frequent and recent lessons."""
-    episodes = sorted(group.episodes, key=order_by_time)[-EVIDENCE_MAX:]
+    episodes = sorted(group.episodes, key=get_time_key)[-EVIDENCE_MAX:]
     units = Counter(unit for episode in episodes for unit in dict.fromkeys(episode.units))
     lessons = Counter(lesson for episode in reversed(episodes) for lesson in episode.lessons)
     successes = sum(episode.outcome == "success" for episode in episodes)
@@ -95,7 +95,7 @@ def recount_pattern(pattern: PatternData, episodes: Sequence[Episode]) -> Patter
 def rank_pattern(pattern: PatternData, now: str) -> float:
     """Return the success rate, smoothed for small samples, times a factor that decays without use."""
     try:
-        days = (times.parse(now) - times.parse(times.canonical(pattern.last_used))).total_seconds() / 86_400
+        days = (times.parse(now) - times.parse(times.to_stored(pattern.last_used))).total_seconds() / 86_400
     except Invalid:  # callers can put any value in `meta`
         days = float("inf")
     recency = FADED_MIN + (1 - FADED_MIN) * float(0.5 ** (max(0, days) / HALF_LIFE_DAYS))
@@ -113,8 +113,8 @@ def _compare_with_group(candidate: _Traits, group: EpisodeGroup, traits: Mapping
 
 
 def _compare(one: _Traits, other: _Traits) -> float:
-    text_score = max(likeness(one.task, other.task), likeness(one.lessons, other.lessons))
+    text_score = max(measure_likeness(one.task, other.task), measure_likeness(one.lessons, other.lessons))
     if not text_score or one.files.isdisjoint(other.files):
         return text_score
-    units, files = likeness(one.units, other.units), likeness(one.files, other.files)
+    units, files = measure_likeness(one.units, other.units), measure_likeness(one.files, other.files)
     return text_score + SHARED_UNITS_WEIGHT * units + SHARED_FILES_WEIGHT * files

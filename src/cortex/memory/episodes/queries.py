@@ -7,7 +7,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import lookup
 from cortex.memory.episodes.evidence import select_evidence
-from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, is_drawn, read_episode, read_pattern
+from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, is_derived_pattern, read_episode, read_pattern
 from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.time_view import TimeView
@@ -20,15 +20,15 @@ _BY_TYPE = "FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_type 
 
 def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView) -> Iterator[Fact]:
     """Yield the facts of one type, latest first. Imported dialogue turns, which have the type episode, are skipped."""
-    narrow, params = filters.condition()
-    visible, bindings = view.condition()
+    narrow, params = filters.to_sql()
+    visible, bindings = view.to_sql()
     rows = tx.execute(
         f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {narrow} AND {visible}"
         " ORDER BY r.valid_from DESC, r.rev DESC",
         {**params, **bindings, "kind": kind},
     ).fetchall()
-    read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
-    return (lookup.fact_of_row(row) for row_id in rows for row in tx.execute(read, row_id).fetchall())
+    read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
+    return (lookup.decode_fact(row) for row_id in rows for row in tx.execute(read, row_id).fetchall())
 
 
 def read_episodes(tx: Tx, filters: lookup.Filters, view: TimeView) -> Iterator[Episode]:
@@ -41,22 +41,22 @@ def read_all_patterns(tx: Tx, project: str) -> list[Fact]:
         f"SELECT DISTINCT r.fact_id {_BY_TYPE} WHERE p.name = ? AND r.type = ? ORDER BY r.fact_id",
         (project, PATTERN),
     ).fetchall()
-    return [lookup.current(tx, str(fact_id)) for (fact_id,) in rows]
+    return [lookup.get_current(tx, str(fact_id)) for (fact_id,) in rows]
 
 
 def is_unsupported(transactions: Iterable[Tx], view: TimeView, fact: Fact) -> bool:
     """Check whether a fact is a derived pattern with too little evidence, or with counts that its episodes refute."""
-    if not is_drawn(fact):
+    if not is_derived_pattern(fact):
         return False
     pattern = read_pattern(fact)
-    visible, bindings = view.condition()
+    visible, bindings = view.to_sql()
     read = (
-        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(:ids) AS j CROSS JOIN revision AS r"
+        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM json_each(:ids) AS j CROSS JOIN revision AS r"
         f" ON r.fact_id = j.value CROSS JOIN project AS p ON p.id = r.project_id WHERE p.name = :project AND {visible}"
     )
     bindings = bindings | {"ids": json.dumps(pattern.evidence), "project": fact.project}
     rows = (row for tx in transactions for row in tx.execute(read, bindings))
-    counted = select_evidence(read_episode(lookup.fact_of_row(row)) for row in rows)
+    counted = select_evidence(read_episode(lookup.decode_fact(row)) for row in rows)
     successes = sum(episode.outcome == "success" for episode in counted)
     return len(counted) < max(BRIEFED_EVIDENCE_MIN, len(pattern.evidence)) or successes < pattern.successes
 
@@ -66,9 +66,9 @@ def map_imported_ids(facts: Iterable[Fact]) -> dict[str, str]:
     return {str(origin.get("id")): fact_id for fact_id, origin in origins if isinstance(origin, dict)}
 
 
-def find_drawn_from(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess) -> list[str]:
+def find_citing_patterns(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess) -> list[str]:
     """Return the ids of other patterns that cite one of these facts as evidence, in any revision."""
-    within, bindings = reach.condition("p.name")
+    within, bindings = reach.to_sql("p.name")
     rows = tx.execute(
         "WITH episode AS MATERIALIZED (SELECT fact_id, meta ->> '$.imported.id' AS origin, project_id FROM revision"
         " WHERE fact_id IN (SELECT value FROM json_each(:ids)) AND +type = :episode)"

@@ -59,7 +59,7 @@ class Extracted(NamedTuple):
     relations: tuple[Related, ...]
 
 
-def kind_rank(kind: str, *, stated: bool) -> int:
+def rank_kind(kind: str, *, stated: bool) -> int:
     """Rank an entity kind. An entity with several kinds is shown with the lowest-ranked one."""
     return _RANKS.get(kind, -1) - (len(KINDS) if stated else 0)
 
@@ -72,13 +72,13 @@ def extract(content: str, tags: list[str], meta: str | None) -> Extracted:
     kinds = {mention.kind for mention in collector.mentions if mention.stated}
     for tag in tags:
         if not kinds or name_patterns.clean_name(tag.lower()) not in kinds:
-            collector.entity(tag, "tag")
+            collector.add_entity(tag, "tag")
     if content not in readable:
         _collect_from_text(collector, content[:EXTRACTED_CHARS_MAX])
     return Extracted(tuple(collector.mentions), tuple(collector.relations))
 
 
-def relation_sentence(subject: str, predicate: str, object_: str) -> str:
+def format_relation(subject: str, predicate: str, object_: str) -> str:
     """Return a relation as a sentence, for use as the content of a fact that states only this relation."""
     return f"{subject} {predicate.replace('_', ' ')} {object_}"
 
@@ -91,12 +91,12 @@ class _Collector:
         self.relations: dict[Related, None] = {}
         self._places: dict[str, int] = {}
 
-    def entity(self, raw_name: str, kind: str, *, stated: bool = False) -> int | None:
+    def add_entity(self, raw_name: str, kind: str, *, stated: bool = False) -> int | None:
         """Add an entity and return its index. Return None if the name is invalid or the limit is reached."""
         name = name_patterns.clean_name(raw_name)
         if name is None:
             return None
-        key = name_patterns.comparison_key(name)
+        key = name_patterns.make_comparison_key(name)
         place = self._places.get(key)
         if place is None:
             if len(self.mentions) == ENTITIES_PER_FACT_MAX or not key.strip():
@@ -105,11 +105,11 @@ class _Collector:
             self.mentions.append(Mentioned(name, kind, stated))
             return place
         before = self.mentions[place]
-        if kind_rank(kind, stated=stated) < kind_rank(before.kind, stated=before.stated):
+        if rank_kind(kind, stated=stated) < rank_kind(before.kind, stated=before.stated):
             self.mentions[place] = Mentioned(before.name, kind, stated)
         return place
 
-    def relation(self, subject: int | None, predicate: str, object_: int | None, *, swapped: bool) -> None:
+    def add_relation(self, subject: int | None, predicate: str, object_: int | None, *, swapped: bool) -> None:
         """Add a relation between two entity indexes, unless one is missing or they are equal."""
         if subject is None or object_ is None or subject == object_:
             return
@@ -149,19 +149,19 @@ def _collect_stated_entity(collector: _Collector, name: object, kind: object) ->
     if isinstance(name, str):
         clean_kind = name_patterns.clean_name(kind.lower()) if isinstance(kind, str) else None
         has_kind = clean_kind is not None and len(clean_kind) <= limits.TYPE_CHARS_MAX
-        collector.entity(name, clean_kind if has_kind and clean_kind is not None else "name", stated=has_kind)
+        collector.add_entity(name, clean_kind if has_kind and clean_kind is not None else "name", stated=has_kind)
 
 
 def _collect_stated_relation(collector: _Collector, subject: object, predicate: object, object_: object) -> set[str]:
     if not (isinstance(subject, str) and isinstance(predicate, str) and isinstance(object_, str)):
         return set()
-    meaning = relation_words.predicate_stated(predicate) if len(predicate) <= limits.TYPE_CHARS_MAX else None
+    meaning = relation_words.normalize_predicate(predicate) if len(predicate) <= limits.TYPE_CHARS_MAX else None
     if meaning is None:
         return set()
-    collector.relation(
-        collector.entity(subject, "name"), meaning[0], collector.entity(object_, "name"), swapped=meaning[1]
+    collector.add_relation(
+        collector.add_entity(subject, "name"), meaning[0], collector.add_entity(object_, "name"), swapped=meaning[1]
     )
-    return {relation_sentence(subject, predicate, object_), f"{subject} {predicate} {object_}"}
+    return {format_relation(subject, predicate, object_), f"{subject} {predicate} {object_}"}
 
 
 # Entities and relations in the text.
@@ -174,9 +174,9 @@ def _collect_from_text(collector: _Collector, text: str) -> None:
     triples = [triple for sentence in parsed if not sentence.question for triple in _find_triples(sentence.items)]
     for subject, predicate, object_ in triples:
         _infer_kinds_from_relation(subject, predicate, object_)
-    places = {name: collector.entity(name.name, name.kind) for name in _iter_names(parsed)}
+    places = {name: collector.add_entity(name.name, name.kind) for name in _iter_names(parsed)}
     for subject, predicate, object_ in triples:
-        collector.relation(places[subject], predicate, places[object_], swapped=False)
+        collector.add_relation(places[subject], predicate, places[object_], swapped=False)
 
 
 def _iter_names(parsed: list[Sentence]) -> Iterator[Name]:
@@ -193,16 +193,16 @@ def _demote_doubtful_names(parsed: list[Sentence]) -> None:
             _infer_kind(name, sentence.items, place)
             if titled or sentences.is_number(name.name) or (nouns_capital and _can_be_noun(name)):
                 sentence.items[place] = name.name.lower()
-    sure = {name_patterns.comparison_key(name.name) for name in _iter_names(parsed) if not name.unsure}
+    sure = {name_patterns.make_comparison_key(name.name) for name in _iter_names(parsed) if not name.unsure}
     sure |= {
         word
         for name in _iter_names(parsed)
         if name.words > 1
-        for word in name_patterns.comparison_key(name.name).split()
+        for word in name_patterns.make_comparison_key(name.name).split()
     }
     for sentence in parsed:
         for place, name in _list_capitalised_names(sentence):
-            known = not name.unsure or name_patterns.comparison_key(name.name) in sure
+            known = not name.unsure or name_patterns.make_comparison_key(name.name) in sure
             if not known and not _acts_like_a_name(sentence.items, place):
                 sentence.items[place] = name.name.lower()
 
@@ -244,7 +244,7 @@ def _acts_like_a_name(items: Row, place: int) -> bool:
     for item in items[place + 1 :]:
         if isinstance(item, Name):
             if words not in _LIST_SEPARATORS:
-                return relation_words.predicate_said(words) is not None and (several or _is_singular(words[0]))
+                return relation_words.match_predicate(words) is not None and (several or _is_singular(words[0]))
             words, several = [], True
             continue
         if not words and item in word_lists.NAME_VERBS:
@@ -264,11 +264,13 @@ def _expand_short_names(parsed: list[Sentence]) -> None:
     longer: dict[str, set[str]] = defaultdict(set)
     for name in _iter_names(parsed):
         if name.capital and name.words > 1:
-            words = name_patterns.comparison_key(name.name).split()
+            words = name_patterns.make_comparison_key(name.name).split()
             longer[words[0]].add(name.name)
             longer[words[-1]].add(name.name)
     for name in _iter_names(parsed):
-        full_names = longer.get(name_patterns.comparison_key(name.name), ()) if name.capital and name.words == 1 else ()
+        full_names = (
+            longer.get(name_patterns.make_comparison_key(name.name), ()) if name.capital and name.words == 1 else ()
+        )
         if len(full_names) == 1:
             (name.name,) = full_names
 
@@ -302,7 +304,7 @@ def _find_triples(items: Row) -> Iterator[tuple[Name, str, Name]]:
 def _find_predicate(words: list[str], items: Row, place: int) -> tuple[str, bool] | None:
     """Return the predicate and direction of the words before the name at `place`, if that name is their object."""
     name = items[place]
-    relation = relation_words.predicate_said(words)
+    relation = relation_words.match_predicate(words)
     if relation is None or not isinstance(name, Name) or name.possessive:
         return None
     following = items[place + 1] if place + 1 < len(items) else BREAK

@@ -65,7 +65,7 @@ def classify(core: str, *, code: bool = False) -> tuple[str, str] | None:
     return _classify_path(core) or _classify_symbol(core, code=code)
 
 
-def installed_package(core: str) -> str | None:
+def parse_installed_package(core: str) -> str | None:
     if pinned := _PINNED.fullmatch(core):
         return pinned[1]
     name = core.partition("[")[0]
@@ -80,7 +80,7 @@ def has_hump(word: str) -> bool:
     return word.isascii() and word.isalnum() and not word.isupper() and _HUMP.search(word) is not None
 
 
-def date_entity(year: int, month: int, number: int | None) -> tuple[str, str] | None:
+def make_date_entity(year: int, month: int, number: int | None) -> tuple[str, str] | None:
     if not _YEARS[0] <= year <= _YEARS[1]:
         return None
     try:
@@ -98,7 +98,7 @@ def clean_name(name: str) -> str | None:
     return flat if 0 < len(flat) <= limits.ENTITY_NAME_CHARS_MAX and flat.isprintable() else None
 
 
-def comparison_key(name: str) -> str:
+def make_comparison_key(name: str) -> str:
     """Return a key that is equal for names that differ only in case and character width."""
     return name.lower() if name.isascii() else unicodedata.normalize("NFKC", name).casefold()
 
@@ -128,9 +128,9 @@ def _classify_at_name(core: str, *, code: bool) -> tuple[str, str] | None:
 
 def _classify_date(core: str) -> tuple[str, str] | None:
     if match := _ISO.fullmatch(core):
-        return date_entity(int(match[1]), int(match[2]), int(match[3]) if match[3] else None)
+        return make_date_entity(int(match[1]), int(match[2]), int(match[3]) if match[3] else None)
     if match := _DOTTED_DATE.fullmatch(core):
-        return date_entity(int(match[3]), int(match[2]), int(match[1]))
+        return make_date_entity(int(match[3]), int(match[2]), int(match[1]))
     return _classify_path(core)
 
 

@@ -51,7 +51,7 @@ WORDS_MAX = 8
 WHOLE_OBJECTS = frozenset({"is_a", "owns", "created_by", "fixed_by", "works_at"})
 
 
-def predicate_said(words: list[str]) -> tuple[str, bool] | None:
+def match_predicate(words: list[str]) -> tuple[str, bool] | None:
     """Return the predicate for the words between two names, and whether subject and object are swapped."""
     if not 0 < len(words) <= WORDS_MAX:
         return None
@@ -62,7 +62,7 @@ def predicate_said(words: list[str]) -> tuple[str, bool] | None:
     return _MEANINGS.get(" ".join(word for word in words if word not in _FILLERS))
 
 
-def predicate_stated(predicate: str) -> tuple[str, bool] | None:
+def normalize_predicate(predicate: str) -> tuple[str, bool] | None:
     """Map a caller's predicate to the vocabulary, and return it with whether subject and object are swapped.
 
     An unknown predicate is kept in snake case. An invalid one gives None.

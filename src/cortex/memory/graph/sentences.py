@@ -143,7 +143,7 @@ def _find_installed_packages(words: list[str], place: int, *, code: bool) -> lis
         if word.startswith("-"):
             continue
         _, core, after = name_patterns.strip_marks(word[: name_patterns.PIECE_CHARS_MAX])
-        name = name_patterns.installed_package(core) if core else None
+        name = name_patterns.parse_installed_package(core) if core else None
         # In prose, an ordinary word means that the command has ended.
         if name is None or (names and not code and name == core and core.lower() in word_lists.OPENING_WORDS):
             break
@@ -270,7 +270,7 @@ class _LineParser:
             used, before, number = 2, None, int(cores[0].rstrip("sthndr"))
         else:
             return False
-        entity = name_patterns.date_entity(int(cores[used - 1]), month, number)
+        entity = name_patterns.make_date_entity(int(cores[used - 1]), month, number)
         if entity is None:
             return False
         if before:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgspec
 
 from cortex.base import limits
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory import captured
 
 if TYPE_CHECKING:
@@ -81,11 +81,11 @@ def store(tx: Tx, results: Sequence[RevisionEntities]) -> None:
 
 
 def _is_empty(tx: Tx) -> bool:
-    return value(tx, "SELECT 1 FROM entity LIMIT 1") is None
+    return query_value(tx, "SELECT 1 FROM entity LIMIT 1") is None
 
 
 def is_outdated(tx: Tx) -> bool:
-    is_current = value(tx, "SELECT value >= ? FROM link_progress WHERE name = ?", (_RULES_VERSION, _VERSION_NAME))
+    is_current = query_value(tx, "SELECT value >= ? FROM link_progress WHERE name = ?", (_RULES_VERSION, _VERSION_NAME))
     return not (is_current or _is_empty(tx))
 
 
@@ -146,10 +146,10 @@ def _insert(tx: Tx, results: "list[tuple[int, int, Extracted]]") -> None:
     wanted: dict[_Key, Mentioned] = {}
     for _, project_id, extracted in results:
         for mention in extracted.mentions:
-            wanted.setdefault((project_id, name_patterns.comparison_key(mention.name)), mention)
+            wanted.setdefault((project_id, name_patterns.make_comparison_key(mention.name)), mention)
     numbers, fresh = _upsert_entities(tx, wanted)
     entities = [
-        [numbers[project_id, name_patterns.comparison_key(mention.name)] for mention in extracted.mentions]
+        [numbers[project_id, name_patterns.make_comparison_key(mention.name)] for mention in extracted.mentions]
         for _, project_id, extracted in results
     ]
     forms = Counter(
@@ -279,7 +279,7 @@ def _choose_display(forms: list[tuple[str, str, int, int]]) -> tuple[str, str]:
     kinds: Counter[tuple[int, str]] = Counter()
     for name, kind, stated, facts in forms:
         names[name] += facts
-        kinds[extract.kind_rank(kind, stated=bool(stated)), kind] += facts
+        kinds[extract.rank_kind(kind, stated=bool(stated)), kind] += facts
     name = min(names, key=lambda candidate: (-names[candidate], candidate))
     _, kind = min(
         kinds, key=lambda candidate: (candidate[0] if candidate[0] >= 0 else -1, -kinds[candidate], candidate)

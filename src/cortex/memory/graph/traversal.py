@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import limits
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory.graph import name_patterns, relation_words
 from cortex.memory.time_view import TimeView
 
@@ -75,19 +75,19 @@ def find_entity(tx: Tx, project_id: int | None, name: str, view: TimeView) -> in
     """Return the id of the entity with this name, ignoring case, or None if no visible fact mentions it."""
     for spelling in dict.fromkeys((name, name.removesuffix("()"), name.removeprefix("./"), f"@{name}")):
         cleaned = name_patterns.clean_name(spelling)
-        entity_id = cleaned and value(
+        entity_id = cleaned and query_value(
             tx,
             "SELECT id FROM entity WHERE project_id = ? AND key = ?",
-            (project_id, name_patterns.comparison_key(cleaned)),
+            (project_id, name_patterns.make_comparison_key(cleaned)),
         )
-        if isinstance(entity_id, int) and facts_mentioning(tx, entity_id, view, most=1):
+        if isinstance(entity_id, int) and list_mentioning_facts(tx, entity_id, view, limit=1):
             return entity_id
     return None
 
 
-def similar_names(tx: Tx, project_id: int | None, name: str, view: TimeView) -> list[str]:
+def suggest_names(tx: Tx, project_id: int | None, name: str, view: TimeView) -> list[str]:
     """Return the names of often-mentioned entities that start with `name` or are spelled similarly."""
-    key = name_patterns.comparison_key(name_patterns.clean_name(name) or "")
+    key = name_patterns.make_comparison_key(name_patterns.clean_name(name) or "")
     rows: list[Any] = tx.execute(
         "SELECT id, key, name FROM (SELECT * FROM entity WHERE project_id = ?1 AND key >= ?2 AND key < ?3"
         " ORDER BY facts DESC, key LIMIT ?4) UNION ALL SELECT id, key, name FROM"
@@ -98,16 +98,16 @@ def similar_names(tx: Tx, project_id: int | None, name: str, view: TimeView) -> 
     prefixed = [candidate for candidate in by_key if key and candidate.startswith(key)]
     alike = difflib.get_close_matches(key, by_key, n=NEAR_NAMES_MAX)
     names = (by_key[candidate] for candidate in dict.fromkeys([*alike, *prefixed]))
-    shown = [row[2] for row in names if facts_mentioning(tx, row[0], view, most=1)]
+    shown = [row[2] for row in names if list_mentioning_facts(tx, row[0], view, limit=1)]
     return shown[:NEAR_NAMES_MAX]
 
 
-def facts_mentioning(tx: Tx, entity: int, view: TimeView, *, most: int) -> list[str]:
+def list_mentioning_facts(tx: Tx, entity: int, view: TimeView, *, limit: int) -> list[str]:
     visible, bindings = _build_visible_sql(view)
     rows = tx.execute(
         "SELECT r.fact_id FROM mention AS m CROSS JOIN revision AS r ON r.id = m.revision_id"
         f" WHERE m.entity_id = :entity AND {visible} ORDER BY m.revision_id DESC LIMIT :most",
-        {**bindings, "entity": entity, "most": most},
+        {**bindings, "entity": entity, "most": limit},
     )
     return [row[0] for row in rows]
 
@@ -116,7 +116,7 @@ def list_entities(
     tx: Tx, project_id: int | None, view: TimeView, *, kind: str | None, prefix: str | None, limit: int
 ) -> tuple[list[EntitySummary], bool]:
     """Return the entities that visible facts mention, most mentioned first, and whether there are more."""
-    start = name_patterns.comparison_key(prefix or "")
+    start = name_patterns.make_comparison_key(prefix or "")
     rows = tx.execute(
         "SELECT id, name, kind, facts FROM entity WHERE project_id = ?1"
         " AND (?2 = '' OR (key >= ?2 AND key < ?2 || char(0x10ffff)))"
@@ -126,7 +126,7 @@ def list_entities(
     )
     shown: list[EntitySummary] = []
     for entity, name, entity_kind, facts in rows:
-        if facts_mentioning(tx, entity, view, most=1):
+        if list_mentioning_facts(tx, entity, view, limit=1):
             if len(shown) == limit:
                 return shown, True
             shown.append(EntitySummary(name=name, kind=entity_kind, facts=facts))
@@ -168,21 +168,21 @@ def find_path(tx: Tx, start: int, end: int, view: TimeView, *, hops: int) -> Gra
     refused: set[_Pair] = set()
 
     def iter_untried(node: int) -> Iterator[int]:
-        return (other for other in links.neighbours(node) if (node, other) not in refused)
+        return (other for other in links.list_neighbours(node) if (node, other) not in refused)
 
     def iter_visible(node: int) -> Iterator[int]:
-        return (other for other in links.neighbours(node) if evidence.between(node, other))
+        return (other for other in links.list_neighbours(node) if evidence.find_edges(node, other))
 
     for _ in range(_TRIES_MAX):
         path = _find_shortest(iter_untried, start, end, hops)
-        unseen = [pair for pair in pairwise(path) if not evidence.between(*pair)]
+        unseen = [pair for pair in pairwise(path) if not evidence.find_edges(*pair)]
         if not unseen:
             break
         refused |= {*unseen, *((two, one) for one, two in unseen)}
     else:
         path = _find_shortest(iter_visible, start, end, hops)
     nodes = _read_nodes(tx, {node: place for place, node in enumerate(path)})
-    edges = [edge for pair in pairwise(path) for edge in evidence.between(*pair)]
+    edges = [edge for pair in pairwise(path) for edge in evidence.find_edges(*pair)]
     return GraphPath(nodes, edges, bool(path) or links.left > 0)
 
 
@@ -194,7 +194,7 @@ class _LinkReader:
         self._known: dict[int, list[int]] = {}
         self.left = PATH_LINKS_MAX
 
-    def neighbours(self, node: int) -> list[int]:
+    def list_neighbours(self, node: int) -> list[int]:
         """Return the neighbours of a node, strongest first."""
         if node not in self._known:
             rows = self._tx.execute(
@@ -248,7 +248,7 @@ def _find_strongest(
             continue
         if len(neighbours) >= limit or number == GRAPH_LINKS_MAX:
             return neighbours, True
-        if evidence.between(node, other):
+        if evidence.find_edges(node, other):
             neighbours.append(other)
     return neighbours, False
 
@@ -273,13 +273,13 @@ def _read_edges(tx: Tx, nodes: list[int], tree: list[_Pair], evidence: "_Evidenc
         " ORDER BY strength DESC, entity_id, other_id LIMIT ?2",
         (_encode(nodes).decode(), _EDGES_PER_NODE * len(nodes)),
     )
-    edges = [edge for pair in tree for edge in evidence.between(*pair)]
+    edges = [edge for pair in tree for edge in evidence.find_edges(*pair)]
     tree_pairs = {frozenset(pair) for pair in tree}
     for pair in rows:
         if len(edges) >= _EDGES_PER_NODE * len(nodes):
             break
         if frozenset(pair) not in tree_pairs:
-            edges += evidence.between(*pair)
+            edges += evidence.find_edges(*pair)
     return edges
 
 
@@ -293,7 +293,7 @@ class _Evidence:
         self._sql_together = _TOGETHER.format(visible=visible)
         self._known: dict[_Pair, list[GraphEdge]] = {}
 
-    def between(self, one: int, other: int) -> list[GraphEdge]:
+    def find_edges(self, one: int, other: int) -> list[GraphEdge]:
         """Return the stated relations of two entities, or else their co-mention. Only visible facts count."""
         pair = (one, other) if one < other else (other, one)
         if pair not in self._known:
@@ -368,5 +368,5 @@ _TOGETHER = (
 
 def _build_visible_sql(view: TimeView) -> tuple[str, dict[str, Any]]:
     """Return an SQL condition on `r` for visible, current revisions. The graph covers no others."""
-    visible, bindings = view.condition()
+    visible, bindings = view.to_sql()
     return f"{visible} AND r.retired_at IS NULL", bindings

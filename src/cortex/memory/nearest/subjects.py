@@ -51,7 +51,7 @@ CHOICES = {
 }
 
 
-def usual_name(word: str) -> str:
+def get_canonical_name(word: str) -> str:
     """Return a tool's canonical name for any of its spellings. Other words are returned unchanged."""
     return CHOICES[word][1] if word in CHOICES else word
 
@@ -61,7 +61,7 @@ def list_alternatives(word: str) -> list[str]:
     return _ALTERNATIVES[CHOICES[word][0]].replace("/", " ").split() if word in CHOICES else [word]
 
 
-def name_rivals(one: frozenset[str], other: frozenset[str]) -> bool:
+def has_rival_tools(one: frozenset[str], other: frozenset[str]) -> bool:
     first, second = ({CHOICES[word] for word in words if word in CHOICES} for words in (one, other))
     shared = {subject for subject, _ in first} & {subject for subject, _ in second}
     return any(subject in shared for subject, _ in first ^ second)

@@ -52,7 +52,7 @@ def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) 
         other_stems = _stem_words(tokenizer, other_words)
         shared = len(set(stems).intersection(other_stems))
         if tools:
-            shared += _RIVALS_WORDS * subjects.name_rivals(tools, frozenset(other_words))
+            shared += _RIVALS_WORDS * subjects.has_rival_tools(tools, frozenset(other_words))
         if lenient and shared == 1 and _has_same_opening(stems, other_stems):
             shared += 1
         overlap = shared / math.sqrt(len(stems) * len(other_stems) or 1)
@@ -68,13 +68,15 @@ def _has_same_opening(one: list[str], other: list[str]) -> bool:
 
 def _list_content_words(text: str) -> list[str]:
     terms, parts = full_text.list_terms(text[:COMPARED_CHARS])
-    spaced = terms if text.isascii() else unspaced.others(terms)
+    spaced = terms if text.isascii() else unspaced.list_spaced_parts(terms)
     return [word for word in spaced if len(word) > 1 and word not in _FILLERS] + list(parts)
 
 
 def _stem_words(tokenizer: apsw.FTS5Tokenizer, words: list[str]) -> list[str]:
     """Return the stems of the words. Numbers are dropped, since they often differ between a fact and its correction."""
-    text = " ".join(subjects.usual_name(word) for word in words if not word[0].isdigit()).encode(errors="replace")
+    text = " ".join(subjects.get_canonical_name(word) for word in words if not word[0].isdigit()).encode(
+        errors="replace"
+    )
     stems: Any = tokenizer(text, apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False)
     return list(dict.fromkeys(stems))
 

@@ -10,7 +10,7 @@ from cortex.memory import projects
 from cortex.memory.lookup import Filters
 from cortex.memory.prompts import word_match
 from cortex.memory.prompts.word_match import PromptMatch
-from cortex.memory.search.vector_filter import vector_filter
+from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index.vector_query import VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE
@@ -27,7 +27,7 @@ def match_meaning(
     tx: Tx, near_prompt: VectorSearch, near_neutral: VectorSearch, filters: Filters, view: TimeView, score_min: float
 ) -> list[PromptMatch]:
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
-    narrow = vector_filter(filters, view, numbers)
+    narrow = build_vector_filter(filters, view, numbers)
     nearest = near_prompt(tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []
     if not nearest:
         return []

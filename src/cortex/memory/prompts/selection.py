@@ -88,7 +88,7 @@ def add_later(sources: Sequence[Source], now: str, selected: HookFacts, prompt: 
 def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
     """Select the lasting facts that cite code. Their anchors are unchecked, since only the hook knows the worktree."""
     view, sources = TimeView(as_of=now), [Source(tx, filters.without_false())]
-    facts = stored.find_unasked(tx, filters, view, ANCHORED_FACTS_MAX + 1)
+    facts = stored.find_unprompted(tx, filters, view, ANCHORED_FACTS_MAX + 1)
     note = f"Hooks show only the newest {ANCHORED_FACTS_MAX:,} facts about code; `cortex code show` has all."
     lasting = facts[:ANCHORED_FACTS_MAX]
     return link_anchored(

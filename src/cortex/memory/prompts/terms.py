@@ -100,11 +100,13 @@ class TermReader:
         return terms
 
     def _split_word(self, word: str) -> Iterator[MatchTerm]:
-        for part in unspaced.others([word]):
+        for part in unspaced.list_spaced_parts([word]):
             if len(part) > 1 and part not in self._grammar and (key := self._make_key(part)):
                 phrase = f'"{part}"' if self._english or len(key) < _PREFIX_CHARS_MIN else f'"{key}" *'
                 yield MatchTerm(key, phrase, everyday=key in self._everyday or (part.isdigit() and len(part) < 3))
-        for pair in filter(unspaced.is_telling, chain.from_iterable(map(unspaced.pairs, unspaced.find_runs(word)))):
+        for pair in filter(
+            unspaced.is_significant, chain.from_iterable(map(unspaced.list_pairs, unspaced.find_runs(word)))
+        ):
             # Hiragana are mostly endings and particles.
             everyday = pair in EVERYDAY or any("\u3041" <= char <= "\u309f" for char in pair)
             yield MatchTerm(pair, f'"{pair}"', everyday=everyday, pair=True)

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import limits
-from cortex.db.connect import Bindings, Tx, integer, value
+from cortex.db.connect import Bindings, Tx, query_integer, query_value
 from cortex.memory import kept_sessions, lookup, pins, projects, replacements
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
@@ -92,7 +92,7 @@ class WordMatcher:
 
     def __init__(self, tx: Tx, prompt: str, filters: Filters, view: TimeView) -> None:
         self._tx, self._filters, self._view = tx, filters, view
-        visible, bindings = view.condition()
+        visible, bindings = view.to_sql()
         self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
         self._reader = TermReader(tx, prompt)
         self._sentences = [each for each in self._reader.read_prompt() if not all(t.everyday for t in each.terms)]
@@ -136,7 +136,7 @@ class WordMatcher:
         if replacements.read_link(match.fact) is None or str(match.fact.valid_until) > str(self._view.as_of):
             return match
         chain = replacements.read_later(self._tx, match.fact, self._filters.reach)
-        rows = [integer(self._tx, _NEWEST_ROW, (later.id,)) for later in chain[-1:]]
+        rows = [query_integer(self._tx, _NEWEST_ROW, (later.id,)) for later in chain[-1:]]
         successor = next(iter(read_facts(self._tx, rows, self._filters, self._view)), None)
         if successor is None:
             return None
@@ -191,10 +191,10 @@ def split_passages(text: str, start: int = 0) -> Iterator[str]:
 def _count_rows(tx: Tx, project: int, *, exactly: bool) -> int:
     """Count a project's revisions. The estimate for a large project depends on the row ids of other projects."""
     source = f"FROM revision WHERE project_id = {project}"
-    reached = None if exactly else value(tx, f"SELECT id {source} ORDER BY id LIMIT 1 OFFSET {COUNTED_ROWS_MAX}")
+    reached = None if exactly else query_value(tx, f"SELECT id {source} ORDER BY id LIMIT 1 OFFSET {COUNTED_ROWS_MAX}")
     if not isinstance(reached, int):
-        return integer(tx, f"SELECT count(*) {source}")
-    first, last = integer(tx, f"SELECT min(id) {source}"), integer(tx, f"SELECT max(id) {source}")
+        return query_integer(tx, f"SELECT count(*) {source}")
+    first, last = query_integer(tx, f"SELECT min(id) {source}"), query_integer(tx, f"SELECT max(id) {source}")
     return COUNTED_ROWS_MAX * (last - first) // (reached - first)
 
 
@@ -216,7 +216,9 @@ def _read_index(tx: Tx, sentences: list[TermGroup], numbers: tuple[int, ...]) ->
 
 
 def _read_ids(tx: Tx, sql: str, bindings: Bindings) -> list[int]:
-    return msgspec.json.decode(str(value(tx, f"SELECT json_group_array(id) FROM ({sql})", bindings)), type=list[int])
+    return msgspec.json.decode(
+        str(query_value(tx, f"SELECT json_group_array(id) FROM ({sql})", bindings)), type=list[int]
+    )
 
 
 def _weigh_term(count: int, size: int) -> float:
@@ -243,7 +245,7 @@ def _choose_rows(
     tx: Tx, rows: list[int], filters: Filters, condition: tuple[str, dict[str, Any]], kind: str, limit: int
 ) -> list[int]:
     """Return the first `limit` distinct lasting facts among these rows that pass the filters, and a few others."""
-    narrow, params = filters.condition()
+    narrow, params = filters.to_sql()
     visible, bindings = condition
     cursor: Any = tx.execute(
         f"SELECT r.id, {_STATEMENT}, {reading.LASTING} OR {pins.IS_PINNED} FROM json_each(:rows) AS ranked"
@@ -265,13 +267,13 @@ def _choose_rows(
 def read_facts(tx: Tx, rows: list[int], filters: Filters | None = None, view: TimeView | None = None) -> list[Fact]:
     """Read the facts of these rows, truncated. With `filters` and `view`, read the first CANDIDATES_MAX that match."""
     if filters is not None and view is not None:
-        rows = _choose_rows(tx, rows, filters, view.condition(), "1", CANDIDATES_MAX)[:CANDIDATES_MAX]
+        rows = _choose_rows(tx, rows, filters, view.to_sql(), "1", CANDIDATES_MAX)[:CANDIDATES_MAX]
     cursor: Any = tx.execute(
-        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
+        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id",
         (msgspec.json.encode(rows).decode(),),
     )
-    return [lookup.fact_of_row(row) for row in cursor]
+    return [lookup.decode_fact(row) for row in cursor]
 
 
 def _score_passage(sentences: list[TermGroup], passage: list[MatchTerm], weights: dict[str, float]) -> float:

@@ -115,7 +115,7 @@ def _collect_later(fact_id: str, direct: Mapping[str, list[Fact]]) -> list[Fact]
         if (each := waiting.pop()).id not in collected:
             collected[each.id] = each
             waiting += direct.get(each.id, ())
-    newest_first = sorted(collected.values(), key=reading.date_order, reverse=True)
+    newest_first = sorted(collected.values(), key=reading.get_date_key, reverse=True)
     if len(newest_first) > LATER_MAX:
         return [each for each in newest_first if not direct.get(each.id)][:LATER_MAX]
     return newest_first

@@ -7,7 +7,7 @@ from msgspec import Struct, structs
 
 from cortex.base import limits, times, token_count
 from cortex.base.anchors import Anchor
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.quoting import flatten
 from cortex.db.connect import Tx
 from cortex.memory import unvouched
@@ -74,7 +74,7 @@ class Briefing(Struct, frozen=True, kw_only=True):
     period: Period | None = None
 
 
-def capacity(max_tokens: int) -> int:
+def estimate_capacity(max_tokens: int) -> int:
     """Return the number of one-word facts that would fit in a briefing."""
     return min(limits.RECALL_FACTS_MAX, max_tokens // RECALL_LINE_TOKENS)
 
@@ -87,8 +87,8 @@ def collect(
     `fetch` returns the first `limit` facts that pass the filters.
     """
     facts = fetch(filters)
-    apart = unvouched.unvouched_ids(tx, facts)
-    if len(facts) == limit and limit - len(apart) < capacity(max_tokens):
+    apart = unvouched.find_unvouched_ids(tx, facts)
+    if len(facts) == limit and limit - len(apart) < estimate_capacity(max_tokens):
         # Otherwise a prolific unvouched agent would crowd out everyone else.
         facts = [*fetch(structs.replace(filters, vouched=True)), *(fact for fact in facts if fact.id in apart)][:limit]
     return sorted(facts, key=lambda fact: fact.id in apart), apart
@@ -158,10 +158,10 @@ def restore_fact(recalled: Recalled) -> Fact:
     return msgspec.convert({"confidence": "stated", **unknown, **msgspec.to_builtins(recalled)}, Fact)
 
 
-def ages_until(briefing: Briefing, now: str) -> str:
+def find_expiry(briefing: Briefing, now: str) -> str:
     """Return the next time at which an age shown in the briefing changes. Facts also fade only at such times."""
     moment = times.parse(now)
-    changes = (fact_lines.age_changes_at(times.parse(fact.valid_from), moment) for fact in briefing.facts)
+    changes = (fact_lines.find_next_age_change(times.parse(fact.valid_from), moment) for fact in briefing.facts)
     return min(changes, default=times.LAST)
 
 
@@ -192,9 +192,9 @@ def _fold(facts: list[Fact], later: dict[str, list[Fact]]) -> tuple[list[Fact], 
 
 def _describe_rest(folded: int, omitted: int) -> list[str]:
     """Return the last line of a briefing, if anything was left out."""
-    parts = [f"Folded: {counted(folded, 'fact')} saying the same."] if folded else []
+    parts = [f"Folded: {format_count(folded, 'fact')} saying the same."] if folded else []
     if omitted:
-        count = f"At least {omitted} more facts" if omitted > COUNTED_MAX else counted(omitted, "more fact")
+        count = f"At least {omitted} more facts" if omitted > COUNTED_MAX else format_count(omitted, "more fact")
         parts.append(f"{count} not shown: ask cortex_recall or `cortex recall QUERY` about a subject.")
     return [" ".join(parts)] if parts else []
 

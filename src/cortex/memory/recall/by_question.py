@@ -41,7 +41,7 @@ def brief_on_question(
         return facts if any_close else facts[:FAR_FACTS_MAX]
 
     matches, apart = briefings.collect(
-        tx, session_questions.set_apart(filters), wanted.top_k, find, max_tokens=max_tokens
+        tx, session_questions.exclude_sessions(filters), wanted.top_k, find, max_tokens=max_tokens
     )
     lasting = _find_standing(tx, filters, view, max_tokens // briefings.LASTING_PART, wanted.now)
     first = {fact.id for fact in lasting}

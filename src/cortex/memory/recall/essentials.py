@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import change_order, kept_sessions, lookup, pins, unvouched
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.lookup import Filters
@@ -83,7 +83,7 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
     narrow = filters if filters.types else structs.replace(filters, sessions="without")
     reader = _Reader(tx, narrow, view, max_tokens)
     facts = reader.read_all_types()
-    apart = unvouched.unvouched_ids(tx, facts)
+    apart = unvouched.find_unvouched_ids(tx, facts)
     if apart:  # otherwise a prolific unvouched agent would crowd out the others
         vouched = _Reader(tx, structs.replace(narrow, vouched=True), view, max_tokens).read_all_types()
         facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
@@ -96,44 +96,44 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
         unread = _count_others(tx, narrow, view, [*pinned, *facts])
     facts = [*pinned, *fading.split_faded([Source(tx, filters)], view, facts)[0]]
     facts = list({fact.id: fact for fact in facts}.values())
-    apart |= unvouched.unvouched_ids(tx, (fact for fact in facts if fact.pinned))
+    apart |= unvouched.find_unvouched_ids(tx, (fact for fact in facts if fact.pinned))
     return Essentials(sorted(facts, key=lambda fact: (fact.id in apart, ranks.rank_fact(fact))), apart, unread)
 
 
 def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
     if not (pinned := pins.list_pinned_rows(tx)):
         return []
-    narrow, params = filters.condition()
-    visible, bindings = view.condition()
+    narrow, params = filters.to_sql()
+    visible, bindings = view.to_sql()
     rows: Any = tx.execute(
-        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(:pinned) AS pin"
+        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM json_each(:pinned) AS pin"
         " CROSS JOIN revision AS r ON r.id = pin.value CROSS JOIN project AS p ON p.id = r.project_id"
         f" WHERE {narrow} AND {visible} ORDER BY r.valid_from DESC, r.rev DESC LIMIT {limits.RECALL_FACTS_MAX}",
         params | bindings | {"pinned": str(pinned)},
     )
-    return [lookup.fact_of_row(row) for row in rows]
+    return [lookup.decode_fact(row) for row in rows]
 
 
 def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
-    if value(tx, f"{_VERIFIED_IDS} LIMIT 1") is None:
+    if query_value(tx, f"{_VERIFIED_IDS} LIMIT 1") is None:
         return []
-    narrow, params = structs.replace(filters, verdicts=filters.verdicts or ("verified",)).condition()
-    visible, bindings = view.condition()
+    narrow, params = structs.replace(filters, verdicts=filters.verdicts or ("verified",)).to_sql()
+    visible, bindings = view.to_sql()
     rows: Any = tx.execute(
-        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM ({_VERIFIED_IDS}) AS tally"
+        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM ({_VERIFIED_IDS}) AS tally"
         " CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = tally.fact"
         f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow} AND {visible} LIMIT {_VERIFIED_MAX}",
         params | bindings,
     )
-    return [fact for fact in map(lookup.fact_of_row, rows) if fact.verdict == "verified"]
+    return [fact for fact in map(lookup.decode_fact, rows) if fact.verdict == "verified"]
 
 
 def _build_lasting_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
     parts = (
-        filters.condition(),
-        view.condition(),
-        fading.lasting_condition(view),
-        reading.latest_wording_only(filters, view),
+        filters.to_sql(),
+        view.to_sql(),
+        fading.build_lasting_condition(view),
+        reading.build_latest_wording_sql(filters, view),
     )
     return " AND ".join(sql for sql, _ in parts), {name: each for _, named in parts for name, each in named.items()}
 
@@ -146,12 +146,12 @@ def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]
         f" LIMIT {_COUNTED_ROWS_MAX}"
     )
     ids = msgspec.json.encode([fact.id for fact in read]).decode()
-    return integer(tx, f"SELECT count(*) FROM ({rows})", bindings | {"read": ids})
+    return query_integer(tx, f"SELECT count(*) FROM ({rows})", bindings | {"read": ids})
 
 
 def _find_last_session(tx: Tx, filters: Filters, view: TimeView) -> Fact | None:
     sessions = structs.replace(filters, types=(kept_sessions.TYPE,), vouched=True)
-    latest = lookup.ranked_facts(
+    latest = lookup.list_ranked_facts(
         tx, sessions, view, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS
     )
     worked = (fact for fact in latest if ranks.is_episode(fact) and not kept_sessions.is_idle(fact.key, fact.content))
@@ -173,7 +173,7 @@ class _Reader:
         self._tx = tx
         self._filters = filters
         self._budget = max_tokens
-        self._limit = briefings.capacity(max_tokens)
+        self._limit = briefings.estimate_capacity(max_tokens)
         self._view = view
         self.has_read_all = False
         # A lower bound on the number of facts left unread.
@@ -186,7 +186,7 @@ class _Reader:
             kinds.setdefault(kind, []).append(project)
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
-            self._limit = briefings.capacity(self._budget // 2)  # still more than one type's share can hold
+            self._limit = briefings.estimate_capacity(self._budget // 2)  # still more than one type's share can hold
         lists: dict[str, list[_Row]] = {}
         for kind in by_rank:
             # Episodes come last, and get only the room that facts leave.
@@ -201,8 +201,8 @@ class _Reader:
         self.has_read_all = (
             not self.unread and len(chosen) < self._limit and len(lists) == len(kinds) and "task" not in kinds
         )
-        read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
-        return [lookup.fact_of_row(one) for row in chosen for one in self._tx.execute(read, (row.row_id,))]
+        read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
+        return [lookup.decode_fact(one) for row in chosen for one in self._tx.execute(read, (row.row_id,))]
 
     def _estimate_shares(self, sizes: dict[str, int]) -> dict[str, float]:
         """Estimate the tokens that each type will get, from the token counts of its candidates."""
@@ -217,7 +217,7 @@ class _Reader:
     def _list_rows(self, kind: str, projects: list[int]) -> Iterator[_Row]:
         """Yield individually stored facts, then document sections. Sections beyond a document's share come last."""
         yield from self._query(kind, projects, is_section=False, excluded=[])
-        if not any(value(self._tx, _HAS_SECTIONS, (project, kind)) for project in projects):
+        if not any(query_value(self._tx, _HAS_SECTIONS, (project, kind)) for project in projects):
             return
         used: Counter[str | None] = Counter()
         beyond_share = []
@@ -249,7 +249,7 @@ class _Reader:
         rows: list[Any] = []
         for place in projects:
             # Most tasks in a large database have faded, so only the latest are searched for tasks with a key.
-            looked = value(self._tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
+            looked = query_value(self._tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
             oldest = min(str(looked or ""), fading.subtract_days(self._view, fading.TASK_DAYS))
             rows += self._tx.execute(sql, named | {"place": place, "oldest": oldest})
         rows.sort(

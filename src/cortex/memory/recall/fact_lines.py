@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 from msgspec import Struct
 
 from cortex.base import times
-from cortex.base.ids import short
-from cortex.base.quoting import label, quote
+from cortex.base.ids import shorten_id
+from cortex.base.quoting import format_label, quote
 from cortex.memory.anchors.lines import summarize_anchors
 from cortex.memory.model import Fact, Objection
 from cortex.memory.recall import ranks
@@ -46,7 +46,7 @@ def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
         project=_find_commonest([fact.project for fact in facts], majority),
         type=_find_commonest([fact.type for fact in facts], len(facts)),
         actor=_find_commonest([fact.actor for fact in facts], majority),
-        age=_find_commonest([age(fact.valid_from, now) for fact in facts], len(facts)),
+        age=_find_commonest([format_age(fact.valid_from, now) for fact in facts], len(facts)),
     )
 
 
@@ -62,7 +62,7 @@ def format_heading(defaults: LineDefaults = NO_DEFAULTS) -> str:
         ("by {}", defaults.actor),
         ("{} old", defaults.age),
     )
-    shared = ", ".join(form.format(label(value)) for form, value in forms if value is not None)
+    shared = ", ".join(form.format(format_label(value)) for form, value in forms if value is not None)
     return f"{INTRODUCTION} Unless marked: {shared}." if shared else INTRODUCTION
 
 
@@ -79,16 +79,16 @@ def format_line(fact: Fact, now: datetime, defaults: LineDefaults = NO_DEFAULTS)
 def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: str = "", *, terse: bool = False) -> str:
     """Format a fact's id and attributes. `terse` saves space by dropping the key and remark and shortening names."""
     chars = _TERSE_NAME_CHARS if terse else None
-    parts = [short(fact.id)]
+    parts = [shorten_id(fact.id)]
     if fact.type != (defaults.type or "knowledge"):
-        parts.append(fact.type if fact.type in _KNOWN_TYPES else f"type={label(fact.type, chars)}")
+        parts.append(fact.type if fact.type in _KNOWN_TYPES else f"type={format_label(fact.type, chars)}")
     if fact.project != defaults.project:
-        parts.append(f"in {label(fact.project, chars)}")
+        parts.append(f"in {format_label(fact.project, chars)}")
     if fact.actor != defaults.actor:
-        parts.append(f"by {label(fact.actor, chars)}")
+        parts.append(f"by {format_label(fact.actor, chars)}")
     if fact.revision > 1:
         parts.append(f"r{fact.revision}")
-    if (old := age(fact.valid_from, now)) != defaults.age:
+    if (old := format_age(fact.valid_from, now)) != defaults.age:
         parts.append(old)
     parts += ["pinned" * fact.pinned, "unconfirmed" * ranks.is_unconfirmed(fact)]
     if fact.verdict != "none":
@@ -103,11 +103,11 @@ def format_objection(objection: Objection | None, *, terse: bool = False) -> str
     """Return ` objection by codex: "reason"`, or "" if there is no objection."""
     if objection is None:
         return ""
-    voters = objection.name_voters(label(objection.agent, _TERSE_NAME_CHARS if terse else None))
+    voters = objection.name_voters(format_label(objection.agent, _TERSE_NAME_CHARS if terse else None))
     return f" objection by {voters}: {quote(objection.reason, _TERSE_REASON_CHARS if terse else None)}"
 
 
-def age(since: str, now: datetime) -> str:
+def format_age(since: str, now: datetime) -> str:
     """Format the time elapsed in a single unit: `5m`, `3h`, `2d`."""
     seconds = max(0, int((now - times.parse(since)).total_seconds()))
     for unit, size in _AGE_UNITS:
@@ -116,7 +116,7 @@ def age(since: str, now: datetime) -> str:
     return f"{seconds}s"
 
 
-def age_changes_at(since: datetime, now: datetime) -> str:
+def find_next_age_change(since: datetime, now: datetime) -> str:
     seconds = max(0, int((now - since).total_seconds()))
     size = next((size for _, size in _AGE_UNITS if seconds >= size), 1)
-    return times.canonical(since + timedelta(seconds=(seconds // size + 1) * size))
+    return times.to_stored(since + timedelta(seconds=(seconds // size + 1) * size))

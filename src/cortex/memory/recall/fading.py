@@ -16,7 +16,7 @@ STATUS_DAYS = 2
 TASK_DAYS = 14
 
 
-def lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
+def build_lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
     """Return an SQL condition on `r` for the facts that have not faded, and its bindings."""
     is_old_task = "r.type = 'task' AND r.key IS NULL AND r.valid_from <= :tasks_fade"
     return f"{reading.LASTING} AND NOT ({is_old_task})", {"tasks_fade": subtract_days(view, TASK_DAYS)}
@@ -62,6 +62,6 @@ def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) ->
 def subtract_days(view: TimeView, days: int) -> str:
     assert view.as_of is not None, "a briefing is for a point in time"
     try:
-        return times.canonical(times.parse(view.as_of) - timedelta(days=days))
+        return times.to_stored(times.parse(view.as_of) - timedelta(days=days))
     except OverflowError:
         return ""

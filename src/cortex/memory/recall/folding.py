@@ -63,7 +63,7 @@ def _has_same_scope(fact: Fact, earlier: Fact) -> bool:
     return is_section or fact.key in {None, earlier.key}
 
 
-def contradict(one: Fact, other: Fact) -> bool:
+def are_contradictory(one: Fact, other: Fact) -> bool:
     """Check whether two facts give different values for the same key at the same time.
 
     The facts must be in the same project, or one of them must be in the project `user`.

@@ -8,7 +8,7 @@ from itertools import accumulate
 from msgspec import Struct, structs
 
 from cortex.base import limits, token_count
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.quoting import quote
 from cortex.memory import kept_sessions
 from cortex.memory.model import LATER_LABEL, Fact
@@ -87,7 +87,7 @@ class LineWriter:
         if self._apart:
             room -= 1 + token_count.count(_APART)
         # Facts that have updates are rarely shown, so no room is reserved for the labels that refer to them.
-        self._older = self._list_older([fact for fact in facts if not shares.is_followed(fact, self._later)])
+        self._older = self._list_older([fact for fact in facts if not shares.has_later_fact(fact, self._later)])
         costs = {fact.id: measure(fact) for fact in facts}
         allowed = shares.divide_budget(
             facts, lambda fact: costs[fact.id], budget=budget, room=room, later=self._later, apart=self._apart
@@ -135,7 +135,9 @@ class LineWriter:
         self, fact: Fact, written: dict[str, BriefingLine], room: int, defaults: LineDefaults
     ) -> BriefingLine | None:
         others = written.values() if fact.key is not None else ()
-        against = [line.fact.id for line in others if folding.contradict(fact, line.fact)][: limits.CONTRADICTS_MAX]
+        against = [line.fact.id for line in others if folding.are_contradictory(fact, line.fact)][
+            : limits.CONTRADICTS_MAX
+        ]
         opens_apart = fact.id in self._apart and not any(each in self._apart for each in written)
         before = f"\n{_APART}\n" if opens_apart else "\n"
         text, abridged = self._fit_line(
@@ -144,7 +146,7 @@ class LineWriter:
         return None if text is None else BriefingLine(fact, before + text, abridged, against)
 
     def _format_bracket(self, fact: Fact, defaults: LineDefaults, against: list[str]) -> str:
-        remarks = [f"contradicts {' '.join(map(short, against))}"] if against else []
+        remarks = [f"contradicts {' '.join(map(shorten_id, against))}"] if against else []
         if older := self._older.get(fact.id):
             remarks.append(_format_label(older))
         return fact_lines.format_bracket(fact, self._now, defaults, " ".join(remarks))
@@ -175,7 +177,7 @@ class LineWriter:
 
 
 def _format_label(older: list[str]) -> str:
-    return f"{LATER_LABEL} as {' '.join(map(short, older[:_OLDER_NAMED_MAX]))}"
+    return f"{LATER_LABEL} as {' '.join(map(shorten_id, older[:_OLDER_NAMED_MAX]))}"
 
 
 def _relabel(line: BriefingLine, expected: list[str] | None, shown: list[str] | None) -> BriefingLine:

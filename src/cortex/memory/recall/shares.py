@@ -38,14 +38,14 @@ def divide_budget(
         plan.take([last], line_share=LAST_SESSION_SHARE)
     lasting = [fact for fact in trusted if fact.type != kept_sessions.TYPE]
     confirmed = [fact for fact in lasting if not ranks.is_unconfirmed(fact)]
-    first = [fact for fact in confirmed if not (is_followed(fact, later) or ranks.is_bare_field(fact))]
+    first = [fact for fact in confirmed if not (has_later_fact(fact, later) or ranks.is_bare_field(fact))]
     for group in (first, confirmed, lasting, trusted, facts):
         if not _fill_shares(plan, group):
             break
     return plan.allowed
 
 
-def is_followed(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
+def has_later_fact(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
     """Check whether a later fact may update or repeat this one. A full briefing takes such facts last."""
     return any(each.type != "task" or fact.type == "task" for each in later.get(fact.id, ()))
 

@@ -6,7 +6,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.node_key import NodeKey
@@ -16,7 +16,7 @@ from cortex.memory.model import RevisionContent
 from cortex.memory.replication import placement, rejoin, rule, settle
 from cortex.memory.replication.rule import MergeEntry
 
-_CONTENT = f"SELECT {lookup.SAID}, r.salt FROM revision AS r WHERE r.rev = ?"
+_CONTENT = f"SELECT {lookup.FIELD_COLUMNS}, r.salt FROM revision AS r WHERE r.rev = ?"
 _OWN = "SELECT {} FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log WHERE l.origin GLOB ? AND {}"
 
 
@@ -26,11 +26,11 @@ def find_cuts(tx: Tx, now: str, shared: Mapping[str, int]) -> dict[str, int]:
     A hub rejects such a rename, which would move every fact stored under the old name until that date. `shared` maps
     each origin to the number of its entries that other nodes have.
     """
-    bound, state = times.later(now, seconds=limits.CLOCK_STEP_SECONDS), chain.active_log(tx)
+    bound, state = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS), chain.find_active_log(tx)
     logs: list[chain.LogState] = []
     while state is not None and state.ts > bound:
         logs.insert(0, state)
-        parent = value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
+        parent = query_value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
         state = chain.find_log(tx, str(parent).partition(" ")[0])
     cuts: dict[str, int] = {}
     first_rename = "SELECT min(batch) FROM transactions WHERE kind = 'rename' AND log = ? AND idx >= ? AND ts > ?"
@@ -40,7 +40,7 @@ def find_cuts(tx: Tx, now: str, shared: Mapping[str, int]) -> dict[str, int]:
             cuts[log.origin] = 1
         else:
             # Shared entries may refer to revisions of an earlier log, so that log must not be cut.
-            cut = value(tx, first_rename, (log.id, shared_count, bound))
+            cut = query_value(tx, first_rename, (log.id, shared_count, bound))
             cuts = {log.origin: cut} if isinstance(cut, int) else {}
     return cuts
 
@@ -51,11 +51,11 @@ def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor:
     Return the number of such facts, or None if the log is not ahead. The true time of those revisions is unknown, so
     they get the earliest possible time and cannot win against a later edit on another node.
     """
-    bound, before = times.later(now, seconds=limits.CLOCK_STEP_SECONDS), chain.active_log(tx)
+    bound, before = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS), chain.find_active_log(tx)
     if before is None or before.ts <= bound:
         return None
-    own = f"*/{chain.node_name(before.origin)}/*"
-    since = min(str(value(tx, _OWN.format("max(t.ts)", "t.ts <= ?"), (own, bound)) or now), now)
+    own = f"*/{chain.parse_node_name(before.origin)}/*"
+    since = min(str(query_value(tx, _OWN.format("max(t.ts)", "t.ts <= ?"), (own, bound)) or now), now)
     ahead = _OWN.format("t.subject", "t.ts > ? AND t.rev IS NOT NULL GROUP BY 1 ORDER BY min(t.rev)")
     fact_ids = [str(fact_id) for (fact_id,) in tx.execute(ahead, (own, bound))]
     plans = [plan for fact_id in fact_ids if (plan := _choose_winner(tx, fact_id, since, bound))]
@@ -66,7 +66,7 @@ def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor:
     if cuts:
         _move_tails(tx, cuts, log, key, bound)
     for at, content in contents:
-        log.begin(times.later(max(at, log.ts), seconds=1e-6), actor)
+        log.begin(times.add_seconds(max(at, log.ts), seconds=1e-6), actor)
         facts.revise(tx, log, content if content.dated else structs.replace(content, valid_from=log.ts), None)
         log.end()
     checkpoint_signing.seal(tx, log.flush(tx), key)
@@ -82,7 +82,10 @@ def _begin_origin(tx: Tx, before: chain.LogState, key: NodeKey, size: int, *, at
     if key.vkey(before.origin) == before.vkey:
         checkpoint_signing.seal(tx, before, key)
     tx.execute("UPDATE ledger_log SET active = 0 WHERE id = ?", (before.id,))
-    origin, root = chain.new_origin(chain.node_name(before.origin)), chain.open_log(tx, before.id).compute_root(size)
+    origin, root = (
+        chain.generate_origin(chain.parse_node_name(before.origin)),
+        chain.open_log(tx, before.id).compute_root(size),
+    )
     log = chain.LogAppender(chain.create_log(tx, origin, key.vkey(origin), at=at, active=True))
     log.begin(at, actor)
     log.add("origin", subject=key.vkey(origin), parent=f"{before.origin} {size} {root.hex()}")
@@ -94,11 +97,11 @@ def _move_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeK
     # Date the copies after every fact that a rename moved. Otherwise those facts would return to the old name.
     renamed = "SELECT subject FROM transactions WHERE kind = 'rename' AND ts > ?1"
     newest = f"SELECT max(ts) FROM transactions WHERE kind = 'fact' AND ts <= ?1 AND project IN ({renamed})"
-    rejoin.copy_tails(tx, cuts, log, key, at=str(value(tx, newest, (bound,)) or log.ts))
-    for state in chain.logs(tx):
+    rejoin.copy_tails(tx, cuts, log, key, at=str(query_value(tx, newest, (bound,)) or log.ts))
+    for state in chain.list_logs(tx):
         if state.origin in cuts:
             rejoin.truncate_log(tx, state, cuts[state.origin])
-    for state in chain.logs(tx):
+    for state in chain.list_logs(tx):
         if state.origin in cuts and key.vkey(state.origin) == state.vkey:
             checkpoint_signing.seal(tx, state, key)
 
@@ -107,7 +110,7 @@ def _choose_winner(tx: Tx, fact_id: str, since: str, bound: str) -> tuple[str, M
     """Return the time to record at and the revision that should be current, or None if no repair is needed."""
     ordered = rule.order_revisions(rule.read_entries(tx, fact_id))
     head = ordered[-1]
-    if head.ts <= bound or not value(tx, "SELECT retired_at IS NULL FROM revision WHERE rev = ?", (head.rev,)):
+    if head.ts <= bound or not query_value(tx, "SELECT retired_at IS NULL FROM revision WHERE rev = ?", (head.rev,)):
         return None
     ended = {entry.parent for entry in rule.read_entries(tx, fact_id)}
     later = [entry for entry in ordered if entry.rev not in ended and since < entry.ts <= bound]
@@ -119,5 +122,5 @@ def _read_content(tx: Tx, entry: MergeEntry, bound: str) -> RevisionContent:
     row: Any = tx.execute(_CONTENT, (entry.rev,)).fetchone()
     fields = dict(zip((*FACT_FIELDS, "salt"), row, strict=True))
     is_from_clock = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact' AND ts = ?"
-    is_wrong = fields["valid_from"] > bound and value(tx, is_from_clock, (entry.subject, fields["valid_from"]))
+    is_wrong = fields["valid_from"] > bound and query_value(tx, is_from_clock, (entry.subject, fields["valid_from"]))
     return RevisionContent(id=entry.subject, project=entry.project, dated=not is_wrong, **fields)

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Container, Iterator, Sequence
 from itertools import pairwise
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.replication import rule
 from cortex.memory.replication.rule import MergeEntry
@@ -31,7 +31,7 @@ def find_retractions(entries: Sequence[MergeEntry], *, settling: bool = False) -
 
 def record_conflicts(tx: Tx, fact_id: str, entries: Sequence[MergeEntry]) -> None:
     # Check first, because a multi-row DELETE makes FTS5 flush its buffer.
-    if value(tx, "SELECT 1 FROM conflict_log WHERE fact_id = ?", (fact_id,)):
+    if query_value(tx, "SELECT 1 FROM conflict_log WHERE fact_id = ?", (fact_id,)):
         tx.execute("DELETE FROM conflict_log WHERE fact_id = ?", (fact_id,))
     if len({entry.log for entry in entries}) > 1:
         tx.executemany(
@@ -58,7 +58,7 @@ def _follow_clock_repairs(tx: Tx, ordered: Sequence[MergeEntry], lost: set[str],
     dates = {entry.rev: entry.ts for entry in ordered}
     for entry in ordered:
         if entry.ts < dates.get(entry.parent, ""):
-            revived = {rev for rev in lost if rev not in settled and value(tx, _SAME_TEXT, (rev, entry.rev))}
+            revived = {rev for rev in lost if rev not in settled and query_value(tx, _SAME_TEXT, (rev, entry.rev))}
             if revived := revived - {entry.rev}:
                 lost -= revived
                 lost.add(entry.parent)
@@ -76,6 +76,6 @@ def _find_lost_branches(tx: Tx, ordered: Sequence[MergeEntry]) -> set[str]:
             continue
         branched.add(entry.rev)
         survivors = (rev for rev in siblings if rev > entry.rev or rev in children)
-        if entry.rev not in children and not any(value(tx, _SAME_TEXT, (entry.rev, rev)) for rev in survivors):
+        if entry.rev not in children and not any(query_value(tx, _SAME_TEXT, (entry.rev, rev)) for rev in survivors):
             lost.add(entry.rev)
     return lost

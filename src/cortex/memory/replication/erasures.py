@@ -3,8 +3,8 @@
 from typing import Any
 
 from cortex.base import limits
-from cortex.base.ids import plain
-from cortex.db.connect import Tx, value
+from cortex.base.ids import to_hex
+from cortex.db.connect import Tx, query_value
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions, projects
@@ -29,7 +29,7 @@ def make_tombstone(tx: Tx, fact_id: str, project: str, at: str) -> bool:
     tx.execute(
         "INSERT INTO fact (id, tail, project_id, erased_at, scrubbed_at) VALUES (?1, ?2, ?3, ?4, ?5)"
         " ON CONFLICT (id) DO UPDATE SET tail = ?2, erased_at = ?4",
-        (fact_id, plain(fact_id)[::-1], number, at, None if deleted else at),
+        (fact_id, to_hex(fact_id)[::-1], number, at, None if deleted else at),
     )
     tx.execute("INSERT OR IGNORE INTO awaited_erase VALUES (?)", (fact_id,))
     return deleted
@@ -37,7 +37,7 @@ def make_tombstone(tx: Tx, fact_id: str, project: str, at: str) -> bool:
 
 def has_orphans(tx: Tx) -> bool:
     """Check whether a peer forgot facts for which no local log has an `erase` entry."""
-    return value(tx, "SELECT 1 FROM awaited_erase") is not None
+    return query_value(tx, "SELECT 1 FROM awaited_erase") is not None
 
 
 def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None) -> int:

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.attribution import KeySpan, UsedKey
@@ -94,7 +94,7 @@ class _SliceWriter:
         self.spans: list[KeySpan] = []
         self._api_key = api_key
         self._tx = tx
-        self._clock_bound = times.later(at, seconds=limits.CLOCK_STEP_SECONDS)
+        self._clock_bound = times.add_seconds(at, seconds=limits.CLOCK_STEP_SECONDS)
         self._seen = _EPOCH
         self._renames = rule.Renames(tx)
         self._grown: set[str] = set()
@@ -110,7 +110,7 @@ class _SliceWriter:
     def admit(self, checked: CheckedRange) -> chain.LogState | None:
         """Return the log that the range continues, or None for a gap, a fork or a rejected range."""
         origin = checked.sent.origin
-        state = chain.find_log(self._tx, origin) or foreign_log.empty_state(checked.sent)
+        state = chain.find_log(self._tx, origin) or foreign_log.build_empty_state(checked.sent)
         if checked.sent.start > state.size:
             return None
         if foreign_log.is_fork(self._tx, state, checked):
@@ -143,7 +143,7 @@ class _SliceWriter:
             state = foreign_log.append_entries(self._tx, state, chunk)
             self._apply_chunk(state.id, checked.sent, chunk)
         self._record_api_keys(checked.sent, first, state.size - 1)
-        foreign_log.keep_note(self._tx, state, checked)
+        foreign_log.store_note(self._tx, state, checked)
         if state.ts > self._clock_bound:
             self.result.clocks_ahead.append(state.origin)
         return state.size >= checked.end
@@ -176,7 +176,7 @@ class _SliceWriter:
         leaf, place = entry.leaf, entry.idx - sent.start
         if leaf.kind == "erase" or place in sent.gone:
             fact_id = str(leaf.subject)
-            self.result.samples = self.result.samples or erasure.samples(self._tx, fact_id)
+            self.result.samples = self.result.samples or erasure.take_samples(self._tx, fact_id)
             at = sent.gone.get(place, leaf.ts)
             import_marks.mark_forgotten(self._tx, self._key, [fact_id])
             self.result.erased += erasures.make_tombstone(self._tx, fact_id, str(leaf.project), at)
@@ -184,7 +184,7 @@ class _SliceWriter:
         if marks.is_mark(leaf.kind, leaf.subject) and leaf.digest:
             marked = marks.read_fact_id(bytes.fromhex(leaf.digest))
             name = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
-            change_versions.mark_changed(self._tx, [str(value(self._tx, name, (marked,)) or leaf.project)])
+            change_versions.mark_changed(self._tx, [str(query_value(self._tx, name, (marked,)) or leaf.project)])
         return self._store_revision(log, entry, sent.texts[place]) if leaf.rev else leaf.kind == "retract"
 
     def _store_revision(self, log: int, entry: HashedLeaf, text: WireText) -> bool:
@@ -199,7 +199,7 @@ class _SliceWriter:
             self._grown.add(project)
             return len(entries) > 1
         if fact_row[1] is None:
-            last = integer(tx, "SELECT coalesce(max(number), 0) FROM revision WHERE fact_id = ?", (fact_id,))
+            last = query_integer(tx, "SELECT coalesce(max(number), 0) FROM revision WHERE fact_id = ?", (fact_id,))
             _insert_revision(tx, log, entry, text, fact_row[0], last + 1)
         return True
 
@@ -212,19 +212,19 @@ class _SliceWriter:
             change_versions.mark_forgotten(tx)
         if self.result.entries:
             # A value beyond the bound was written while this machine's own clock was wrong.
-            before = value(tx, "SELECT seen FROM member WHERE seen <= ?", (self._clock_bound,))
+            before = query_value(tx, "SELECT seen FROM member WHERE seen <= ?", (self._clock_bound,))
             tx.execute("UPDATE member SET seen = ?", (max(self._seen, str(before or "")),))
         return self.result
 
 
 def _insert_revision(tx: Tx, log: int, entry: HashedLeaf, text: WireText, project_id: int, number: int) -> None:
     leaf = entry.leaf
-    mark = facts.duplicate_key(project_id, text.type, text.key, text.thread, text.seq, text.content)
+    mark = facts.compute_duplicate_key(project_id, text.type, text.key, text.thread, text.seq, text.content)
     tx.execute(
         facts.INSERT_REVISION,
         (
             leaf.subject, project_id, number, leaf.rev, leaf.parent, *text[:-1], leaf.actor, leaf.ts,
-            bytes.fromhex(text.salt), log, entry.idx, mark, facts.grams(text.content, text.key, text.tags),
+            bytes.fromhex(text.salt), log, entry.idx, mark, facts.compute_grams(text.content, text.key, text.tags),
         ),
     )  # fmt: skip
     row_id = tx.last_insert_rowid()

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.exchange.messages import SEND_BYTES, SEND_ENTRIES, LogRange, WireKey, WireLeaf, WireText
 from cortex.ledger.node_key import NodeKey
@@ -17,7 +17,7 @@ _RANGE_BYTES = 700
 _ENTRIES = (
     "SELECT t.idx, t.prev, t.hash, iif(t.rev IS NOT NULL AND r.id IS NULL,"
     " (SELECT erased_at FROM fact WHERE id = t.subject), NULL), t.kind, t.subject, t.project, t.rev, t.parent,"
-    f" nullif(lower(hex(t.digest)), ''), t.actor, t.ts, t.batch, t.batch_n, t.v, {lookup.SAID}, lower(hex(r.salt))"
+    f" nullif(lower(hex(t.digest)), ''), t.actor, t.ts, t.batch, t.batch_n, t.v, {lookup.FIELD_COLUMNS}, lower(hex(r.salt))"
     " FROM transactions AS t LEFT JOIN revision AS r ON r.log = t.log AND r.idx = t.idx"
     " WHERE t.log = ? AND t.idx >= ? AND t.idx < ? ORDER BY t.idx"
 )
@@ -37,7 +37,7 @@ class _Room:
 
 def needs_seal(tx: Tx) -> bool:
     """Check whether this node's log has entries after its last checkpoint."""
-    state = chain.active_log(tx)
+    state = chain.find_active_log(tx)
     return state is not None and state.sealed_size < state.size
 
 
@@ -80,7 +80,7 @@ def _read_batches(tx: Tx, state: chain.LogState, start: int, room: _Room) -> lis
 
 def _make_range(tx: Tx, state: chain.LogState, rows: list[Any]) -> LogRange:
     indexes, links, hashes, leaves, texts, erased = zip(*rows, strict=True)
-    note: Any = value(
+    note: Any = query_value(
         tx,
         "SELECT note FROM ledger_checkpoint WHERE log = ? AND tree_size <= ? ORDER BY seq DESC LIMIT 1",
         (state.id, indexes[-1] + 1),

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data, facts
 from cortex.memory.graph import tables
@@ -46,7 +46,7 @@ def _swap_name(tx: Tx, number: int, name: str) -> None:
     holder = projects.find_number(tx, name)
     if holder == number:
         return
-    former = str(value(tx, "SELECT name FROM project WHERE id = ?", (number,)))
+    former = str(query_value(tx, "SELECT name FROM project WHERE id = ?", (number,)))
     tx.executemany("UPDATE project SET name = ? WHERE id = ?", [("", holder), (name, number), (former, holder)])
     change_versions.mark_changed(tx, (former, name))
 
@@ -59,7 +59,7 @@ def move_facts(tx: Tx, moves: Mapping[str, str]) -> None:
     successors: dict[Any, int] = {}
     for fact_id, name in moves.items():
         number = projects.find_or_create(tx, name)
-        successors[value(tx, "SELECT project_id FROM fact WHERE id = ?", (fact_id,))] = number
+        successors[query_value(tx, "SELECT project_id FROM fact WHERE id = ?", (fact_id,))] = number
         tx.execute("UPDATE fact SET project_id = ? WHERE id = ?", (number, fact_id))
         rows: Any = tx.execute("SELECT id FROM revision WHERE fact_id = ?", (fact_id,))
         targets |= {row_id: number for (row_id,) in rows}
@@ -68,7 +68,8 @@ def move_facts(tx: Tx, moves: Mapping[str, str]) -> None:
     change_versions.mark_changed_by(tx, targets)
     for source_id, successor in successors.items():
         if not any(
-            value(tx, f"SELECT 1 FROM {table} WHERE project_id = ?", (source_id,)) for table in ("revision", "fact")
+            query_value(tx, f"SELECT 1 FROM {table} WHERE project_id = ?", (source_id,))
+            for table in ("revision", "fact")
         ):
             tx.execute("UPDATE import_run SET project_id = ? WHERE project_id = ?", (successor, source_id))
             tx.execute("DELETE FROM project WHERE id = ?", (source_id,))
@@ -80,7 +81,9 @@ def _move_revisions(tx: Tx, targets: dict[int, int]) -> None:
             _set_project(tx, row_id, number)
 
     count = len(targets)
-    if count > MOVED_SINGLY and count * derived_data.JOINED_ONE_IN >= integer(tx, "SELECT count(*) FROM revision"):
+    if count > MOVED_SINGLY and count * derived_data.JOINED_ONE_IN >= query_integer(
+        tx, "SELECT count(*) FROM revision"
+    ):
         derived_data.move_revisions(tx, list(targets), move_all)
     else:
         for row_id, number in targets.items():
@@ -96,14 +99,14 @@ def _move_revision(tx: Tx, row_id: int, number: int) -> None:
     tables.remove(tx, row_id)
     _set_project(tx, row_id, number)
     full_text.add(tx, row_id)
-    if value(tx, "SELECT retired_at IS NULL FROM revision WHERE id = ?", (row_id,)):
+    if query_value(tx, "SELECT retired_at IS NULL FROM revision WHERE id = ?", (row_id,)):
         dialogue_windows.add_turn(tx, row_id)
         derived_data.queue_revision(tx, row_id)
 
 
 def _set_project(tx: Tx, row_id: int, number: int) -> None:
     fields: Any = tx.execute("SELECT type, key, thread, seq, content FROM revision WHERE id = ?", (row_id,)).fetchone()
-    mark = facts.duplicate_key(number, *fields)
+    mark = facts.compute_duplicate_key(number, *fields)
     tx.execute("UPDATE revision SET project_id = ?, fingerprint = ? WHERE id = ?", (number, mark, row_id))
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.ledger.exchange.messages import REASONS_MAX, WireReason
 from cortex.memory import change_versions
 from cortex.votes import events
@@ -33,7 +33,7 @@ class MissingReasons:
         self._asked: deque[str] = deque(maxlen=RETRIED_MAX)
         self._lock = threading.Lock()
 
-    def next_ids(self, tx: Tx) -> list[str]:
+    def take_next_ids(self, tx: Tx) -> list[str]:
         with self._lock:
             ids: list[str] = []
             while self._asked and len(ids) < RETRIED_AT_ONCE:
@@ -41,7 +41,7 @@ class MissingReasons:
                     ids.append(event_id)
             room = REASONS_MAX - len(ids)
             rows: list[Any] = tx.execute(f"{_MISSING} AND id > ? ORDER BY id LIMIT ?", (self._scanned, room)).fetchall()
-            last = integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger")
+            last = query_integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger")
             self._scanned = rows[-1][0] if len(rows) == room else last
             ids += [row[1] for row in rows]
             self._asked.extend(ids)
@@ -65,7 +65,7 @@ def take_reasons(tx: Tx, reasons: Mapping[str, WireReason]) -> int:
         if missing is None or not _SALT.fullmatch(salt) or len(reason.encode()) > limits.REASON_BYTES_MAX:
             continue
         *_, fact_id, digest = missing
-        if events.reason_digest(bytes.fromhex(salt), reason) == digest:
+        if events.compute_reason_digest(bytes.fromhex(salt), reason) == digest:
             tx.execute("INSERT INTO vote_reason VALUES (?, ?, ?, ?)", (event_id, fact_id, bytes.fromhex(salt), reason))
             # Search results quote objections.
             rows: Any = tx.execute("SELECT id FROM revision WHERE fact_id = ? LIMIT 1", (fact_id,))

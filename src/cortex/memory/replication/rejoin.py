@@ -6,7 +6,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base import times
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict
 from cortex.ledger import attribution, chain, checkpoint_signing, merkle
 from cortex.ledger.node_key import NodeKey
@@ -24,14 +24,14 @@ def rejoin_log(tx: Tx, origin: str, common: int, key: NodeKey, *, at: str, actor
     forked = chain.find_log(tx, origin)
     if forked is None or forked.size <= common:
         raise Conflict(f"{origin} has changed in the meantime", "run `cortex cluster rejoin` again")
-    common = integer(tx, "SELECT batch FROM transactions WHERE log = ? AND idx = ?", (forked.id, common))
+    common = query_integer(tx, "SELECT batch FROM transactions WHERE log = ? AND idx = ?", (forked.id, common))
     # The active log may be the forked one, or a successor that refers to the dropped entries.
-    own = checkpoint_signing.begin_origin(tx, chain.active_log(tx), key, at=at, actor=actor)
-    copy = _record_again(tx, forked.id, common, chain.new_origin(chain.node_name(own.origin)), key, actor)
+    own = checkpoint_signing.begin_origin(tx, chain.find_active_log(tx), key, at=at, actor=actor)
+    copy = _record_again(tx, forked.id, common, chain.generate_origin(chain.parse_node_name(own.origin)), key, actor)
     _copy_api_keys(tx, forked, max(common, 1), copy, key, 1)
     truncate_log(tx, forked, common)
     checkpoint_signing.begin_origin(tx, own, key, at=at, actor=actor)
-    tx.execute("UPDATE member SET seen = coalesce(seen, ?)", (times.later(at, seconds=-1),))
+    tx.execute("UPDATE member SET seen = coalesce(seen, ?)", (times.add_seconds(at, seconds=-1),))
     tx.execute("DELETE FROM sync_fork WHERE origin = ?", (origin,))
     renames = rule.Renames(tx)
     for rows in _read_chunks(tx, copy, 1):
@@ -50,7 +50,7 @@ def copy_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeKe
         start = log.flush(tx).size
         for rows in _read_chunks(tx, state.id, cut):
             for row in rows:
-                _copy_entry(tx, log, (*row[:-1], times.later(max(at, log.ts), seconds=1e-6)), new_revs)
+                _copy_entry(tx, log, (*row[:-1], times.add_seconds(max(at, log.ts), seconds=1e-6)), new_revs)
             log.flush(tx)
         _copy_api_keys(tx, state, cut, log.opened.id, key, start)
 
@@ -64,7 +64,7 @@ def _read_chunks(tx: Tx, log: int, start: int) -> Iterator[list[Any]]:
 
 def _record_again(tx: Tx, forked: int, common: int, origin: str, key: NodeKey, actor: str) -> int:
     """Copy the end of a log into a new, sealed log and point the rows at the copies. Return the new log's id."""
-    since = str(value(tx, "SELECT ts FROM transactions WHERE log = ? AND idx = ?", (forked, common)))
+    since = str(query_value(tx, "SELECT ts FROM transactions WHERE log = ? AND idx = ?", (forked, common)))
     log = chain.LogAppender(chain.create_log(tx, origin, key.vkey(origin), at=since, active=False))
     log.begin(since, actor)
     log.add("origin", subject=key.vkey(origin))
@@ -86,7 +86,7 @@ def _record_again(tx: Tx, forked: int, common: int, origin: str, key: NodeKey, a
 
 def _copy_api_keys(tx: Tx, forked: chain.LogState, first: int, copy: int, key: NodeKey, start: int) -> None:
     """Give the copies, which start at index `start`, the API keys of their originals."""
-    origin = str(value(tx, "SELECT origin FROM ledger_log WHERE id = ?", (copy,)))
+    origin = str(query_value(tx, "SELECT origin FROM ledger_log WHERE id = ?", (copy,)))
     spans = attribution.list_spans(tx, forked.origin, first, forked.size - 1)
     moved = [attribution.KeySpan(origin, one.first - first + start, one.last - first + start, one.key) for one in spans]
     attribution.append(tx, moved, key)
@@ -113,7 +113,7 @@ def truncate_log(tx: Tx, state: chain.LogState, size: int) -> None:
 
     This is the only code that deletes ledger entries. The guard trigger is restored in the same transaction.
     """
-    trigger = str(value(tx, "SELECT sql FROM sqlite_schema WHERE name = 'transactions_stay'"))
+    trigger = str(query_value(tx, "SELECT sql FROM sqlite_schema WHERE name = 'transactions_stay'"))
     tx.execute("DROP TRIGGER transactions_stay")
     tx.execute("DELETE FROM transactions WHERE log = ? AND idx >= ?", (state.id, size))
     tx.execute(trigger)
@@ -124,12 +124,12 @@ def truncate_log(tx: Tx, state: chain.LogState, size: int) -> None:
         return
     last: Any = tx.execute("SELECT hash, ts FROM transactions WHERE log = ? AND idx = ?", (state.id, size - 1))
     [(head, ts)] = last
-    same_time = integer(tx, "SELECT count(*) FROM transactions WHERE log = ? AND ts = ?", (state.id, ts))
+    same_time = query_integer(tx, "SELECT count(*) FROM transactions WHERE log = ? AND ts = ?", (state.id, ts))
     # The logical clock starts at 0 in each microsecond, except in a log's first, where it starts at 1.
     clock = same_time if same_time == size else same_time - 1
     read_node = chain.open_log(tx, state.id).read_node
     peaks = [read_node(level, (size >> level) - 1) for level in reversed(range(size.bit_length())) if size >> level & 1]
-    after = structs.replace(state, size=size, head=head, range=merkle.range_encode(peaks), ts=ts, clock=clock)
+    after = structs.replace(state, size=size, head=head, range=merkle.encode_range(peaks), ts=ts, clock=clock)
     chain.write_entries(tx, after, [], [])
     tx.execute(
         "UPDATE ledger_log SET (checkpoints, sealed_size, sealed_at) = (SELECT count(*), coalesce(max(tree_size), 0),"

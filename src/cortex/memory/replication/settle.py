@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory import change_versions
 from cortex.memory.changes import derived_data
 from cortex.memory.replication import conflicts, placement, rule
@@ -42,7 +42,7 @@ def settle_own_entries(tx: Tx, log: int, start: int) -> None:
     ).fetchall()
     renames = rule.Renames(tx)
     renamed = {subject for kind, subject, _ in rows if kind == "rename"}
-    if renamed and value(tx, "SELECT 1 FROM ledger_log WHERE id <> ? AND ts >= ?", (log, rows[0][2])):
+    if renamed and query_value(tx, "SELECT 1 FROM ledger_log WHERE id <> ? AND ts >= ?", (log, rows[0][2])):
         placement.settle_projects(tx, renamed, renames)
     settle_facts(tx, {subject for kind, subject, _ in rows if kind not in {"rename", "import"}}, renames)
 

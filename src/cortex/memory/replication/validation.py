@@ -72,7 +72,7 @@ def _check_leaf(leaf: WireLeaf) -> None:
 
 def _check_text(text: WireText, leaf: WireLeaf) -> None:
     require(_SALT.fullmatch(text.salt), "the salt is malformed")
-    digest = encoding.fact_digest(bytes.fromhex(text.salt), text[:-1])
+    digest = encoding.compute_fact_digest(bytes.fromhex(text.salt), text[:-1])
     require(digest.hex() == leaf.digest, "the text does not match its digest")
     require(0 < len(text.content.encode()) <= limits.CONTENT_BYTES_MAX, "the content is empty or too long")
     for name, chars_max in _LINE_CHARS_MAX.items():

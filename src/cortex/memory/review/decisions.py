@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from cortex.base.ids import dashed
-from cortex.db.connect import Tx, value
+from cortex.base.ids import add_dashes
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import DECISION, UNDO_STEP, is_of_kind_sql
 from cortex.ledger.mark_entries import ENDING_DIGITS as ENDING_DIGITS  # noqa: PLC0414 - importers need these too
 from cortex.ledger.mark_entries import KEPT_REPEAT as KEPT_REPEAT  # noqa: PLC0414
@@ -45,18 +45,18 @@ class TopicMark(NamedTuple):
     actor: str
 
 
-def name_subject(kind: str, fact_id: str, topic: str = "") -> str:
+def make_subject(kind: str, fact_id: str, topic: str = "") -> str:
     """Return a mark's ledger subject. Without a topic, return the prefix of all the fact's marks of this kind."""
-    return dashed(f"{kind}{fact_id[-ENDING_DIGITS:]}{topic[-ENDING_DIGITS:]}")
+    return add_dashes(f"{kind}{fact_id[-ENDING_DIGITS:]}{topic[-ENDING_DIGITS:]}")
 
 
 def read_marks(tx: Tx, kind: str, fact_ids: Iterable[str]) -> dict[str, dict[str, TopicMark]]:
     """Return the marks of one kind that these facts have, by fact and topic."""
     by_fact: dict[str, dict[str, TopicMark]] = defaultdict(dict)
-    if value(tx, f"SELECT 1 FROM transactions AS m WHERE {is_of_kind_sql(kind)} LIMIT 1") is None:
+    if query_value(tx, f"SELECT 1 FROM transactions AS m WHERE {is_of_kind_sql(kind)} LIMIT 1") is None:
         return by_fact
     ids = list(fact_ids)
-    prefixes = msgspec.json.encode([name_subject(kind, fact_id) for fact_id in ids]).decode()
+    prefixes = msgspec.json.encode([make_subject(kind, fact_id) for fact_id in ids]).decode()
     rows: Any = tx.execute(_OF_FACTS, (prefixes,))
     for position, subject, digest, actor in rows:
         if state := read_state(digest):
@@ -70,16 +70,16 @@ def read_state(digest: object) -> int:
 
 def write_topic(tx: Tx, log: "LogAppender", kind: str, fact: tuple[str, str], topic: str, state: int) -> None:
     """Set a mark of a fact, which is passed as (id, project). 0 removes the mark."""
-    marks.write_subject(tx, log, name_subject(kind, fact[0], topic), *fact, state)
+    marks.write_subject(tx, log, make_subject(kind, fact[0], topic), *fact, state)
 
 
 def read_earlier_state(tx: Tx, fact_id: str, topic: str, step_name: str) -> int:
     """Return the value that a decision's mark had before the step that set it."""
-    subjects = {"mark": name_subject(DECISION, fact_id, topic), "step": dashed(UNDO_STEP + step_name)}
-    return read_state(value(tx, _EARLIER_STATE, subjects))
+    subjects = {"mark": make_subject(DECISION, fact_id, topic), "step": add_dashes(UNDO_STEP + step_name)}
+    return read_state(query_value(tx, _EARLIER_STATE, subjects))
 
 
-def is_dismissed_sql(earlier: str, later: str) -> str:
+def build_is_dismissed_sql(earlier: str, later: str) -> str:
     """Return SQL that tests whether a person dismissed the link between two facts, given as SQL id expressions."""
     parts = (f"substr({later}, {start}, 4)" for start in (25, 29, 33))
     subject = " || '-' || ".join((f"'{DECISION}'", *parts, f"substr({earlier}, 25)"))

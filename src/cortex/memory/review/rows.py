@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import captured, import_marks, kept_sessions, lookup, pins, projects
@@ -31,12 +31,12 @@ _COLUMNS = (
     f"r.fact_id, r.id, r.number, r.fingerprint, r.salt, p.name, substr(r.content, 1, {_TEXT_CHARS}), r.type, r.key,"
     f" r.tags, r.recorded_at, r.valid_from, r.valid_until, r.log, r.idx, {pins.IS_PINNED},"
     f" {captured.IS_CANDIDATE},"
-    f" r.thread IS NOT NULL OR {kept_sessions.KEPT} OR r.type = 'pattern',"
+    f" r.thread IS NOT NULL OR {kept_sessions.IS_SAVED_SESSION} OR r.type = 'pattern',"
     f""" ifnull(instr(r.meta, '"{META_KEY}"'), 0) > 0,"""
     f""" iif(r.valid_until IS NULL, NULL, r.meta ->> '$."{REPLACED_BY}"'),"""
     " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
     " (SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id),"
-    f" ({import_marks.select_is_import('r.log', 'r.idx')}) IS 1"
+    f" ({import_marks.build_is_import_sql('r.log', 'r.idx')}) IS 1"
 )
 _BY_ROW = "json_each(:wanted) AS j CROSS JOIN revision AS r ON r.id = j.value"
 _BY_FACT = (
@@ -104,7 +104,7 @@ class RowReader:
     def read_window(self, file: int, before: str | None, size: int) -> tuple[list[FactRow], str | None]:
         """Return the facts among a database's newest revisions, and the cursor for older ones."""
         tx, filters = self.sources[file]
-        past = 1 << 62 if before is None else value(tx, "SELECT id FROM revision WHERE rev = ?", (before,))
+        past = 1 << 62 if before is None else query_value(tx, "SELECT id FROM revision WHERE rev = ?", (before,))
         if past is None:
             raise Invalid(f"cannot continue before {before!r}: that revision does not exist", "list the queue again")
         numbers = projects.find_numbers(tx, filters.projects, filters.reach)
@@ -115,7 +115,11 @@ class RowReader:
         lists: list[Any] = [tx.execute(query, (past, size + 1)).fetchall() for query in queries]
         row_ids = heapq.nlargest(size + 1, (row_id for rows in lists for (row_id,) in rows))
         size = _shorten_window(tx, row_ids, size)
-        last = value(tx, "SELECT rev FROM revision WHERE id = ?", (row_ids[size - 1],)) if len(row_ids) > size else None
+        last = (
+            query_value(tx, "SELECT rev FROM revision WHERE id = ?", (row_ids[size - 1],))
+            if len(row_ids) > size
+            else None
+        )
         return self._read(file, _BY_ROW, row_ids[:size]), None if last is None else str(last)
 
     def read_objected(self) -> list[FactRow]:
@@ -163,9 +167,9 @@ class RowReader:
 
     def _read(self, file: int, source: str, wanted: Sequence[int | str], limit: int = -1) -> list[FactRow]:
         tx, filters = self.sources[file]
-        narrow, params = filters.condition()
-        not_false, _ = lookup.Filters(projects=None, hide_false=True).condition()
-        valid, bindings = TimeView(self.now).condition()
+        narrow, params = filters.to_sql()
+        not_false, _ = lookup.Filters(projects=None, hide_false=True).to_sql()
+        valid, bindings = TimeView(self.now).to_sql()
         records: Any = tx.execute(
             f"SELECT {file:d}, {valid} AND {not_false}, {_COLUMNS} FROM {source}"
             " CROSS JOIN project AS p ON p.id = r.project_id"

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cortex.base.ids import dashed, plain
-from cortex.db.connect import Tx, value
+from cortex.base.ids import add_dashes, to_hex
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
 from cortex.memory import marks
 from cortex.memory.project_access import ProjectAccess
@@ -53,23 +53,23 @@ class ReviewStep(NamedTuple):
 
 def write_step(tx: Tx, log: "LogAppender", step: ReviewStep, *, is_undone: bool = False) -> None:
     state = 0 if is_undone else step.kind << _ARGUMENT_BITS | step.argument
-    marks.write_subject(tx, log, dashed(UNDO_STEP + step.name), step.fact_id, step.project, state)
+    marks.write_subject(tx, log, add_dashes(UNDO_STEP + step.name), step.fact_id, step.project, state)
 
 
 def read_steps(tx: Tx, reach: ProjectAccess, name: str = "", actor: str | None = None) -> Iterator[ReviewStep]:
     """Yield the steps whose name starts with `name` and that were not undone, latest first."""
-    rows: Any = tx.execute(_STEPS, (dashed(UNDO_STEP + name),))
+    rows: Any = tx.execute(_STEPS, (add_dashes(UNDO_STEP + name),))
     for subject, digest, by, marked_in in rows:
         kind, argument = divmod(read_state(digest), 1 << _ARGUMENT_BITS)
         if kind not in list(StepKind) or actor not in (None, by):
             continue
         fact_id = marks.read_fact_id(digest)
         # The private database also holds marks for links to shared facts, which have no row there.
-        project = value(tx, _PROJECT, (fact_id,)) or marked_in
+        project = query_value(tx, _PROJECT, (fact_id,)) or marked_in
         if isinstance(project, str) and reach.includes(project):
-            yield ReviewStep(plain(subject)[len(UNDO_STEP) :], StepKind(kind), fact_id, project, argument)
+            yield ReviewStep(to_hex(subject)[len(UNDO_STEP) :], StepKind(kind), fact_id, project, argument)
 
 
 def read_last_time_ms(tx: Tx) -> int:
-    last = value(tx, f"SELECT max(m.subject) FROM transactions AS m WHERE {is_of_kind_sql(UNDO_STEP)}")
-    return int(plain(last)[len(UNDO_STEP) :][:TIME_DIGITS], 16) if isinstance(last, str) else 0
+    last = query_value(tx, f"SELECT max(m.subject) FROM transactions AS m WHERE {is_of_kind_sql(UNDO_STEP)}")
+    return int(to_hex(last)[len(UNDO_STEP) :][:TIME_DIGITS], 16) if isinstance(last, str) else 0

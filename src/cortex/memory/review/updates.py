@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from cortex.db.connect import value
+from cortex.db.connect import query_value
 from cortex.memory import lookup, replacements
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.decisions import ENDING_DIGITS, KEPT_REPEAT
@@ -91,7 +91,7 @@ def list_wordings(reader: RowReader, fact_id: str) -> list[FactRow]:
     if row is not None and row.group is None:
         return [row] if row.holds else []
     for file, (tx, _) in enumerate(reader.sources):
-        if (group := value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))) is not None:
+        if (group := query_value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))) is not None:
             return reader.list_group(file, str(group))
     return []
 

@@ -71,8 +71,8 @@ def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Ite
     view = TimeView(reader.now)
     new_since, tasks_fade = fading.subtract_days(view, NEW_DAYS), fading.subtract_days(view, fading.TASK_DAYS)
     if last_ms := max(undo_log.read_last_time_ms(source.tx) for source in reader.sources):
-        age_seconds = times.micros(reader.now) / 1e6 - last_ms / 1e3
-        new_since = min(new_since, times.later(reader.now, seconds=-max(0.0, age_seconds)))
+        age_seconds = times.to_micros(reader.now) / 1e6 - last_ms / 1e3
+        new_since = min(new_since, times.add_seconds(reader.now, seconds=-max(0.0, age_seconds)))
     undecided = (row for row in rows if not row.is_generated and not reader.is_reviewed(row))
     for row in undecided:
         is_recent = row.recorded_at >= new_since
@@ -128,7 +128,7 @@ def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
 
 def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase | None:
     """Return a case if another agent changed the fact's text or end since the last review."""
-    if any(row.has_tag(captured.memory_tag(client)) for client in captured.FOLLOWED_CLIENTS):
+    if any(row.has_tag(captured.make_memory_tag(client)) for client in captured.FOLLOWED_CLIENTS):
         return None  # the fact mirrors a client's memory file
     reviewed = reader.read_decided(row.file, row.id).get(decisions.REVIEWED)
     history = select_latest_revisions(reader.sources[row.file].tx, row.id, _HISTORY_MAX)
@@ -166,6 +166,6 @@ def _explain_junk(row: FactRow, tasks_fade: str) -> str | None:
 
 
 def _judge_text(text: str, *, named: bool) -> str | None:
-    first_words = [*islice(near_duplicates.tokens(text), junk.POLITE_WORDS_MAX + 1)]
-    reason = junk.why_junk(text, first_words, near_duplicates.words(text), named=named)
+    first_words = [*islice(near_duplicates.iter_tokens(text), junk.POLITE_WORDS_MAX + 1)]
+    reason = junk.explain_junk(text, first_words, near_duplicates.extract_words(text), named=named)
     return reason and f"{reason.capitalize()}."

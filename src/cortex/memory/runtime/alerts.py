@@ -48,7 +48,7 @@ class Alerts:
             payload = {"event": event, "log": log, "origin": origin, "at": times.now(), "findings": dict(counts)}
             self._queue(json.dumps(payload).encode())
 
-    def settle(self, seconds: float) -> None:
+    def flush(self, seconds: float) -> None:
         """Wait up to `seconds` for queued alerts to be sent, before the process exits."""
         deadline = time.monotonic() + seconds
         while self._waiting.unfinished_tasks and time.monotonic() < deadline and not self._ending.is_set():
@@ -56,7 +56,7 @@ class Alerts:
 
     def close(self) -> None:
         """Wait briefly for queued alerts, then stop sending. Safe to call twice."""
-        self.settle(ALERT_SECONDS)
+        self.flush(ALERT_SECONDS)
         self.stop()
 
     def stop(self) -> None:
@@ -108,9 +108,9 @@ class Alerts:
 
         url = str(self._webhook)
         # The URL is never logged, because anyone who knows it can post to the webhook.
-        if http_post.host_of(url) is None:
+        if http_post.parse_host(url) is None:
             return "alert.webhook is not a valid URL", False
-        answer = http_post.post(url, body, kind=http_post.JSON, most=ALERT_ANSWER_BYTES_MAX, seconds=ALERT_SECONDS)
+        answer = http_post.post(url, body, kind=http_post.JSON, max_bytes=ALERT_ANSWER_BYTES_MAX, seconds=ALERT_SECONDS)
         if isinstance(answer, http_post.HttpFailure):
             return f"cannot reach the webhook ({answer.kind})", True
         if answer.status < HTTPStatus.MULTIPLE_CHOICES:

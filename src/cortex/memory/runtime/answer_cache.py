@@ -17,13 +17,13 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import limits, metrics, times
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.memory import change_order, change_versions
 from cortex.memory.change_versions import Versions
 from cortex.memory.runtime.redis_cache import RedisCache
-from cortex.memory.time_view import effective_now
+from cortex.memory.time_view import compute_effective_now
 
 # The limit on the encoded size of all cached results. They take two to four times as much memory.
 ANSWERS_BYTES_MAX = 64 << 20
@@ -93,7 +93,7 @@ class AnswerCache:
 
     def share(self, url: str) -> None:
         """Share results with the other processes of this database, through the Redis server at `url`."""
-        name = self._database.try_read_now(lambda tx: value(tx, "SELECT name FROM answer_lock"))
+        name = self._database.try_read_now(lambda tx: query_value(tx, "SELECT name FROM answer_lock"))
         if not isinstance(name, bytes):
             raise Unavailable("the database is busy", "try again")
         self.shared = RedisCache(url, name, self.clear)
@@ -112,7 +112,7 @@ class AnswerCache:
         """
         if not self.most:
             return None
-        current = self.versions(projects)
+        current = self.read_versions(projects)
         if current is None:
             return None
         with self._lock:
@@ -134,21 +134,21 @@ class AnswerCache:
         if entry is not None:
             self._entries.move_to_end(question)
             entry.given += 1
-        self.repeat()
+        self.count_hit()
         return copy_lists(answer)
 
-    def repeat(self) -> None:
+    def count_hit(self) -> None:
         self.given += 1
         _HITS.inc()
 
-    def valid_until(self, answer: Struct) -> str | None:
+    def get_expiry(self, answer: Struct) -> str | None:
         """Return the expiry time of the result that `get` returned last, or None for any other result.
 
         Call this in the same iteration of the event loop as `get`, while `Database.version` still matches the result.
         """
         return self._latest[1] if answer is self._latest[0] else None
 
-    async def renewed(
+    async def revalidate(
         self, question: bytes, projects: tuple[str, ...] | None, clock: Callable[[], str], renew: Renew[Any]
     ) -> Any:
         """Return a cached result if `renew` confirms it after facts were added, else None.
@@ -157,20 +157,20 @@ class AnswerCache:
         """
         with self._lock:
             entry = self._entries.get(question)
-        current = None if entry is None else self.versions(projects)
+        current = None if entry is None else self.read_versions(projects)
         if entry is None or current is None or not _can_revalidate(entry.made, current, clock()):
             return None
         before = entry.made
 
         def renew_in_snapshot(tx: Tx) -> CachedResult[Any] | None:
             wall = clock()
-            now = effective_now(tx, wall)
+            now = compute_effective_now(tx, wall)
             latest = change_versions.read_versions(tx, projects)
             after = renew(tx, before) if _can_revalidate(before, latest, now) else None
-            until = min(before.until, holds_until(tx, projects, now, wall))
+            until = min(before.until, compute_expiry(tx, projects, now, wall))
             if after is None or until <= now:
                 return None
-            return replace(after, versions=latest, until=until, last=last_row(tx))
+            return replace(after, versions=latest, until=until, last=read_last_row(tx))
 
         result = await self._database.read(renew_in_snapshot)
         if result is None:
@@ -180,7 +180,7 @@ class AnswerCache:
         with self._lock:
             return self._serve_hit(question, result.answer)
 
-    def versions(self, projects: tuple[str, ...] | None) -> Versions | None:
+    def read_versions(self, projects: tuple[str, ...] | None) -> Versions | None:
         """Return the current versions of these projects, or None if reading them would block."""
         at = self._database.version()
         cached_at, by_projects = self._versions_cache
@@ -195,9 +195,9 @@ class AnswerCache:
                 by_projects[projects] = current
         return current
 
-    async def ask(self, question: bytes, projects: tuple[str, ...] | None, now: str, kind: type[R]) -> R | None:
+    async def get_shared(self, question: bytes, projects: tuple[str, ...] | None, now: str, kind: type[R]) -> R | None:
         """Look a result up in the shared cache. Return None on a miss, or if there is no shared cache."""
-        current = self.versions(projects) if self.shared is not None else None
+        current = self.read_versions(projects) if self.shared is not None else None
         if self.shared is None or current is None:
             return None
         encoded = await self.shared.get(question, current[0])
@@ -214,7 +214,7 @@ class AnswerCache:
         """
         if not self.most or result.until <= result.since:
             return
-        until = min(result.until, times.later(result.since, seconds=self._seconds))
+        until = min(result.until, times.add_seconds(result.since, seconds=self._seconds))
         last = result.last if result.basis is None else None
         try:
             encoded = msgspec.msgpack.encode((result.versions, result.since, until, last, result.answer))
@@ -242,7 +242,7 @@ class AnswerCache:
             while len(self._entries) > self.most or self._bytes > ANSWERS_BYTES_MAX:
                 self._bytes -= self._entries.popitem(last=False)[1].size
 
-    def most_asked(self, limit: int) -> tuple[bytes | None, list[Struct]]:
+    def list_top_requests(self, limit: int) -> tuple[bytes | None, list[Struct]]:
         """Return the cache secret, and the requests with the most cache hits."""
         with self._lock:
             secret = self._secret
@@ -271,12 +271,12 @@ def _can_revalidate(result: CachedResult[Any], current: Versions, now: str) -> b
     return (
         result.last is not None
         and result.since <= now < result.until
-        and change_versions.only_grew(result.versions, current)
+        and change_versions.has_only_grown(result.versions, current)
     )
 
 
-def last_row(tx: Tx) -> int:
-    return integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
+def read_last_row(tx: Tx) -> int:
+    return query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
 
 
 def _decode_result(encoded: bytes, kind: type[R]) -> CachedResult[R] | None:
@@ -294,13 +294,13 @@ def copy_lists(answer: R) -> R:
     return structs.replace(answer, **lists)
 
 
-def holds_until(tx: Tx, projects: tuple[str, ...] | None, now: str, wall: str) -> str:
+def compute_expiry(tx: Tx, projects: tuple[str, ...] | None, now: str, wall: str) -> str:
     """Return the earliest time at which results from these projects may change without a write.
 
     `now` is the snapshot's effective time and `wall` is the clock. If the ledger is ahead of the clock, visibility
     changes in several ways as the clock advances, so the result may expire immediately, at `wall`.
     """
-    ahead = value(tx, "SELECT max(ts) FROM ledger_log")
+    ahead = query_value(tx, "SELECT max(ts) FROM ledger_log")
     until = min(_find_next_boundary(tx, sql, projects, now) for sql in (_BEGINS, _ENDS))
     if not isinstance(ahead, str) or ahead <= wall:
         return until
@@ -308,18 +308,18 @@ def holds_until(tx: Tx, projects: tuple[str, ...] | None, now: str, wall: str) -
         return wall
     # A peer's clock is fast, perhaps permanently. Its next entry can move `now` up to one step ahead of the clock.
     until = min(until, _find_next_recorded(tx, now))
-    return max(wall, times.later(until, seconds=-limits.CLOCK_STEP_SECONDS))
+    return max(wall, times.add_seconds(until, seconds=-limits.CLOCK_STEP_SECONDS))
 
 
 def _find_next_recorded(tx: Tx, now: str) -> str:
     """Return the next time at which a fact recorded by a fast clock may become visible."""
     rows: list[Any] = tx.execute(
         "SELECT valid_from FROM revision WHERE rev >= ? ORDER BY rev LIMIT ?",
-        (f"{times.micros(now) + 1:014x}", BOUNDARIES_LOOKED),
+        (f"{times.to_micros(now) + 1:014x}", BOUNDARIES_LOOKED),
     ).fetchall()
     begins = [str(at) for (at,) in rows if at > now]
     if len(rows) == BOUNDARIES_LOOKED:
-        begins.append(times.later(now, seconds=limits.CLOCK_STEP_SECONDS + UNREAD_BOUNDARIES_SECONDS))
+        begins.append(times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS + UNREAD_BOUNDARIES_SECONDS))
     return min(begins, default=times.LAST)
 
 

@@ -162,20 +162,20 @@ class RedisCache:
             except (self._library.RedisError, OSError) as error:
                 self._record_failure(error)
                 return None
-            self.breaker.succeeded()
+            self.breaker.record_success()
             return reply
 
         return asyncio.run_coroutine_threadsafe(run_command(), self._loop)
 
     def _record_failure(self, error: Exception) -> None:
         metrics.SHARED_FAILURES.labels().inc()
-        self.breaker.failed()
+        self.breaker.record_failure()
         if self.breaker.state == "open":
             logger.warning("pausing the shared cache after an error: %s", error)
 
     def _probe(self) -> None:
         """Check in the background whether Redis is reachable again."""
-        if self.breaker.allows():
+        if self.breaker.allow_request():
             self._submit(lambda client: client.ping())
 
     async def _listen(self) -> None:

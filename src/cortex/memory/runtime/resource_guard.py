@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cortex.base.system.process_memory import resident_mb, trim
+from cortex.base.system.process_memory import measure_resident_mb, trim
 from cortex.errors import Unavailable
 
 # The interval between checks, the minimum interval between cache clearings, and the retry delay for callers.
@@ -17,7 +17,7 @@ ROOM_RETRY_MS = 5_000
 DISK_FREE_BYTES_MIN = 64 << 20
 
 
-def disk_is_full(folder: Path) -> bool:
+def is_disk_full(folder: Path) -> bool:
     """Check whether the disk of `folder` is nearly full. If that is unknown, a failing write will report it."""
     try:
         return shutil.disk_usage(folder).free < DISK_FREE_BYTES_MIN
@@ -37,7 +37,7 @@ class ResourceGuard:
         memory_mb_max: int,
         shed: Callable[[], object],
         *,
-        resident: Callable[[], float | None] = resident_mb,
+        resident: Callable[[], float | None] = measure_resident_mb,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._folder = folder
@@ -57,7 +57,7 @@ class ResourceGuard:
         Measures at most every ROOM_LOOK_SECONDS.
         """
         if self._clock() >= self._next_check:
-            self.look()
+            self.measure()
         if self.tight and heavy:
             raise Unavailable(
                 f"out of memory: this process exceeds its limit of {self._memory_mb_max} MB",
@@ -68,11 +68,11 @@ class ResourceGuard:
             message = f"the disk is nearly full: less than {DISK_FREE_BYTES_MIN >> 20} MB is free for the database"
             raise Unavailable(message, "free some disk space", retry_after_ms=ROOM_RETRY_MS)
 
-    def look(self) -> None:
+    def measure(self) -> None:
         """Measure memory and disk space now, and clear the caches if memory is low."""
         now = self._clock()
         self._next_check = now + ROOM_LOOK_SECONDS
-        self.full = self._folder is not None and disk_is_full(self._folder)
+        self.full = self._folder is not None and is_disk_full(self._folder)
         used = self._resident() if self._memory_mb_max else None
         if used is None or used <= self._memory_mb_max:
             self.tight = False

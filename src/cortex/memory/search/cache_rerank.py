@@ -18,9 +18,9 @@ from cortex.memory import lookup, projects
 from cortex.memory.search import ranked_lists, search
 from cortex.memory.search.cache_revalidate import NewFacts
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
-from cortex.memory.search.vector_filter import vector_filter
+from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.time_view import TimeView
-from cortex.retrieval.index.fuse import ListName, Ranked, fuse, positions_in
+from cortex.retrieval.index.fuse import ListName, Ranked, find_positions, fuse
 from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE
 
@@ -75,8 +75,8 @@ def rerank(
 
     None of the `added` facts may contain a word of the query.
     """
-    depth = search.depth_of(wanted, windows=False)
-    narrow = vector_filter(filters, view, projects.find_numbers(tx, filters.projects, filters.reach))
+    depth = search.choose_depth(wanted, windows=False)
+    narrow = build_vector_filter(filters, view, projects.find_numbers(tx, filters.projects, filters.reach))
     hidden = set(added.hidden) - _filter_visible(tx, added.hidden, narrow)
     words = None if cached.words is None else [one for one in _unpack(cached.words) if one[0] not in hidden]
     new = [*added.rows, *cached.due]
@@ -109,11 +109,11 @@ def _reorder_hits(
     tx: Tx, lists: dict[ListName, Ranked], cached_hits: dict[int, Hit], wanted: SearchQuery
 ) -> tuple[list[Hit], tuple[int, ...]] | None:
     """Reorder the cached hits by these lists and return them with their rows, or None if the set of hits changed."""
-    unjudged = search.not_embedded(tx, lists)
-    fused = search.ranked(tx, wanted, fuse(lists, wanted.fusion, unjudged, weights=wanted.weights))
+    unjudged = search.find_unembedded(tx, lists)
+    fused = search.select_top(tx, wanted, fuse(lists, wanted.fusion, unjudged, weights=wanted.weights))
     if len(fused) != len(cached_hits) or any(one.id not in cached_hits for one in fused):
         return None
-    positions = positions_in(lists, cached_hits)
+    positions = find_positions(lists, cached_hits)
     reordered = [
         structs.replace(
             cached_hits[one.id],
@@ -140,7 +140,7 @@ def _update_vector_list(
     if new:
         assert wanted.near is not None, "the cached search was semantic"
         near = sorted(
-            [*near, *ranked_lists.scores(wanted.near(tx, PASSAGE, depth, narrow, among=new))], key=_get_sort_key
+            [*near, *ranked_lists.to_ranked(wanted.near(tx, PASSAGE, depth, narrow, among=new))], key=_get_sort_key
         )
     if not cached.whole:
         # Unknown vectors may rank anywhere after the last cached one.

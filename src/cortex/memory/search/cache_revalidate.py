@@ -39,7 +39,7 @@ class NewFacts:
     hidden: list[int]
 
 
-def facts_added_if_still_valid(tx: Tx, shown: CachedAnswer, narrow: lookup.Filters, last: int) -> NewFacts | None:
+def find_harmless_additions(tx: Tx, shown: CachedAnswer, narrow: lookup.Filters, last: int) -> NewFacts | None:
     """Return the facts added after row `last` if they leave a full-text result unchanged, else None.
 
     A new dialogue turn always invalidates the result, because it changes its neighbours' windows.
@@ -68,11 +68,13 @@ def _has_query_word(tx: Tx, shown: CachedAnswer, numbers: tuple[int, ...] | None
     parsed = spellings.parse_search(tx, shown.query, numbers)
     if parsed is None:
         return False
-    if tx.execute(_HAS_A_WORD, (parsed.expression(full_text.FACTS), last)).fetchone() is not None:
+    if tx.execute(_HAS_A_WORD, (parsed.to_expression(full_text.FACTS), last)).fetchone() is not None:
         return True
     if not hidden or not (shown.counted or search.has_turns(tx, numbers)):
         return False
-    return tx.execute(_ONE_HAS_A_WORD, (parsed.expression(full_text.FACTS), json.dumps(hidden))).fetchone() is not None
+    return (
+        tx.execute(_ONE_HAS_A_WORD, (parsed.to_expression(full_text.FACTS), json.dumps(hidden))).fetchone() is not None
+    )
 
 
 def _has_new_near_duplicate(tx: Tx, hits: frozenset[str], last: int) -> bool:

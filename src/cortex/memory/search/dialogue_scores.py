@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
 from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_role
-from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, name_pattern
+from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, build_name_pattern
 from cortex.retrieval.index.fuse import Fused
 
 # The length at which a turn and its window have equal weight. A shorter turn depends more on its neighbours.
@@ -85,7 +85,7 @@ def _infer_role(tx: Tx, project_id: int, thread: str) -> Role | None:
     return "user" if "assistant" in roles else "assistant" if "user" in roles else None
 
 
-def window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
+def compute_window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
     """Return the fraction of each turn's score that comes from its window, for the turns that have one."""
     return {
         row_id: min(WINDOW_SHARE_MAX, WINDOW_EVEN_CHARS / (WINDOW_EVEN_CHARS + turn.chars))
@@ -124,7 +124,7 @@ def _score_form(turn: Turn) -> float:
 def _find_mentions(tx: Tx, row_ids: list[int], names: frozenset[str]) -> list[int]:
     if not row_ids or not names:
         return []
-    pattern = re.compile("|".join(map(name_pattern, sorted(names))))
+    pattern = re.compile("|".join(map(build_name_pattern, sorted(names))))
     rows: Any = tx.execute(
         "SELECT id, substr(content, 1, ?) FROM revision WHERE id IN (SELECT value FROM json_each(?))",
         (_MENTION_CHARS, json.dumps(row_ids)),

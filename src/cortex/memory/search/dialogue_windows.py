@@ -7,7 +7,7 @@ revised or removed.
 
 from typing import Any
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.retrieval.index import full_text, vector_store
 from cortex.retrieval.index.vector_store import WINDOW
 
@@ -35,7 +35,7 @@ def remove_turn(tx: Tx, row_id: int) -> None:
 
 
 def has_window(tx: Tx, row_id: int) -> bool:
-    return value(tx, "SELECT 1 FROM turn_window WHERE id = ?", (row_id,)) is not None
+    return query_value(tx, "SELECT 1 FROM turn_window WHERE id = ?", (row_id,)) is not None
 
 
 def rebuild(tx: Tx) -> None:
@@ -57,7 +57,7 @@ def rebuild(tx: Tx) -> None:
         tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EMBED, row[0]))
 
 
-def embedded_text(tx: Tx, row_id: int) -> str | None:
+def read_window_text(tx: Tx, row_id: int) -> str | None:
     """Return the text to embed for a window: the turn and the adjoining parts of its neighbours. None if deleted."""
     row = tx.execute(
         "SELECT b.content, r.content, a.content FROM turn_window AS w JOIN revision AS r ON r.id = w.id"

@@ -19,7 +19,7 @@ from cortex.db.connect import Tx
 from cortex.memory import change_versions, projects
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
-from cortex.retrieval.index.full_text import STOP_WORDS, unspaced_grams
+from cortex.retrieval.index.full_text import STOP_WORDS, build_unspaced_grams
 
 LIKENESS_CHANCES = 3
 SIMILAR_MAX = 5
@@ -58,12 +58,12 @@ class TextFingerprint(NamedTuple):
     marks: tuple[int, ...]
 
 
-def fingerprint(content: str) -> TextFingerprint:
-    distinct = words(content)
-    return TextFingerprint(distinct, marks_of(distinct))
+def compute_fingerprint(content: str) -> TextFingerprint:
+    distinct = extract_words(content)
+    return TextFingerprint(distinct, compute_marks(distinct))
 
 
-def words(content: str) -> frozenset[str]:
+def extract_words(content: str) -> frozenset[str]:
     """Return the distinct, normalised words in a text's first LIKENESS_CHARS characters.
 
     Stop words and negations are dropped unless nothing else is left. Scripts without spaces use character pairs.
@@ -74,9 +74,9 @@ def words(content: str) -> frozenset[str]:
         return distinct - _IGNORED_WORDS or distinct
     text = fold_text(content)
     distinct = frozenset(_WORD.findall(text))
-    pairs = unspaced_grams(text)
+    pairs = build_unspaced_grams(text)
     if pairs is not None:
-        distinct = frozenset(word for word in distinct if unspaced_grams(word) is None).union(pairs.split(" "))
+        distinct = frozenset(word for word in distinct if build_unspaced_grams(word) is None).union(pairs.split(" "))
     return distinct - _IGNORED_WORDS or distinct
 
 
@@ -84,26 +84,26 @@ def fold_text(content: str) -> str:
     return content.lower() if content.isascii() else content.lower().replace("’", "'")
 
 
-def tokens(content: str) -> Iterator[str]:
+def iter_tokens(content: str) -> Iterator[str]:
     """Yield all words of a text in order, including repeats and stop words."""
     return (match[0] for match in _WORD.finditer(fold_text(content)))
 
 
-def likeness(one: frozenset[str], other: frozenset[str]) -> float:
+def measure_likeness(one: frozenset[str], other: frozenset[str]) -> float:
     """Return the Jaccard similarity of two sets of words."""
     both = len(one & other)
     return both / (len(one) + len(other) - both) if both else 0.0
 
 
-def minhash_marks(content: str) -> tuple[int, ...]:
+def compute_text_marks(content: str) -> tuple[int, ...]:
     """Return numbers of which near duplicates very likely share at least one.
 
     The marks are the same on every machine. A text without words has none.
     """
-    return marks_of(words(content))
+    return compute_marks(extract_words(content))
 
 
-def marks_of(distinct: frozenset[str]) -> tuple[int, ...]:
+def compute_marks(distinct: frozenset[str]) -> tuple[int, ...]:
     hashes = sorted(set(map(zlib.crc32, " ".join(distinct).encode(errors="replace").split(b" ")))) if distinct else []
     if len(hashes) < _WORDS_MIN:
         return (_hash_pair(zlib.crc32(repr(hashes).encode()), len(hashes)),) if hashes else ()
@@ -148,7 +148,7 @@ def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
         (msgspec.json.encode(list(revision_ids)).decode(),),
     ).fetchall()
     for revision_id, project_id, content in rows:
-        _add(tx, "likeness", revision_id, project_id, minhash_marks(content))
+        _add(tx, "likeness", revision_id, project_id, compute_text_marks(content))
     change_versions.mark_changed_by(tx, [row[0] for row in rows])
 
 
@@ -162,7 +162,7 @@ def rebuild(tx: Tx) -> None:
     tx.execute("DELETE FROM likeness_recent")
     rows = tx.execute("SELECT id, project_id, content FROM revision WHERE retired_at IS NULL ORDER BY id")
     for revision_id, project_id, content in rows:
-        _add(tx, "likeness", revision_id, project_id, minhash_marks(content))
+        _add(tx, "likeness", revision_id, project_id, compute_text_marks(content))
 
 
 def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str]]:
@@ -174,10 +174,12 @@ def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str
     # Check all facts in one query first, since most share no mark with any other.
     named = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
     sharing = {fact_id for (fact_id,) in tx.execute(_SHARING, (named,))}
-    return [_rank_similar(tx, fact, fingerprint(fact.content), view) if fact.id in sharing else [] for fact in facts]
+    return [
+        _rank_similar(tx, fact, compute_fingerprint(fact.content), view) if fact.id in sharing else [] for fact in facts
+    ]
 
 
-def similar_to_stored(
+def find_similar_to_stored(
     tx: Tx, fact: Fact, revision_id: int, project_id: int, text_print: TextFingerprint, view: TimeView
 ) -> list[str]:
     """Return the near duplicates of a just-stored fact, whose row id and fingerprint are already known."""
@@ -210,7 +212,7 @@ def _rank_similar(tx: Tx, fact: Fact, text_print: TextFingerprint, view: TimeVie
     own_words, marks = text_print
     if project_id is None or not marks:
         return []
-    visible, bindings = view.condition()
+    visible, bindings = view.to_sql()
     # Read one row at a time. Preparing a single statement for all rows would take longer.
     read = (
         "SELECT r.content, r.fact_id FROM revision AS r WHERE r.id = :row_id AND r.fact_id <> :fact_id"
@@ -222,7 +224,7 @@ def _rank_similar(tx: Tx, fact: Fact, text_print: TextFingerprint, view: TimeVie
         bindings["row_id"] = row_id
         row: Any = tx.execute(read, bindings).fetchone()
         if row is not None:
-            scored.append((likeness(own_words, words(row[0])), row[1]))
+            scored.append((measure_likeness(own_words, extract_words(row[0])), row[1]))
     return [fact_id for score, fact_id in sorted(scored, reverse=True) if score >= ALIKE][:SIMILAR_MAX]
 
 
@@ -252,7 +254,7 @@ def find_contradicting(tx: Tx, fact: Fact, known_at: str | None = None) -> list[
     """
     if fact.key is None:
         return []
-    known, bindings = TimeView(None, known_at).known("r")
+    known, bindings = TimeView(None, known_at).build_known_sql("r")
     ends = "" if fact.valid_until is None else "AND r.valid_from < :until"
     rows: list[Any] = tx.execute(
         "SELECT fact_id FROM (SELECT r.fact_id, r.content, r.valid_from, r.valid_until, r.rev FROM revision AS r"

@@ -21,7 +21,7 @@ _MARKDOWN_HEADING = re.compile(r"\s*#{1,6}[ \t]([^\n]*)\n")
 _HEADINGS_MAX = 6
 
 
-def passages(content: str) -> list[Span]:
+def split_passages(content: str) -> list[Span]:
     """Return the character range [start, end) of each passage. Every non-space character is in exactly one.
 
     A longer text than PASSAGE_CHARS is cut at paragraph ends if possible, then at sentence or line ends, then at
@@ -36,15 +36,15 @@ def passages(content: str) -> list[Span]:
     return spans
 
 
-def text(content: str, span: Span) -> str:
+def format_passage(content: str, span: Span) -> str:
     """Return the text to embed for a passage. A later passage is prefixed with the text's heading."""
     start, end = span
-    title = heading(content) if start > 0 else ""
+    title = extract_heading(content) if start > 0 else ""
     passage = content[start:end]
     return f"{title}: {passage}" if title and not passage.startswith(title) else passage
 
 
-def heading(content: str) -> str:
+def extract_heading(content: str) -> str:
     """Return a text's leading headings as `Guide > Set-up`, or "" if there are none or they are too long.
 
     Imported sections start with `Guide > Set-up:` and a blank line, or are a single line `Guide > Set-up: text`. Other

@@ -15,7 +15,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base import times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory import lookup
 from cortex.memory.model import Fact
 from cortex.memory.search import session_languages
@@ -94,23 +94,23 @@ def choose_reading(tx: Tx, phrase: TimePhrase | None, filters: lookup.Filters, v
     if phrase is None or not phrase.others:
         return phrase
     readings = [(phrase.since, phrase.until), *phrase.others]
-    narrow, params = structs.replace(filters, sessions="with").condition()
-    visible, bindings = view.condition()
+    narrow, params = structs.replace(filters, sessions="with").to_sql()
+    visible, bindings = view.to_sql()
     inside = " OR ".join(f"(r.valid_from >= '{since}' AND r.valid_from < '{until}')" for since, until in readings)
     sql = f"SELECT max(r.valid_from) {lookup.FROM} WHERE ({inside}) AND {narrow} AND {visible}"
     subject = full_text.parse(" ".join(find_subject(phrase)), None)
     latest = None
     if subject is not None:
         matching = f"{sql} AND r.id IN (SELECT rowid FROM revision_fts WHERE revision_fts MATCH :match)"
-        latest = value(tx, matching, {**params, **bindings, "match": subject.expression(full_text.FACTS)})
-    latest = latest or value(tx, sql, {**params, **bindings})
+        latest = query_value(tx, matching, {**params, **bindings, "match": subject.to_expression(full_text.FACTS)})
+    latest = latest or query_value(tx, sql, {**params, **bindings})
     since, until = next((one for one in readings if one[0] <= str(latest) < one[1]), readings[0])
     return phrase._replace(since=since, until=until, others=())
 
 
 def describe_period(phrase: TimePhrase) -> Period:
     """Return the period for a response, labelled in the local time zone."""
-    last = times.later(phrase.until, seconds=-1e-6)
+    last = times.add_seconds(phrase.until, seconds=-1e-6)
     end = f"{times.parse(last).astimezone():%Y-%m-%d %H:%M}".removesuffix(" 23:59")
     if phrase.since == EARLIEST:
         return Period(phrase=phrase.text, since=None, until=last, label=f"up to {end}")
@@ -180,12 +180,12 @@ def add_lifts(fused: list[Fused], lifts: Mapping[int, float]) -> list[Fused]:
 def weigh_across_files(phrase: TimePhrase, fact: Fact, fit: float) -> float:
     """Add the period bonus to the measure that merges two databases' results, as each did for its own scores."""
     bonus = _choose_dated_bonus(phrase) * phrase.covers(fact.valid_from)
-    if names_time(phrase, fact.content):
+    if mentions_time(phrase, fact.content):
         bonus = max(bonus, _choose_named_bonus(phrase))
     return fit * (1 + 2 * bonus) if find_subject(phrase) else bonus or fit / 10
 
 
-def names_time(phrase: TimePhrase, text: str) -> bool:
+def mentions_time(phrase: TimePhrase, text: str) -> bool:
     spelled = ("(?-i:May)" if spelling == "may" else re.escape(spelling) for spelling in phrase.spellings)
     return re.search(rf"\b(?:{'|'.join(spelled)})s?\b", text, re.IGNORECASE) is not None
 
@@ -223,7 +223,7 @@ def _limit_to_period(search: PeriodSearch, *, with_later_turns: bool) -> VectorF
         "r.valid_from >= :period_since AND r.valid_from < iif(r.seq IS NULL, :period_until, :turns_until)",
         period_since=search.phrase.since,
         period_until=until,
-        turns_until=times.later(until, seconds=TURN_DAYS_AFTER * 86_400) if with_later_turns else until,
+        turns_until=times.add_seconds(until, seconds=TURN_DAYS_AFTER * 86_400) if with_later_turns else until,
     )
 
 
@@ -246,8 +246,8 @@ def _find_time_mentions(search: PeriodSearch) -> dict[int, float]:
     quoted = ('"' + " ".join(re.findall(r"[^\W_]+", spelling)) + '"' for spelling in search.phrase.spellings)
     if full_query is None:
         return {}
-    naming = structs.replace(full_query, words=" OR ".join(quoted)).expression(full_text.FACTS)
-    if value(tx, "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1", (naming,)) is None:
+    naming = structs.replace(full_query, words=" OR ".join(quoted)).to_expression(full_text.FACTS)
+    if query_value(tx, "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1", (naming,)) is None:
         return {}
     ranked = dict(rank_by_text(tx, full_query, full_text.FACTS, narrow, search.depth))
     # The index ignores case, and lowercase "may" is usually a verb.
@@ -297,7 +297,7 @@ def _measure_relevance(search: PeriodSearch, lists: Lists, subject: list[str], r
     having = [
         word_rows
         for word in words
-        if word and (word_rows := _match_among(search.tx, word.expression(full_text.FACTS), results))
+        if word and (word_rows := _match_among(search.tx, word.to_expression(full_text.FACTS), results))
     ]
     relevance = {}
     for row in rows:

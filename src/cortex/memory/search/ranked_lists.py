@@ -39,13 +39,13 @@ class ListReader:
         if self.near is not None:
             near = self.near(tx, PASSAGE, depth + limits.LIST_SPARE, narrow, among)
             self.parts |= {one.revision_id: one for one in near}
-            lists["vector"], self.spare = scores(near[:depth]), scores(near[depth:])
+            lists["vector"], self.spare = to_ranked(near[:depth]), to_ranked(near[depth:])
             if self.has_windows:
-                lists["vector-window"] = scores(self.near(tx, WINDOW, depth, narrow, among))
+                lists["vector-window"] = to_ranked(self.near(tx, WINDOW, depth, narrow, among))
         return lists
 
 
-def scores(near: list[VectorHit]) -> Ranked:
+def to_ranked(near: list[VectorHit]) -> Ranked:
     return [(one.revision_id, one.cosine) for one in near]
 
 
@@ -62,7 +62,7 @@ def rank_by_text(
     if parsed is None:
         return []
     if narrow.apart:
-        return scoped_bm25.ranked(tx, parsed, index, narrow, depth, facts_alone=facts_alone)
+        return scoped_bm25.rank_scoped(tx, parsed, index, narrow, depth, facts_alone=facts_alone)
     if facts_alone and (facts := scoped_bm25.count_facts_among_sessions(tx)) is not None:
         return scoped_bm25.rank_among(tx, parsed, index, narrow, facts)[:depth]
     merged = change_order.is_merged(tx)
@@ -73,7 +73,7 @@ def rank_by_text(
         " JOIN project AS p ON p.id = r.project_id"
         f" WHERE f.{index.table} MATCH :match AND f.rank MATCH 'bm25({index.weights})' AND {narrow.sql}"
         " ORDER BY f.rank LIMIT :limit",
-        {**narrow.bindings, "match": parsed.expression(index), "limit": depth + merged * change_order.TIES_MAX},
+        {**narrow.bindings, "match": parsed.to_expression(index), "limit": depth + merged * change_order.TIES_MAX},
     )
     best = list(islice(rows, depth))
     # In a merged database each node orders ties differently, so read all rows that tie with the last.

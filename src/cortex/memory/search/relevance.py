@@ -8,7 +8,7 @@ never dropped.
 from collections.abc import Mapping
 from typing import Literal, NamedTuple, TypeAlias
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory.search import snippets
 from cortex.retrieval.index.full_text import Query
 from cortex.retrieval.index.fuse import ListName, Ranked
@@ -42,11 +42,11 @@ def judge_relevance(
         return "far" if cosine >= floor.found_from else "none"
     matcher = snippets.Matcher(tx, parsed)
     for row_id, _ in lists["text"][:_CHECKED_RESULTS]:
-        text = value(tx, "SELECT labels || ' ' || content FROM revision_text WHERE id = ?", (row_id,))
+        text = query_value(tx, "SELECT labels || ' ' || content FROM revision_text WHERE id = ?", (row_id,))
         if matcher.has_most_words(str(text)) or not _has_vector(tx, row_id):
             return "close"
     return "far"
 
 
 def _has_vector(tx: Tx, row_id: int) -> bool:
-    return value(tx, "SELECT 1 FROM vector WHERE revision_id = ? LIMIT 1", (row_id,)) is not None
+    return query_value(tx, "SELECT 1 FROM vector WHERE revision_id = ? LIMIT 1", (row_id,)) is not None

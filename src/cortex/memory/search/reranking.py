@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.retrieval.index.fuse import Fused
 
 RERANKED = 12
@@ -40,11 +40,11 @@ def _add_first_line(tx: Tx, row_id: int, passage: str) -> str:
     """Prefix a mid-text passage with the start of the first line, which is often a heading, speaker or signature."""
     if not passage.startswith("…"):
         return passage
-    start = str(value(tx, "SELECT substr(content, 1, ?) FROM revision WHERE id = ?", (FIRST_LINE_CHARS, row_id)))
+    start = str(query_value(tx, "SELECT substr(content, 1, ?) FROM revision WHERE id = ?", (FIRST_LINE_CHARS, row_id)))
     return start.partition("\n")[0] + passage
 
 
 def _read_turn_before(tx: Tx, row_id: int) -> str:
     sql = "SELECT substr(b.content, -?) FROM turn_window AS w JOIN revision AS b ON b.id = w.before_id WHERE w.id = ?"
-    before = value(tx, sql, (TURN_BEFORE_CHARS, row_id))
+    before = query_value(tx, sql, (TURN_BEFORE_CHARS, row_id))
     return f"{before} " if isinstance(before, str) else ""

@@ -14,7 +14,7 @@ from weakref import WeakSet
 
 import apsw
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.memory import kept_sessions
 from cortex.memory.search.word_counts import UNITS, PhraseCounts, WordCounter
 from cortex.retrieval.index.full_text import Index, Query
@@ -33,7 +33,7 @@ _OR = " OR "
 _ready: WeakSet[Tx] = WeakSet()
 
 
-def ranked(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool) -> Ranked:
+def rank_scoped(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool) -> Ranked:
     """Return the row ids and scores of the best `depth` matches. `facts_alone` excludes saved sessions' counts."""
     assert narrow.projects, "a caller with limited access searches specific projects"
     counter = WordCounter(tx, index, narrow.projects)
@@ -52,7 +52,7 @@ def ranked(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int
 def _find_sessions(tx: Tx, projects: tuple[int, ...]) -> set[int]:
     rows: Any = tx.execute(
         "SELECT r.id FROM json_each(?1) AS p CROSS JOIN revision AS r ON r.project_id = p.value"
-        f" AND r.key >= ?2 AND r.key < ?2 || char(0x10ffff) WHERE {kept_sessions.KEPT}",
+        f" AND r.key >= ?2 AND r.key < ?2 || char(0x10ffff) WHERE {kept_sessions.IS_SAVED_SESSION}",
         (json.dumps(projects), kept_sessions.KEY_PREFIX),
     )
     return {row for (row,) in rows}
@@ -95,10 +95,10 @@ def rank_among(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, rows: 
 
 def count_facts_among_sessions(tx: Tx) -> int | None:
     """Count the revisions that are not saved sessions, if sessions would distort SQLite's word counts. Else None."""
-    rows = integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
+    rows = query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
     if rows > SMALL_FILE_ROWS:
         return None
-    sessions = integer(
+    sessions = query_integer(
         tx,
         "SELECT count(*) FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
         " AND r.key >= ?1 AND r.key < ?1 || char(0x10ffff)",
@@ -113,7 +113,7 @@ def _read_match_counts(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter
     If there are too many matches, take the latest rows that have all phrases and the latest rows of each phrase.
     """
     phrases = parsed.words.split(_OR)  # phrases are lowercase, so " OR " is always the operator
-    expression, first = parsed.expression(index), parsed.project.count(_OR) + 1 if parsed.project else 0
+    expression, first = parsed.to_expression(index), parsed.project.count(_OR) + 1 if parsed.project else 0
 
     def read(extra: str, limit: int) -> dict[int, list[float]]:
         rows: Any = tx.execute(

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Literal
 from msgspec import Meta, Struct
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import change_order, lookup, projects
 from cortex.memory.model import Fact, Later
 from cortex.memory.search import (
@@ -31,7 +31,7 @@ from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.snippets import Snippet
 from cortex.memory.search.speakers import Speakers
 from cortex.memory.search.time_phrases import TimePhrase
-from cortex.memory.search.vector_filter import vector_filter
+from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import boost, full_text, spellings
 from cortex.retrieval.index.full_text import Query
@@ -43,9 +43,9 @@ from cortex.retrieval.index.fuse import (
     ListName,
     ListPosition,
     Ranked,
+    find_positions,
     fuse,
     normalize_lists,
-    positions_in,
 )
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
@@ -157,7 +157,7 @@ def search(
     results = _run_search(tx, wanted, filters, view)
     facts = _read_facts(tx, results.fused, lookup.COLUMNS)
     snippet_by_row = _make_snippets(tx, results, facts)
-    positions = positions_in(results.lists, facts)
+    positions = find_positions(results.lists, facts)
     return (
         [_make_hit(one, facts[one.id], snippet_by_row[one.id], positions[one.id]) for one in results.fused],
         results.parsed,
@@ -170,7 +170,7 @@ def search_beginnings(
 ) -> tuple[list[Fact], bool]:
     """Return the matching facts truncated to `chars` and without snippets, and whether any is close."""
     results = _run_search(tx, wanted, filters, view)
-    facts = _read_facts(tx, results.fused, lookup.columns(chars))
+    facts = _read_facts(tx, results.fused, lookup.build_columns(chars))
     return [facts[one.id] for one in results.fused], results.close
 
 
@@ -179,9 +179,9 @@ def _run_search(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: Time
     if numbers == ():
         return _FusedResults([], full_text.parse(wanted.words, None) if wanted.mode != "semantic" else None, {}, {}, [])
     parsed = spellings.parse_search(tx, wanted.words, numbers) if wanted.mode != "semantic" else None
-    narrow = vector_filter(filters, view, numbers)
+    narrow = build_vector_filter(filters, view, numbers)
     windows = wanted.windows and has_turns(tx, numbers)
-    depth = depth_of(wanted, windows=windows)
+    depth = choose_depth(wanted, windows=windows)
     reader = ListReader(
         tx, parsed, wanted.near, depth, windows, wanted.mode != "semantic", filters.sessions == "without"
     )
@@ -197,12 +197,12 @@ def _run_search(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: Time
     fused = (
         _fuse_dialogues(tx, wanted, lists, depth)
         if windows
-        else fuse(lists, wanted.fusion, not_embedded(tx, lists), weights=wanted.weights)
+        else fuse(lists, wanted.fusion, find_unembedded(tx, lists), weights=wanted.weights)
     )
     fused = period_ranking.add_lifts(fused, lifts)
     # Reranking would double the time, so skip it for saved sessions, and for a query without a subject.
     if wanted.rerank is None or filters.sessions == "only" or (lifts and wanted.words == wanted.query):
-        return _FusedResults(ranked(tx, wanted, fused), parsed, parts, lists, spare, nearness == "close")
+        return _FusedResults(select_top(tx, wanted, fused), parsed, parts, lists, spare, nearness == "close")
     fused = _apply_boosts(tx, wanted, fused) if wanted.boosts else fused
     best = fused[: reranking.RERANKED]
     texts = {one.id: read_passage(tx, one.id, parsed, parts.get(one.id)) for one in best}
@@ -212,14 +212,14 @@ def _run_search(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: Time
 
 
 def find_passage(tx: Tx, wanted: SearchQuery, fact: Fact) -> str:
-    row_id = integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
+    row_id = query_integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
     anywhere = VectorFilter(sql="1", bindings={}, projects=None, believed=False)
     near = wanted.near(tx, PASSAGE, 1, anywhere, among=[row_id]) if wanted.near else []
     parsed = spellings.parse_search(tx, wanted.words, None)
     return read_passage(tx, row_id, parsed, near[0] if near else None)
 
 
-def depth_of(wanted: SearchQuery, *, windows: bool) -> int:
+def choose_depth(wanted: SearchQuery, *, windows: bool) -> int:
     """Return the maximum length of each list. A single list needs only `top_k` results."""
     single = wanted.mode in {"text", "semantic"} and not windows and not wanted.boosts and wanted.phrase is None
     return wanted.top_k if single else max(limits.LIST_DEPTH, 2 * wanted.top_k)
@@ -236,8 +236,8 @@ def _fuse_dialogues(tx: Tx, wanted: SearchQuery, lists: dict[ListName, Ranked], 
     """Fuse the lists of projects with dialogues. Turns are scored with their windows and priors, other facts alone."""
     results = {row_id for ranked in lists.values() for row_id, _ in ranked}
     turns = dialogue_scores.read_turns(tx, results)
-    shares = dialogue_scores.window_shares(turns)
-    unjudged = not_embedded(tx, lists)
+    shares = dialogue_scores.compute_window_shares(turns)
+    unjudged = find_unembedded(tx, lists)
     _add_windowless_facts(lists, set(shares), depth)
     # Windows and facts have separate BM25 statistics, so a fact without a window is not judged by that list.
     lacking: set[ListName] = {"text-window", "vector-window"} if wanted.speakers else {"text-window"}
@@ -254,7 +254,7 @@ def _fuse_dialogues(tx: Tx, wanted: SearchQuery, lists: dict[ListName, Ranked], 
     return dialogue_threads.reorder_turns(fused, turns, evidence, wanted.speakers)
 
 
-def not_embedded(tx: Tx, lists: dict[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
+def find_unembedded(tx: Tx, lists: dict[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
     """Map each result that is not embedded yet to the vector lists that therefore cannot contain it."""
     if "vector" not in lists or "text" not in lists:
         return {}
@@ -288,7 +288,7 @@ def _add_windowless_facts(lists: dict[ListName, Ranked], windowed: set[int], dep
         lists["vector-window"] = sorted([*lists["vector-window"], *alone], key=lambda one: (-one[1], one[0]))[:depth]
 
 
-def ranked(tx: Tx, wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
+def select_top(tx: Tx, wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
     return _take_best(wanted, change_order.order_ties(tx, _apply_boosts(tx, wanted, fused) if wanted.boosts else fused))
 
 
@@ -327,15 +327,15 @@ def _floor_to_hour(now: str) -> datetime:
     return times.parse(now).replace(minute=0, second=0, microsecond=0)
 
 
-def recency_until(now: str) -> str:
-    return times.canonical(_floor_to_hour(now) + timedelta(hours=1))
+def find_recency_expiry(now: str) -> str:
+    return times.to_stored(_floor_to_hour(now) + timedelta(hours=1))
 
 
 def _read_facts(tx: Tx, fused: Sequence[Fused], columns: str) -> dict[int, Fact]:
     rows = tx.execute(
         f"SELECT r.id, {columns} {lookup.FROM} WHERE r.id IN (SELECT value FROM json_each(?))", (_encode_ids(fused),)
     )
-    return {row[0]: lookup.fact_of_row(row[1:]) for row in rows}
+    return {row[0]: lookup.decode_fact(row[1:]) for row in rows}
 
 
 def _encode_ids(fused: Sequence[Fused]) -> str:
@@ -350,9 +350,9 @@ def _make_snippets(tx: Tx, results: _FusedResults, facts: dict[int, Fact]) -> di
     for row_id, fact in facts.items():
         near = results.parts.get(row_id)
         if matcher is not None and row_id in text_matches:
-            by_row[row_id] = matcher.snippet(fact.content)
+            by_row[row_id] = matcher.make_snippet(fact.content)
         else:
-            by_row[row_id] = snippets.beginning(fact.content, near.start if near is not None else 0)
+            by_row[row_id] = snippets.make_plain_snippet(fact.content, near.start if near is not None else 0)
     return by_row
 
 
@@ -373,7 +373,7 @@ def explain(positions: Sequence[ListPosition]) -> list[Explanation]:
 
 def read_passage(tx: Tx, row_id: int, parsed: Query | None, nearest: VectorHit | None) -> str:
     """Return the part of a revision that contains the query's words, or else the semantically nearest passage."""
-    content = str(value(tx, "SELECT content FROM revision WHERE id = ?", (row_id,)))
+    content = str(query_value(tx, "SELECT content FROM revision WHERE id = ?", (row_id,)))
     if len(content) <= WORDS_PASSAGE_CHARS:
         return content
     start = snippets.Matcher(tx, parsed).find_start(content) if parsed is not None else None

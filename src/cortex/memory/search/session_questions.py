@@ -30,7 +30,7 @@ def asks_for_sessions(query: str) -> bool:
     return session_languages.asks_what_was_done(query)
 
 
-def set_apart(filters: lookup.Filters) -> lookup.Filters:
+def exclude_sessions(filters: lookup.Filters) -> lookup.Filters:
     """Return the filters without saved sessions, unless their type was requested."""
     return filters if kept_sessions.TYPE in filters.types else structs.replace(filters, sessions="without")
 
@@ -105,7 +105,7 @@ def _find_sessions(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: T
 
 def _has_sessions(tx: Tx, filters: lookup.Filters) -> bool:
     """Check for saved sessions with one index seek per project. Many dialogue queries look like session queries."""
-    within, bindings = lookup.Filters(projects=filters.projects, reach=filters.reach).condition()
+    within, bindings = lookup.Filters(projects=filters.projects, reach=filters.reach).to_sql()
     sql = (
         "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
         f" WHERE {within} AND r.key >= :first AND r.key < :first || char(0x10ffff) LIMIT 1"
@@ -126,7 +126,9 @@ def _find_by_words(
     words = (full_text.parse(word, None) for word in subject[:SUBJECT_WORDS_MAX])
     matchers = [snippets.Matcher(tx, word) for word in words if word is not None]
     matches_min = min(len(matchers) / 2, SHARED_WORDS_ENOUGH)
-    return [hit for hit in hits if sum(bool(each.snippet(hit.fact.content)[1]) for each in matchers) >= matches_min]
+    return [
+        hit for hit in hits if sum(bool(each.make_snippet(hit.fact.content)[1]) for each in matchers) >= matches_min
+    ]
 
 
 def _find_by_meaning(tx: Tx, wanted: SearchQuery, session_filters: lookup.Filters, view: TimeView) -> list[Hit]:
@@ -138,7 +140,7 @@ def _find_by_meaning(tx: Tx, wanted: SearchQuery, session_filters: lookup.Filter
 
 
 def _list_latest(tx: Tx, session_filters: lookup.Filters, view: TimeView) -> list[Hit]:
-    latest = lookup.ranked_facts(
+    latest = lookup.list_ranked_facts(
         tx,
         structs.replace(session_filters, types=(kept_sessions.TYPE,)),
         view,
@@ -147,7 +149,7 @@ def _list_latest(tx: Tx, session_filters: lookup.Filters, view: TimeView) -> lis
         limit=SESSIONS_LOOKED,
         chars=limits.RECALL_FACT_CHARS,
     )
-    previews = [(fact, *snippets.beginning(fact.content)) for fact in latest]
+    previews = [(fact, *snippets.make_plain_snippet(fact.content)) for fact in latest]
     return [
         Hit(fact=fact, score=0.0, snippet=text, highlights=marks, context=[], explain=[])
         for fact, text, marks in previews

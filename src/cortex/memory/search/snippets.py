@@ -38,7 +38,7 @@ class Matcher:
         self._prefixes = tuple(stem for _, _, stem in self._tokenize(" ".join(query.prefixes)))
         self._query = query
 
-    def snippet(self, content: str) -> Snippet:
+    def make_snippet(self, content: str) -> Snippet:
         """Return the earliest part of a text, up to SNIPPET_CHARS long, that contains the most query words."""
         spans = self._find_words(content)
         if len(content) <= limits.SNIPPET_CHARS:
@@ -55,7 +55,7 @@ class Matcher:
     def has_most_words(self, content: str) -> bool:
         """Check whether a text contains at least half of the query's words or character pairs."""
         matched = {content[start:end].lower() for start, end in self._find_words(content)}
-        return 2 * len(matched) >= len(unspaced.others(self._query.terms)) + len(self._query.parts)
+        return 2 * len(matched) >= len(unspaced.list_spaced_parts(self._query.terms)) + len(self._query.parts)
 
     def _find_words(self, content: str) -> list[tuple[int, int]]:
         since = self._find_scan_start(content) if len(content) > limits.SNIPPET_TEXT_CHARS_MAX else 0
@@ -75,7 +75,9 @@ class Matcher:
             if first := re.search(boundary + re.escape(stem), content, re.IGNORECASE):
                 blank = content.find(" ", max(0, first.start() - _ROOM), first.start())
                 return 0 if first.start() < _ROOM else first.start() if blank < 0 else blank + 1
-        return next((start for start, _ in self._find_unspaced_spans(content)), 0) if unspaced.holds_any(content) else 0
+        return (
+            next((start for start, _ in self._find_unspaced_spans(content)), 0) if unspaced.contains_any(content) else 0
+        )
 
     def _find_spans(self, text: str) -> list[tuple[int, int]]:
         spans = [
@@ -89,20 +91,20 @@ class Matcher:
             # Convert byte offsets to character offsets.
             ends = list(accumulate(len(char.encode(errors="replace")) for char in text))
             spans = [(bisect_right(ends, start), bisect_right(ends, end)) for start, end in spans]
-        return sorted({*spans, *self._find_unspaced_spans(text)}) if unspaced.holds_any(text) else spans
+        return sorted({*spans, *self._find_unspaced_spans(text)}) if unspaced.contains_any(text) else spans
 
     def _find_unspaced_spans(self, text: str) -> Iterator[tuple[int, int]]:
         """Yield matching character pairs, including overlapping ones, and words that touch a script without spaces."""
         for match in self._substring_pattern.finditer(text):
             start, end = match.span(1)
-            if match[1] in self._query.parts or unspaced.holds_any(
+            if match[1] in self._query.parts or unspaced.contains_any(
                 text[max(0, start - 1) : start] + text[end : end + 1]
             ):
                 yield start, end
 
     @cached_property
     def _substring_pattern(self) -> re.Pattern[str]:
-        wanted = dict.fromkeys([*self._query.parts, *unspaced.others(self._query.terms)])
+        wanted = dict.fromkeys([*self._query.parts, *unspaced.list_spaced_parts(self._query.terms)])
         return re.compile(f"(?=({'|'.join(map(re.escape, wanted))}))", re.IGNORECASE)
 
     def _tokenize(self, text: str) -> list[tuple[int, int, str]]:
@@ -122,7 +124,7 @@ def _merge_spans(spans: list[tuple[int, int]]) -> list[tuple[int, int]]:
     return joined
 
 
-def beginning(content: str, start: int = 0) -> Snippet:
+def make_plain_snippet(content: str, start: int = 0) -> Snippet:
     return _cut(content, start, [])
 
 

@@ -60,7 +60,7 @@ class Speakers:
     asked_role: Role | None = None
 
 
-def file_has_turns(tx: Tx) -> bool:
+def has_any_turns(tx: Tx) -> bool:
     """Check whether any project has a dialogue. Takes microseconds."""
     return tx.execute(f"SELECT 1 {_TURNS} LIMIT 1").fetchone() is not None
 
@@ -77,9 +77,9 @@ def find_speakers(tx: Tx, numbers: tuple[int, ...] | None, question: str) -> Spe
     return Speakers(known, named, subject if named and _has_subject(subject) else question, find_asked_role(question))
 
 
-def name_pattern(name: str) -> str:
+def build_name_pattern(name: str) -> str:
     """Return a regular expression that matches a name as a separate word, with an optional `'s`."""
-    if unspaced.holds_any(name):
+    if unspaced.contains_any(name):
         return re.escape(name)
     # "Will" is a name only with its capital letter.
     word = re.escape(name) if name.lower() in full_text.STOP_WORDS else f"(?i:{re.escape(name)})"
@@ -102,7 +102,7 @@ def _take_names(question: str, known: frozenset[str]) -> tuple[frozenset[str], s
     # Try the longest form first, so that "Ana Lopez" does not match Ana Berg.
     for form in sorted(forms, key=len, reverse=True):
         is_role = form.lower() == "developer" or classify_speaker(form) is not None
-        question, count = re.subn(name_pattern(form) + (_SPEAKS if is_role else ""), "", question)
+        question, count = re.subn(build_name_pattern(form) + (_SPEAKS if is_role else ""), "", question)
         if count:
             named.update(*(names for other, names in forms.items() if other.lower() == form.lower()))
     return frozenset(named), " ".join(question.split())

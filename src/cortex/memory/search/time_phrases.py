@@ -107,7 +107,7 @@ def _is_bare_weekday(words: Words, at: int, reading: Reading) -> bool:
 def find_expiry(phrase: TimePhrase, now: str) -> str:
     """Return when a phrase may come to mean another period: the next midnight, or for hours the next minute."""
     is_whole_days = phrase.since == EARLIEST or times.read_span("today", phrase.since)[0] == phrase.since
-    return times.next_midnight(now) if is_whole_days else times.later(f"{now[:17]}00.000000Z", seconds=60)
+    return times.find_next_midnight(now) if is_whole_days else times.add_seconds(f"{now[:17]}00.000000Z", seconds=60)
 
 
 def _make_phrase(query: str, tokens: list[re.Match[str]], words: Words, at: int, reading: Reading) -> TimePhrase:
@@ -129,7 +129,7 @@ def _make_phrase(query: str, tokens: list[re.Match[str]], words: Words, at: int,
 
 
 def _to_stored_time(local: datetime) -> str:
-    return times.canonical(local.astimezone())
+    return times.to_stored(local.astimezone())
 
 
 def _find_tense(words: Words) -> Tense:

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary, WeakSet
 import apsw
 import msgspec
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.memory.change_versions import Versions, read_versions
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.full_text import Index
@@ -54,9 +54,12 @@ class WordCounter:
         name, *arguments = full_text.TOKENIZER.split()
         self._tokenizer = tx.fts5_tokenizer(name, arguments)
         # If there are fewer other projects, it is faster to list and exclude those.
-        self._names_others = 2 * len(projects) > integer(tx, "SELECT count(*) FROM project")
+        self._names_others = 2 * len(projects) > query_integer(tx, "SELECT count(*) FROM project")
         self._named = tuple(self._read_json(_OTHER_PROJECTS, _encode(projects))) if self._names_others else projects
-        self.rows, total = _count_revisions(tx, projects), integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
+        self.rows, total = (
+            _count_revisions(tx, projects),
+            query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision"),
+        )
         self._named_rows = total - self.rows if self._names_others else self.rows
         self._is_small = self.rows < CALLBACK_SHARE * total
 
@@ -154,7 +157,7 @@ class WordCounter:
         counts = dict(rows)
         is_complete = len(counts) < limit
         return PhraseCounts(
-            counts, len(counts) if is_complete else integer(tx, f"SELECT count(*) FROM {matches}", bindings)
+            counts, len(counts) if is_complete else query_integer(tx, f"SELECT count(*) FROM {matches}", bindings)
         )
 
     def _read_json(self, query: str, *bindings: str) -> list[int]:
@@ -168,7 +171,10 @@ def _count_revisions(tx: Tx, projects: tuple[int, ...]) -> int:
     for project, *project_versions in rows:
         versions = (*of_file, *project_versions)
         if project not in sizes or sizes[project][0] != versions:
-            sizes[project] = versions, integer(tx, "SELECT count(*) FROM revision WHERE project_id = ?", (project,))
+            sizes[project] = (
+                versions,
+                query_integer(tx, "SELECT count(*) FROM revision WHERE project_id = ?", (project,)),
+            )
     return sum(sizes[project][1] for project, *_ in rows)
 
 

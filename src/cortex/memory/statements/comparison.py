@@ -99,8 +99,8 @@ def _lacks_subject(text: str) -> bool:
 
 
 def _split_words(text: str) -> list[str]:
-    if unspaced.holds_any(text):
-        text = unspaced.patterns()[0].sub(lambda run: f" {' '.join(run[0])} ", text)
+    if unspaced.contains_any(text):
+        text = unspaced.compile_patterns()[0].sub(lambda run: f" {' '.join(run[0])} ", text)
     words: list[str] = []
     for word in _WORD.findall(_CONTRACTION.sub(" not", text)):
         if words and (phrase := lists.PHRASES.get((words[-1].lower(), word))):

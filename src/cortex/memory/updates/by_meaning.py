@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.memory import captured, kept_sessions
 from cortex.memory.updates import signals, weights
 from cortex.memory.updates.reading import NOT_STATUS
@@ -39,7 +39,7 @@ _IN_SCOPE = "r.project_id IN (SELECT value FROM json_each(:projects))"
 _POOL = (
     f"SELECT r.id, v.codes FROM revision AS r CROSS JOIN vector AS v ON v.revision_id = r.id AND v.kind = {PASSAGE}"
     f" WHERE v.embedder_id = (SELECT id FROM embedder WHERE name = :model) AND length(v.codes) = {DIMENSION}"
-    f" AND {LINKABLE} AND NOT {kept_sessions.KEPT} AND {NOT_STATUS}"
+    f" AND {LINKABLE} AND NOT {kept_sessions.IS_SAVED_SESSION} AND {NOT_STATUS}"
 )
 _OF_PROJECT = f"{_POOL} AND r.project_id = :project AND r.id <= :last ORDER BY r.id DESC LIMIT {WINDOW}"
 _LESSONS = (
@@ -72,14 +72,14 @@ class VectorFinder:
     def _find_facts(self, texts: list[ComparedText]) -> list[Near]:
         exact_max = min(WINDOW, EXACT_PER_TEXT * len(texts))
         counting = f"SELECT count(*) FROM (SELECT 1 FROM revision AS r WHERE {_IN_SCOPE} LIMIT {exact_max + 1})"
-        if integer(self._tx, counting, self._bindings) <= exact_max:
+        if query_integer(self._tx, counting, self._bindings) <= exact_max:
             return _find_nearest(texts, self._read_pool(1 << 62), NEIGHBOURS_MAX)
         if len(texts) < BULK_TEXTS:
             return [self._search_index(text) for text in texts]
         near = _find_nearest(texts, self._read_pool(self._last), NEIGHBOURS_MAX)
         # A text that reports a change is compared with the whole index.
         return [
-            self._search_index(text) if text.wording.tells_of_change else in_window
+            self._search_index(text) if text.wording.mentions_change else in_window
             for text, in_window in zip(texts, near, strict=True)
         ]
 
@@ -98,7 +98,7 @@ class VectorFinder:
     def _search_index(self, text: ComparedText) -> Near:
         # A filter that rejects most rows would make the index read all of them, so turns and status are dropped later.
         narrow = VectorFilter("1", {}, tuple(self._projects), believed=True)
-        hits = self._index.nearest(self._tx, _decode(text.codes)[0], PASSAGE, NEIGHBOURS_MAX, narrow)
+        hits = self._index.find_nearest(self._tx, _decode(text.codes)[0], PASSAGE, NEIGHBOURS_MAX, narrow)
         return [(hit.revision_id, hit.cosine) for hit in hits]
 
 

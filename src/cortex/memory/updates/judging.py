@@ -132,7 +132,7 @@ def _list_distinct(new: Wording, earlier: Sequence[Neighbour]) -> list[Neighbour
     tools = new.tools
     for one in earlier:
         names = {one.text.group or one.text.id, one.text.wording.text.lower()}
-        is_candidate = len(distinct) < signals.CANDIDATES or (tools and wording.name_rival_tools(new, one.text.wording))
+        is_candidate = len(distinct) < signals.CANDIDATES or (tools and wording.has_rival_tools(new, one.text.wording))
         if is_candidate and seen.isdisjoint(names):
             distinct.append(one)
         seen |= names
@@ -162,7 +162,7 @@ def _score_links(new: ComparedText, statements: list[Neighbour], method: str) ->
     statements = [one for one in statements if versions[one.text.wording.terms] is one]
     for old, likeness in statements:
         rivals = [(other.wording, each) for other, each in statements if other is not old and other.trait is None]
-        are_rivals = wording.name_rival_tools(new.wording, old.wording)
+        are_rivals = wording.has_rival_tools(new.wording, old.wording)
         if len(rivals) >= 3 and likeness - rivals[2][1] < _MARGIN_MIN and likeness < _NEARLY_SAME and not are_rivals:
             continue
         if method == model_files.ENGLISH.version and old.wording.is_foreign:
@@ -187,7 +187,7 @@ def _is_doubtful(new: ComparedText, old: ComparedText) -> bool:
     ours, theirs = new.wording, old.wording
     if not new.codes and (common := ours.terms & theirs.terms) and common <= _EVERYDAY_VERBS:
         return True
-    if ours.tells_of_change or (ours.numbers - theirs.numbers and theirs.numbers - ours.numbers):
+    if ours.mentions_change or (ours.numbers - theirs.numbers and theirs.numbers - ours.numbers):
         return False
     if not ours.value_kinds.isdisjoint(theirs.value_kinds):
         return False
@@ -202,7 +202,7 @@ def _find_boilerplate(text: ComparedText, near: Sequence[Neighbour]) -> list[Com
 
     def can_be_boilerplate(candidate: ComparedText) -> bool:
         is_chosen_type = candidate.type in {"decision", "error"} or candidate.is_lesson
-        return not is_chosen_type and status.may_fade(candidate.content, candidate.type, candidate.key, None)
+        return not is_chosen_type and status.can_fade(candidate.content, candidate.type, candidate.key, None)
 
     alike = [one for one, likeness in near if likeness >= _FORMULA_LIKENESS_MIN and can_be_boilerplate(one)]
     if len(alike) < FORMULA_FACTS - 1 or not can_be_boilerplate(text) or not text.wording.phrases:

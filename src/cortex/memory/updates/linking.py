@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Any
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory import change_versions
 from cortex.memory.updates import judging, tables
 from cortex.memory.updates.judging import Judgement
@@ -40,7 +40,7 @@ def judge_rows(reader: FileReader, row_ids: Sequence[int], model: str) -> list[J
         if not (in_bulk and other.row_id > text.row_id)
     }
     affected_ids = [
-        row_id for row_id in affected.difference(row_ids) if value(reader.tx, _IS_WAITING, (row_id,)) is None
+        row_id for row_id in affected.difference(row_ids) if query_value(reader.tx, _IS_WAITING, (row_id,)) is None
     ]
     subjects += (later := reader.read_subjects(affected_ids))
     near |= reader.find_neighbours(later)
@@ -127,11 +127,11 @@ def write_across(tx: Tx, judgements: Sequence[Judgement], *, only_adds: bool) ->
 
 
 def _is_current(tx: Tx, text: ComparedText) -> bool:
-    return value(tx, _IS_CURRENT, (text.row_id, text.rev)) is not None
+    return query_value(tx, _IS_CURRENT, (text.row_id, text.rev)) is not None
 
 
 def _write_trait(tx: Tx, text: ComparedText, trait: int | None) -> bool:
-    stored = value(tx, "SELECT trait FROM revision_trait WHERE revision_id = ?", (text.row_id,))
+    stored = query_value(tx, "SELECT trait FROM revision_trait WHERE revision_id = ?", (text.row_id,))
     # Keep the boilerplate trait, which was set when later facts with the same template were judged.
     if stored == trait or (trait is None and stored == BOILERPLATE):
         return False

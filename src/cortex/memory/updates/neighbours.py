@@ -95,7 +95,7 @@ class FileReader:
 
     def _guess_trait(self, text: ComparedText) -> int | None:
         """Return MAYBE_STATUS for a text that looks like status without containing a definite status phrase."""
-        if text.is_lesson or not status.may_fade(text.content, text.type, text.key, None):
+        if text.is_lesson or not status.can_fade(text.content, text.type, text.key, None):
             return None
         if text.codes and self._model == model_files.ENGLISH.version:
             from cortex.memory.updates import by_meaning  # loads NumPy

@@ -3,7 +3,7 @@
 import json
 from typing import Any, NamedTuple
 
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import kept_sessions
 from cortex.memory.updates import tables
 from cortex.memory.updates.tables import BACKLOG, FRESH, LINKABLE
@@ -20,7 +20,7 @@ _KEPT_FRESH = 16
 _IS_EMBEDDED = f"NOT EXISTS (SELECT 1 FROM pending WHERE task = {PASSAGE} AND revision_id = r.id)"
 # A session has its sentence vectors once it has been linked within its own database.
 _IS_READY = (
-    f"iif({LINKABLE}, {_IS_EMBEDDED} AND NOT ({kept_sessions.KEPT} AND EXISTS"
+    f"iif({LINKABLE}, {_IS_EMBEDDED} AND NOT ({kept_sessions.IS_SAVED_SESSION} AND EXISTS"
     f" (SELECT 1 FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = r.id)), 1)"
 )
 _IS_STRAY = f"NOT EXISTS (SELECT 1 FROM revision AS r WHERE r.id = revision_id AND {LINKABLE})"
@@ -59,7 +59,7 @@ def choose_rows(tx: Tx, task: int, limit: int, *, embedded: bool) -> list[int]:
 
 def postpone_fresh(tx: Tx) -> None:
     """Move all but the latest fresh rows to the backlog, after a bulk load or sync has queued too many."""
-    last = value(
+    last = query_value(
         tx, f"SELECT revision_id FROM link_queue WHERE task = {FRESH} ORDER BY 1 DESC LIMIT 1 OFFSET {_KEPT_FRESH}"
     )
     older = f"FROM link_queue WHERE task = {FRESH} AND revision_id <= ?"
@@ -70,7 +70,7 @@ def postpone_fresh(tx: Tx) -> None:
 def has_stray_rows(tx: Tx, task: int) -> bool:
     """Check whether the last queued row has no current revision and would wait forever, as in an altered database."""
     last = "SELECT max(revision_id) AS revision_id FROM link_queue WHERE task = ?"
-    return value(tx, f"SELECT revision_id FROM ({last}) WHERE {_IS_STRAY}", (task,)) is not None
+    return query_value(tx, f"SELECT revision_id FROM ({last}) WHERE {_IS_STRAY}", (task,)) is not None
 
 
 def delete_stray_rows(tx: Tx) -> None:
@@ -81,7 +81,7 @@ def list_unembedded_sessions(tx: Tx, model: str, rows: list[int]) -> list[tuple[
     """Return the row, `rev` and text of the saved sessions among these rows whose sentences have no vectors."""
     sessions: list[Any] = tx.execute(
         "SELECT r.id, r.rev, r.content FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
-        f" WHERE {kept_sessions.KEPT} AND r.retired_at IS NULL"
+        f" WHERE {kept_sessions.IS_SAVED_SESSION} AND r.retired_at IS NULL"
         " AND NOT EXISTS (SELECT 1 FROM outcome_vector WHERE revision_id = r.id AND embedder = ?)",
         (json.dumps(rows), model),
     ).fetchall()
@@ -99,7 +99,7 @@ def store_outcome_vectors(tx: Tx, model: str, vectors: list[tuple[int, str, byte
 
 def needs_upgrade_step(tx: Tx) -> bool:
     """Check whether facts from before an upgrade still need a status check, or the next batch needs queueing."""
-    is_idle = value(tx, "SELECT 1 FROM link_queue WHERE task = ?", (BACKLOG,)) is None
+    is_idle = query_value(tx, "SELECT 1 FROM link_queue WHERE task = ?", (BACKLOG,)) is None
     return _read(tx, "unread_up_to") is not None or (is_idle and _read(tx, "unlinked_up_to") is not None)
 
 
@@ -126,7 +126,7 @@ class Crossing(NamedTuple):
 
 def choose_crossing(shared: Tx, private: Tx, model: str, limit: int, *, embedded: bool) -> Crossing:
     """Choose the next rows after each database's progress mark. The private database stores both marks."""
-    newest = integer(shared, "SELECT ifnull(max(id), 0) FROM revision")
+    newest = query_integer(shared, "SELECT ifnull(max(id), 0) FROM revision")
     starts = [_find_mark(tx, _read(private, name)) for tx, name in ((shared, "shared"), (private, "private"))]
     marks: dict[str, Any] = {}
     compared_by = _read(private, "compared_by")
@@ -161,7 +161,7 @@ def list_latest_uncrossed(shared: Tx, private: Tx) -> tuple[list[int], list[int]
     """Return the last row of each database, if it is after that database's progress mark."""
 
     def list_latest(tx: Tx, name: str) -> list[int]:
-        newest = integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
+        newest = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
         return [newest] if newest > _find_mark(tx, _read(private, name)) else []
 
     return list_latest(shared, "shared"), list_latest(private, "private")
@@ -173,18 +173,18 @@ def store_marks(tx: Tx, marks: dict[str, Any]) -> None:
 
 
 def _make_mark(tx: Tx, row_id: int) -> Any:
-    return value(tx, "SELECT id || ' ' || rev FROM revision WHERE id <= ? ORDER BY id DESC LIMIT 1", (row_id,))
+    return query_value(tx, "SELECT id || ' ' || rev FROM revision WHERE id <= ? ORDER BY id DESC LIMIT 1", (row_id,))
 
 
 def _find_mark(tx: Tx, mark: str | None) -> int:
     """Return a mark's row. If a forget or restore let its id be reused, return the last row that is not newer."""
     row_id, _, rev = (mark or "0").partition(" ")
     query = "SELECT ifnull((SELECT id FROM revision WHERE id <= ? AND +rev <= ? ORDER BY id DESC LIMIT 1), 0)"
-    return integer(tx, query, (int(row_id), rev))
+    return query_integer(tx, query, (int(row_id), rev))
 
 
 def _read(tx: Tx, name: str) -> Any:
-    return value(tx, "SELECT value FROM link_progress WHERE name = ?", (name,))
+    return query_value(tx, "SELECT value FROM link_progress WHERE name = ?", (name,))
 
 
 def _write(tx: Tx, name: str, mark: Any) -> None:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import structs
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory import lookup, unvouched
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
@@ -77,20 +77,20 @@ class Wordings(NamedTuple):
 def widen_filters(source: Source) -> Source:
     """Drop the type, tag and date filters, which do not apply to later facts. Access, trust and verdicts still do."""
     filters = structs.replace(
-        source.filters.dated(None, None), types=(), tags=(), sessions="with", without_documents=(), vouched=True
+        source.filters.with_dates(None, None), types=(), tags=(), sessions="with", without_documents=(), vouched=True
     )
     return Source(source.tx, filters)
 
 
-def stand_in_for_missing_tables(tx: Tx) -> None:
+def add_placeholder_tables(tx: Tx) -> None:
     """Create temporary tables so that an unmigrated database can be read. It then appears to have no links."""
-    if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_link'") is None:
+    if query_value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_link'") is None:
         tx.execute(_EMPTY_TABLES)
-    if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_by_tail'") is None:
+    if query_value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_by_tail'") is None:
         tx.execute("CREATE TEMP VIEW IF NOT EXISTS fact_by_tail AS SELECT * FROM fact WHERE tail <> ''")
 
 
-def latest_wording_only(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
+def build_latest_wording_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
     """Return SQL on `r` that excludes a fact with a later visible wording in the same database, and its bindings."""
     visible, bindings = _build_visible_sql(filters, view)
     return (
@@ -137,18 +137,18 @@ def find_later(
         near = graph.follow(fact.id)
         if reworded:
             near += [one for one in graph.list_wordings(fact.id)[:1] if not are_same_words(one.content, fact.content)]
-        if later := [one for one in near if graph.order(one) > graph.order(fact)]:
-            later_by_id[fact.id] = sorted(later, key=graph.order, reverse=True)
+        if later := [one for one in near if graph.get_sort_key(one) > graph.get_sort_key(fact)]:
+            later_by_id[fact.id] = sorted(later, key=graph.get_sort_key, reverse=True)
     return later_by_id
 
 
-def date_order(fact: Fact) -> tuple[str, str]:
+def get_date_key(fact: Fact) -> tuple[str, str]:
     return fact.valid_from, fact.recorded_at
 
 
 def _build_visible_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    narrow, params = filters.condition()
-    valid, bindings = view.condition()
+    narrow, params = filters.to_sql()
+    valid, bindings = view.to_sql()
     return f"{narrow} AND {valid}", params | bindings
 
 
@@ -202,7 +202,7 @@ _GROUP = (
     "SELECT fact_id FROM fact_repeat WHERE group_id = (SELECT group_id FROM fact_repeat WHERE fact_id = ?)"
     f" ORDER BY since DESC LIMIT {WORDINGS_MAX}"
 )
-_NOT_DISMISSED = f"(l.score >= {REPLACED_SCORE} OR NOT {decisions.is_dismissed_sql('l.earlier', 'l.later')})"
+_NOT_DISMISSED = f"(l.score >= {REPLACED_SCORE} OR NOT {decisions.build_is_dismissed_sql('l.earlier', 'l.later')})"
 _LINKS = (
     "SELECT l.later, l.score, l.repeats, 1, j.value FROM json_each(?1) AS j"
     " CROSS JOIN fact_link AS l ON l.earlier = j.value"
@@ -244,7 +244,7 @@ class _Graph:
         # The input may include unvouched facts. They must never be shown as the update or wording of another fact.
         if linked := [fact for fact in facts if fact.id in connected]:
             for tx, filters in sources:
-                self._facts |= dict.fromkeys(unvouched.unvouched_ids(tx, linked) if filters.vouched else ())
+                self._facts |= dict.fromkeys(unvouched.find_unvouched_ids(tx, linked) if filters.vouched else ())
 
     def list_wordings(self, fact_id: str) -> list[Fact]:
         """Return the visible wordings of a fact's statement, latest first."""
@@ -257,13 +257,13 @@ class _Graph:
                     f" ON r.fact_id = j.value CROSS JOIN project AS p ON p.id = r.project_id WHERE {visible}",
                     {**bindings, "linked": _to_json(missing)},
                 )
-                self._facts |= {fact.id: fact for fact in map(lookup.fact_of_row, rows)}
+                self._facts |= {fact.id: fact for fact in map(lookup.decode_fact, rows)}
                 if all(map(self._facts.get, missing)):
                     break  # preparing the query for the other database would take longer than everything else
         visible_facts = [*filter(None, map(self._facts.get, members))]
-        return sorted(visible_facts, key=self.order, reverse=True) if len(visible_facts) > 1 else visible_facts
+        return sorted(visible_facts, key=self.get_sort_key, reverse=True) if len(visible_facts) > 1 else visible_facts
 
-    def order(self, fact: Fact) -> tuple[str, str]:
+    def get_sort_key(self, fact: Fact) -> tuple[str, str]:
         """Return a date sort key without ties. Facts of one batch have equal times, so their first `rev` decides."""
         if fact.id not in self._first_revs:
             self._first_revs[fact.id] = max(rev for (rev,) in self._query(_FIRST_REV_OF, fact.id))
@@ -279,7 +279,7 @@ class _Graph:
                 chain += following
             # The chain's second fact is included too, in case a later link is false.
             successors += {fact.id: fact for fact in chain[1:2] + chain[1:][-1:]}.values()
-        return sorted(successors, key=self.order, reverse=True)
+        return sorted(successors, key=self.get_sort_key, reverse=True)
 
     def _find_successors(self, fact_id: str, seen: set[str], limit: int) -> list[Fact]:
         """Return the most likely visible successors that are not in `seen`, and add them to `seen`."""
@@ -311,7 +311,7 @@ class _Graph:
         if len(self._read_statement(fact_id).members) == 1:
             return False
         theirs, ours = self.list_wordings(fact_id), self.list_wordings(after)
-        return bool(theirs and ours) and self.order(theirs[0]) > self.order(ours[0])
+        return bool(theirs and ours) and self.get_sort_key(theirs[0]) > self.get_sort_key(ours[0])
 
     def _load_links(self, fact_ids: set[str]) -> None:
         """Load the statements of the facts with a single wording, the usual case, in a few bulk queries."""

@@ -34,13 +34,13 @@ def read_link_signals(
         likeness,
         max(-_LEAD_MAX, min(_LEAD_MAX, likeness - others[0])),
         min(_MARGIN_MAX, likeness - others[2]),
-        new.tells_of_change,
+        new.mentions_change,
         bool(new.numbers - old.numbers and old.numbers - new.numbers),
         not new.value_kinds.isdisjoint(old.value_kinds),
         wording.measure_overlap(new, old),
         bool(shared.difference(*(rival.terms for rival, _ in rivals))),
         bool(new.names.difference(old.words) and old.names.difference(new.words)),
-        wording.name_rival_tools(new, old),
+        wording.has_rival_tools(new, old),
         wording.has_other_subject(new, old),
     )
 

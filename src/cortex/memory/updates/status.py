@@ -82,13 +82,13 @@ _HINT = compile_lazily(
 )
 
 
-def may_fade(text: str, kind: str, key: str | None, thread: str | None) -> bool:
+def can_fade(text: str, kind: str, key: str | None, thread: str | None) -> bool:
     """Check whether a fact can be status at all. A key or thread means that its author manages it."""
     return key is None and thread is None and kind not in _LASTING_TYPES and len(text) <= STATUS_CHARS_MAX
 
 
 def is_status(text: str, kind: str, key: str | None, thread: str | None) -> bool:
-    if not may_fade(text, kind, key, thread):
+    if not can_fade(text, kind, key, thread):
         return False
     plain = _normalize(text)
     opening = _BY_FIRST_WORD.get(plain.partition(" ")[0].partition("-")[0].rstrip(":,."))

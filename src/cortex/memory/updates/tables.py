@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import kept_sessions
 from cortex.memory.updates import status
 from cortex.memory.updates.reading import STATUS
@@ -36,7 +36,7 @@ def add_revision(tx: Tx, row_id: int) -> None:
     fact_id, is_linkable, previous, has_changed, *fields = row
     if status.is_status(*fields):
         tx.execute("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", (row_id, STATUS))
-    if previous is not None and has_changed and value(tx, _IS_CONNECTED, (fact_id,)):
+    if previous is not None and has_changed and query_value(tx, _IS_CONNECTED, (fact_id,)):
         tx.execute(f"{_QUEUE} r.fact_id IN (SELECT later FROM fact_link WHERE earlier = ?)", (FRESH, fact_id))
         # Sync can deliver an older revision late. It is retired immediately, and the current one needs its links back.
         tx.execute(f"{_QUEUE} r.fact_id = ?", (FRESH, fact_id))
@@ -46,7 +46,7 @@ def add_revision(tx: Tx, row_id: int) -> None:
 
 
 def add_revisions_after(tx: Tx, last_id: int) -> None:
-    count = mark_status(tx, last_id, integer(tx, "SELECT max(id) FROM revision"))
+    count = mark_status(tx, last_id, query_integer(tx, "SELECT max(id) FROM revision"))
     tx.execute(f"{_QUEUE} r.id > ?", (BACKLOG if count >= BULK_FACTS else FRESH, last_id))
 
 
@@ -86,7 +86,7 @@ def remove_revision(tx: Tx, row_id: int) -> None:
     """Delete all link data of a forgotten fact, and connect its predecessors directly to its successors."""
     retire_revision(tx, row_id)
     tx.execute("DELETE FROM revision_trait WHERE revision_id = ?", (row_id,))
-    fact_id = str(value(tx, "SELECT fact_id FROM revision WHERE id = ?", (row_id,)))
+    fact_id = str(query_value(tx, "SELECT fact_id FROM revision WHERE id = ?", (row_id,)))
     tx.execute(
         "INSERT OR IGNORE INTO fact_link SELECT a.earlier, b.later, iif(a.repeats, b.score, iif(b.repeats, a.score,"
         " min(a.score, b.score))), a.repeats AND b.repeats"
@@ -100,10 +100,10 @@ def remove_revision(tx: Tx, row_id: int) -> None:
 
 def _detach(tx: Tx, fact_id: str) -> None:
     """Remove a fact from its group and its links. Another wording of its statement inherits the links."""
-    group = value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))
+    group = query_value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))
     if group is not None:
         tx.execute("DELETE FROM fact_repeat WHERE fact_id = ?", (fact_id,))
-        heir = value(tx, "SELECT fact_id FROM fact_repeat WHERE group_id = ? ORDER BY since LIMIT 1", (group,))
+        heir = query_value(tx, "SELECT fact_id FROM fact_repeat WHERE group_id = ? ORDER BY since LIMIT 1", (group,))
         if heir is not None:
             tx.execute(
                 "UPDATE OR IGNORE fact_link SET earlier = ?1 WHERE earlier = ?2 AND later <> ?1", (heir, fact_id)
@@ -116,7 +116,7 @@ def _detach(tx: Tx, fact_id: str) -> None:
 def join_repeats(tx: Tx, one: tuple[str, str], other: tuple[str, str]) -> bool:
     """Merge the repeat groups of two facts, each passed as (id, date). Return False if they were already one."""
     read = "SELECT group_id FROM fact_repeat WHERE fact_id = ?"
-    ours, theirs = (value(tx, read, (fact_id,)) for fact_id, _ in (one, other))
+    ours, theirs = (query_value(tx, read, (fact_id,)) for fact_id, _ in (one, other))
     if ours is not None and ours == theirs:
         return False
     # A group is named after one of its members.
@@ -132,10 +132,10 @@ def rebuild(tx: Tx) -> None:
     """Delete all link data, mark definite status again, and queue all facts."""
     for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress"):
         tx.execute(f"DELETE FROM {table}")
-    sessions = f"SELECT r.id FROM revision AS r WHERE {kept_sessions.KEPT} AND r.retired_at IS NULL"
+    sessions = f"SELECT r.id FROM revision AS r WHERE {kept_sessions.IS_SAVED_SESSION} AND r.retired_at IS NULL"
     tx.execute(f"DELETE FROM outcome_vector WHERE revision_id NOT IN ({sessions})")
     tx.execute("DELETE FROM link_queue")
-    last = integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
+    last = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
     for after in range(0, last, 10_000):
         mark_status(tx, after, after + 10_000)
     queue_range(tx, 0, last)

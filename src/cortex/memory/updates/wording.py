@@ -79,8 +79,11 @@ class Wording:
     def terms(self) -> frozenset[str]:
         """The stems of the content words. Numbers are left out, because an update changes them."""
         words, pairs = self.words, []
-        if unspaced.holds_any(self.text):
-            words, pairs = unspaced.others(words), unspaced.telling_pairs(unspaced.find_runs(self.text))
+        if unspaced.contains_any(self.text):
+            words, pairs = (
+                unspaced.list_spaced_parts(words),
+                unspaced.list_significant_pairs(unspaced.find_runs(self.text)),
+            )
         latin = languages.detect_latin(words, full_text.STOP_WORDS)
         skipped = _SKIPPED if latin is None else _SKIPPED | latin.stop_words
         content_words = set(words).difference(skipped).difference(statement_words.NUMBERS)
@@ -110,7 +113,7 @@ class Wording:
         return frozenset(match.lastgroup for match in _VALUES.finditer(self.text.lower()))
 
     @cached_property
-    def tells_of_change(self) -> bool:
+    def mentions_change(self) -> bool:
         """True if the text has a word such as "now" or "moved"."""
         return bool(_CHANGE.search(self.text.lower()))
 
@@ -130,7 +133,7 @@ class Wording:
 
 
 def _stem(word: str) -> str:
-    word = statement_words.SPELLINGS.get(word) or subjects.usual_name(word)
+    word = statement_words.SPELLINGS.get(word) or subjects.get_canonical_name(word)
     if word.endswith(_ENDINGS):
         for ending in _ENDINGS:
             if word.endswith(ending) and len(word) - len(ending) >= _STEM_CHARS_MIN:
@@ -145,12 +148,12 @@ def measure_overlap(one: Wording, other: Wording) -> float:
 
 def measure_likeness(one: Wording, other: Wording) -> float:
     """Return the word overlap of two texts, counting a pair of competing tools as a shared term."""
-    shared = len(one.terms & other.terms) + name_rival_tools(one, other)
+    shared = len(one.terms & other.terms) + has_rival_tools(one, other)
     return min(1.0, shared / math.sqrt(len(one.terms) * len(other.terms) or 1))
 
 
-def name_rival_tools(one: Wording, other: Wording) -> bool:
-    return bool(one.tools and other.tools) and subjects.name_rivals(one.tools, other.tools)
+def has_rival_tools(one: Wording, other: Wording) -> bool:
+    return bool(one.tools and other.tools) and subjects.has_rival_tools(one.tools, other.tools)
 
 
 def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferences: bool) -> bool:
@@ -164,7 +167,7 @@ def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferenc
     if measure_overlap(new, old) < _REPEAT_OVERLAP_MIN or new.numbers != old.numbers:
         return False
     # The word lists that distinguish a paraphrase from another value cover only English.
-    if new.tells_of_change != old.tells_of_change or new.is_foreign or not (new.parsed and old.parsed):
+    if new.mentions_change != old.mentions_change or new.is_foreign or not (new.parsed and old.parsed):
         return False
     # The same terms in another order can say something else: "A goes to B" and "B goes to A".
     if new.parsed.stems == old.parsed.stems and new.parsed.terms != old.parsed.terms:

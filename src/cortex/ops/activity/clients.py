@@ -21,7 +21,7 @@ def list_clients(settings: Settings) -> list[ClientActivity]:
         ClientActivity(
             name=name,
             installed=name in installed,
-            last_used_at=times.canonical(datetime.fromtimestamp(used[name], UTC)) if name in used else None,
+            last_used_at=times.to_stored(datetime.fromtimestamp(used[name], UTC)) if name in used else None,
             keeps_sessions=name not in off,  # A per-project opt-out has a different mark name.
         )
         for name in installed | used.keys()

@@ -4,10 +4,10 @@ from msgspec import structs
 
 from cortex.base import token_count
 from cortex.base.quoting import abridge
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory import lookup, replacements, slots
 from cortex.memory.model import Fact, is_resolved_false
-from cortex.memory.time_view import effective_now
+from cortex.memory.time_view import compute_effective_now
 from cortex.ops.activity.model import FactState, LookUpToldFacts, ToldFact, ToldFacts, ToldRevision
 from cortex.ops.context import Context
 from cortex.ops.operation import operation
@@ -32,7 +32,7 @@ async def look_up_told_facts(ctx: Context, request: LookUpToldFacts) -> ToldFact
     """
 
     def read(tx: Tx) -> ToldFacts:
-        now = effective_now(tx, ctx.now())
+        now = compute_effective_now(tx, ctx.now())
         histories = {fact_id: _read_history(tx, ctx, fact_id) for fact_id in {one.id for one in request.revisions}}
         return ToldFacts(facts=[_describe_revision(tx, ctx, histories[one.id], one, now) for one in request.revisions])
 
@@ -40,9 +40,9 @@ async def look_up_told_facts(ctx: Context, request: LookUpToldFacts) -> ToldFact
 
 
 def _read_history(tx: Tx, ctx: Context, fact_id: str) -> list[Fact]:
-    if value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is None:
+    if query_value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is None:
         return []
-    return [fact for fact in lookup.history(tx, fact_id) if ctx.reach.includes(fact.project)]
+    return [fact for fact in lookup.read_history(tx, fact_id) if ctx.reach.includes(fact.project)]
 
 
 def _describe_revision(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRevision, now: str) -> ToldFact | None:
@@ -87,7 +87,7 @@ def _read_state(tx: Tx, ctx: Context, shown: Fact, latest: Fact, now: str) -> tu
         return "replaced", successor.id if successor else None
     if latest.valid_until is not None and latest.valid_until <= now:
         return "expired", None
-    holder = slots.current(tx, latest.project, latest.key, now, None)
+    holder = slots.find_current_id(tx, latest.project, latest.key, now, None)
     if holder not in (None, latest.id) and latest.valid_from <= now:
         return "replaced", holder
     if any(is_resolved_false(fact) for fact in (shown, latest) if fact.content == shown.content):

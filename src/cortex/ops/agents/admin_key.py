@@ -16,7 +16,7 @@ from cortex.votes import log as logs
 from cortex.votes.apply import Applied
 from cortex.votes.events import AdminRotated
 from cortex.votes.keys.admin_key import AdminKeyFile
-from cortex.votes.keys.keyring import sign, signer
+from cortex.votes.keys.keyring import make_signer, sign
 from cortex.votes.log import Log
 
 
@@ -56,7 +56,7 @@ async def show(ctx: Context, request: ShowAdmin) -> AdminStatus:
     its passphrase is set.
     """
     log = await ctx.database.read(logs.require_log)
-    return await asyncio.to_thread(_read_status, ctx, log, signing.admin_file(ctx.settings, log.origin))
+    return await asyncio.to_thread(_read_status, ctx, log, signing.get_admin_key_file(ctx.settings, log.origin))
 
 
 def _read_status(ctx: Context, log: Log, file: AdminKeyFile) -> AdminStatus:
@@ -65,7 +65,7 @@ def _read_status(ctx: Context, log: Log, file: AdminKeyFile) -> AdminStatus:
     public = old_key = None
     if state == "plain" or (state == "locked" and secret is not None):
         public = file.open(secret).public
-        old_key = None if public == log.admin else file.old_key(log.admin, secret)
+        old_key = None if public == log.admin else file.find_old_key(log.admin, secret)
     return AdminStatus(
         origin=log.origin,
         admin=log.admin.hex(),
@@ -124,13 +124,13 @@ async def unlock(ctx: Context, request: UnlockAdmin) -> AdminStatus:
 
 async def _set_locked(ctx: Context, *, locked: bool) -> AdminStatus:
     log = await ctx.database.read(logs.require_log)
-    file = signing.admin_file(ctx.settings, log.origin)
-    signing.check_here(file)
+    file = signing.get_admin_key_file(ctx.settings, log.origin)
+    signing.require_admin_key_file(file)
     passphrase = ctx.settings.admin_passphrase
     # If the key is already in the requested state, `lock` or `unlock` reports that, so no passphrase is needed.
     if passphrase is None and file.state == ("plain" if locked else "locked"):
         raise Forbidden("the passphrase is missing", "set CORTEX_ADMIN_PASSPHRASE")
-    async with key_rotation.rotation_lock(file.path):
+    async with key_rotation.lock_rotation(file.path):
         await key_rotation.finish_admin(ctx, file)
         await asyncio.to_thread(file.lock if locked else file.unlock, "" if passphrase is None else str(passphrase))
     log = await ctx.database.read(logs.require_log)
@@ -168,9 +168,9 @@ async def rotate(ctx: Context, request: RotateAdmin) -> AdminChange:
     interrupted, run this again to finish it.
     """
     log = await ctx.database.read(logs.require_log)
-    file = signing.admin_file(ctx.settings, log.origin)
-    signing.check_here(file)  # avoid creating a lock file for a missing key
-    async with key_rotation.rotation_lock(file.path):
+    file = signing.get_admin_key_file(ctx.settings, log.origin)
+    signing.require_admin_key_file(file)  # avoid creating a lock file for a missing key
+    async with key_rotation.lock_rotation(file.path):
         if await key_rotation.finish_admin(ctx, file):
             return await ctx.database.read(lambda tx: _read_last_rotation(tx, file))
         return await _rotate(ctx, file)
@@ -178,9 +178,9 @@ async def rotate(ctx: Context, request: RotateAdmin) -> AdminChange:
 
 async def _rotate(ctx: Context, file: AdminKeyFile) -> AdminChange:
     log = await ctx.database.read(logs.require_log)
-    secret = key_rotation.passphrase(ctx, file)
+    secret = key_rotation.get_passphrase(ctx, file)
     old = await asyncio.to_thread(signing.read_admin_key, ctx, log)
-    new = signer(await asyncio.to_thread(file.prepare_next, secret), "agent", file.path)
+    new = make_signer(await asyncio.to_thread(file.prepare_next, secret), "agent", file.path)
     at = ctx.now()
     event = AdminRotated(at=at, id=ctx.new_id(), key=old.public, log=log.origin, new=new.public, v=events.VERSION)
     command = EventsOrdered(at=at, events=(sign(event, old, new),))
@@ -189,7 +189,7 @@ async def _rotate(ctx: Context, file: AdminKeyFile) -> AdminChange:
         return _read_last_rotation(tx, file)
 
     change = await ctx.journal.commit_events(lambda tx: Proposal(command, build_response))
-    await asyncio.to_thread(key_rotation.take_admin, file)
+    await asyncio.to_thread(key_rotation.activate_next_admin_key, file)
     return change
 
 

@@ -7,12 +7,12 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_creation, key_rotation, registration_notes, trust_level
-from cortex.ops.agents.trust_level import AgentChange, Globs, Level, Name, ShownKey, keys_of
+from cortex.ops.agents.trust_level import AgentChange, Globs, Level, Name, ShownKey, list_keys
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
@@ -20,7 +20,7 @@ from cortex.votes import events, policy, standing, verdicts
 from cortex.votes import log as logs
 from cortex.votes.events import AgentRegistered
 from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.log import Log
 
 
@@ -64,7 +64,7 @@ async def add(ctx: Context, request: AddAgent) -> AgentChange:
     Otherwise it is untrusted until an admin vouches for it. An unregistered agent is registered by its first vote, with
     a key that Cortex holds.
     """
-    async with registration_notes.votes_log_ready(ctx) as first_use_notes:
+    async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
         change = await _add(ctx, request)
     return msgspec.structs.replace(change, notes=[*first_use_notes, *change.notes])
 
@@ -73,13 +73,13 @@ async def _add(ctx: Context, request: AddAgent) -> AgentChange:
     log = await ctx.database.read(lambda tx: _require_unused_name(tx, request.name))
     admin = await _find_vouching_key(ctx, request.trust)
     if request.key is not None:
-        path = fields.path_of(request.key)
+        path = fields.parse_path(request.key)
         imported = await asyncio.to_thread(agent_keys.import_key, path, request.name, log.origin)
-        return await _register(ctx, request, log, admin, signer(imported, "agent", path))
+        return await _register(ctx, request, log, admin, make_signer(imported, "agent", path))
     if request.key_out is not None:
-        path = fields.path_of(request.key_out)
+        path = fields.parse_path(request.key_out)
     else:
-        path = agent_keys.agent_path(ctx.settings.home, log.origin, request.name)
+        path = agent_keys.get_agent_path(ctx.settings.home, log.origin, request.name)
     # A remote caller never receives this key and may reach another cluster member next time, so derive the key.
     stays_on_node = request.key_out is None and ctx.caller.grant.key is not None
     new = ctx.keyring.derive_key(log.origin, request.name) if stays_on_node else None
@@ -100,7 +100,7 @@ async def _register(
         id=ctx.new_id(),
         key=key.public,
         log=log.origin,
-        projects=trust_level.globs(request.projects, trust_level.ALL),
+        projects=trust_level.normalize_globs(request.projects, trust_level.ALL),
         trust=request.trust or ("untrusted" if admin is None else "standard"),
         v=events.VERSION,
     )
@@ -125,7 +125,9 @@ async def _find_vouching_key(ctx: Context, trust: str | None) -> EventSigner | N
     """Return the admin key, or None if it is not used. Raises Forbidden if `trust` needs it and it is missing."""
     if trust == "untrusted":
         return None
-    return await key_rotation.admin_at_hand(ctx) if trust is None else (await key_rotation.current_admin_key(ctx))[1]
+    return (
+        await key_rotation.find_usable_admin_key(ctx) if trust is None else (await key_rotation.load_admin_key(ctx))[1]
+    )
 
 
 class AgentSummary(Struct, frozen=True, kw_only=True):
@@ -175,7 +177,7 @@ class ListAgents(Request[AgentList], frozen=True, kw_only=True):
 async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
     """List agents with their trust, reputation and vote weight."""
     now = ctx.now()
-    within, patterns = ctx.reach.condition("p.name")
+    within, patterns = ctx.reach.to_sql("p.name")
     # A caller that may access only some projects sees only the agents that voted in them.
     voted_in_projects = (
         "AND EXISTS (SELECT 1 FROM vote_current AS c JOIN fact AS f ON f.id = c.fact"
@@ -202,8 +204,8 @@ async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
 
 def _count_votes(tx: Tx, name: str, reach: ProjectAccess) -> int:
     """Count an agent's effective votes: on current revisions in accessible projects, and not withdrawn or revoked."""
-    within, patterns = reach.condition("p.name")
-    return integer(
+    within, patterns = reach.to_sql("p.name")
+    return query_integer(
         tx,
         "SELECT count(*) FROM vote_current AS c JOIN revision AS r ON r.fact_id = c.fact"
         " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = c.fact)"
@@ -215,8 +217,8 @@ def _count_votes(tx: Tx, name: str, reach: ProjectAccess) -> int:
 
 
 def _summarize_agent(ctx: Context, tx: Tx, log: Log, name: str, now: str) -> AgentSummary:
-    agent = standing.agent(tx, log, name, now)
-    custodies = [key.custody for key in keys_of(tx, name) if key.until is None]
+    agent = standing.read_agent_standing(tx, log, name, now)
+    custodies = [key.custody for key in list_keys(tx, name) if key.until is None]
     return AgentSummary(
         name=name,
         level=agent.level,
@@ -273,7 +275,7 @@ async def show(ctx: Context, request: ShowAgent) -> AgentView:
         log = logs.get_log(tx)
         if log is None:
             raise NotFound(f"unknown agent {request.name}", "register it with `cortex agent add`")
-        agent = standing.agent(tx, log, request.name, now)
+        agent = standing.read_agent_standing(tx, log, request.name, now)
         return AgentView(
             name=agent.name,
             level=agent.level,
@@ -283,7 +285,7 @@ async def show(ctx: Context, request: ShowAgent) -> AgentView:
             evidence_against=agent.evidence_against,
             registered=agent.since,
             votes=_count_votes(tx, request.name, ctx.reach),
-            keys=keys_of(tx, request.name),
+            keys=list_keys(tx, request.name),
             key_here=_find_local_custody(ctx, log, request.name),
             log=log.origin,
             entries=log.size,
@@ -297,5 +299,5 @@ async def show(ctx: Context, request: ShowAgent) -> AgentView:
 
 
 def _find_local_custody(ctx: Context, log: Log, name: str) -> str | None:
-    key = ctx.keyring.key_for(log.origin, name)
+    key = ctx.keyring.find_key(log.origin, name)
     return None if key is None else key.custody

@@ -21,7 +21,7 @@ async def restore_derived_key(ctx: Context, origin: str, name: str) -> None:
     for previous in (b"", *ended):
         key = ctx.keyring.derive_key(origin, name, previous)
         if key is not None and key.public in valid:
-            locate = agent_keys.custody_path if valid[key.public] == "server" else agent_keys.agent_path
+            locate = agent_keys.get_custody_path if valid[key.public] == "server" else agent_keys.get_agent_path
             if await asyncio.to_thread(
                 _install_if_outdated, locate(ctx.settings.home, origin, name), key, origin, ended
             ):

@@ -38,10 +38,10 @@ async def history(ctx: Context, request: ReadAgentHistory) -> AgentHistory:
     now = ctx.now()
 
     def run(tx: Tx) -> AgentHistory:
-        name = verdicts.agent(tx, request.name).name
+        name = verdicts.require_agent(tx, request.name).name
         log = logs.get_log(tx)
         return AgentHistory(
-            name=name, points=[] if log is None else reputation_history.reputation_history(tx, log, name, now)
+            name=name, points=[] if log is None else reputation_history.build_reputation_history(tx, log, name, now)
         )
 
     return await ctx.database.read(run)

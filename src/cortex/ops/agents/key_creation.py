@@ -13,7 +13,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import OutcomeUnknown
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.agent_keys import AgentKey
-from cortex.votes.keys.keyring import EventSigner, signer
+from cortex.votes.keys.keyring import EventSigner, make_signer
 from cortex.votes.log import Log
 
 
@@ -25,12 +25,12 @@ async def load_or_create_key(
 
     A missing file is created from `new`, or with a random key. If the block is rejected, the new file is removed.
     """
-    folder = agent_keys.agent_path(ctx.settings.home, log.origin, name).parent
+    folder = agent_keys.get_agent_path(ctx.settings.home, log.origin, name).parent
     await asyncio.to_thread(private_files.make_folder, folder)
     # Serialize requests. Otherwise one could remove a key that another has just loaded and is registering.
-    async with key_rotation.rotation_lock(folder / "new"):
+    async with key_rotation.lock_rotation(folder / "new"):
         existed = await asyncio.to_thread(files.stat_or_none, path) is not None
-        key = signer(await asyncio.to_thread(agent_keys.make, path, name, log.origin, new), "agent", path)
+        key = make_signer(await asyncio.to_thread(agent_keys.make, path, name, log.origin, new), "agent", path)
         try:
             yield key, existed
         except CortexError as error:

@@ -24,10 +24,10 @@ from cortex.votes.log import Log
 
 
 @asynccontextmanager
-async def rotation_lock(path: Path) -> AsyncIterator[None]:
+async def lock_rotation(path: Path) -> AsyncIterator[None]:
     """Prevent other rotations of the key in `path`, from writing the event until the file is replaced."""
     # Use a separate lock, because each change to the key file takes that file's own lock.
-    lock = private_files.exclusive(path.with_name(f"{path.name}.rotation"))
+    lock = private_files.lock_exclusively(path.with_name(f"{path.name}.rotation"))
     # Wait in a dedicated thread, so that waiters cannot use up the pool threads that the lock holder needs.
     executor = ThreadPoolExecutor(1)
     with ExitStack() as stack:
@@ -39,7 +39,7 @@ async def rotation_lock(path: Path) -> AsyncIterator[None]:
 
 
 def has_next_key(path: Path) -> bool:
-    return files.stat_or_none(private_files.next_of(path)) is not None
+    return files.stat_or_none(private_files.locate_next_key(path)) is not None
 
 
 async def finish(ctx: Context, log: Log, path: Path, name: str) -> AgentKey | None:
@@ -49,7 +49,7 @@ async def finish(ctx: Context, log: Log, path: Path, name: str) -> AgentKey | No
     """
     if not has_next_key(path):
         return None
-    next_key = await asyncio.to_thread(agent_keys.load, private_files.next_of(path), name, log.origin)
+    next_key = await asyncio.to_thread(agent_keys.load, private_files.locate_next_key(path), name, log.origin)
 
     def is_in_log(tx: Tx) -> bool:
         return tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (next_key.public,)).fetchone() is not None
@@ -66,16 +66,16 @@ def activate_next_key(path: Path) -> AgentKey:
     return agent_keys.take_next(path, keep_old=True)
 
 
-async def put_back(ctx: Context, log: Log, path: Path, name: str) -> Path | None:
+async def reinstate_old_key(ctx: Context, log: Log, path: Path, name: str) -> Path | None:
     """Reinstate an agent's older key if the log was restored to a point before its rotation.
 
     Return the path to which the newer key was moved. Return None if the log knows the current key or no older one.
     """
-    if not await asyncio.to_thread(private_files.kept_of, path):
+    if not await asyncio.to_thread(private_files.list_old_keys, path):
         return None
-    async with rotation_lock(path):
+    async with lock_rotation(path):
         current = await asyncio.to_thread(agent_keys.load, path, name, log.origin)
-        old_keys = await asyncio.to_thread(lambda: list(agent_keys.old_keys(path, name, log.origin)))
+        old_keys = await asyncio.to_thread(lambda: list(agent_keys.iter_old_keys(path, name, log.origin)))
         old = await ctx.database.read(lambda tx: _find_valid_old_key(tx, name, current, old_keys))
         if old is None:
             return None
@@ -92,27 +92,27 @@ def _find_valid_old_key(tx: Tx, name: str, current: AgentKey, old_keys: list[tup
     return next((path for path, key in old_keys if tx.execute(query, (key.public, name)).fetchone() is not None), None)
 
 
-def place_of(ctx: Context, log: Log, name: str) -> Path | None:
+def find_key_path(ctx: Context, log: Log, name: str) -> Path | None:
     """Return the path of an agent's key on this machine: its own key, or else the one that Cortex holds for it."""
-    own = agent_keys.agent_path(ctx.settings.home, log.origin, name)
-    in_custody = agent_keys.custody_path(ctx.settings.home, log.origin, name)
+    own = agent_keys.get_agent_path(ctx.settings.home, log.origin, name)
+    in_custody = agent_keys.get_custody_path(ctx.settings.home, log.origin, name)
     return next((path for path in (own, in_custody) if files.stat_or_none(path) is not None), None)
 
 
 async def recover(ctx: Context, log: Log, name: str) -> Path | None:
     """Like `find_key_path`, but first finish an interrupted rotation or reinstate the key of a restored backup."""
     await derived_keys.restore_derived_key(ctx, log.origin, name)
-    path = place_of(ctx, log, name)
+    path = find_key_path(ctx, log, name)
     if path is not None and has_next_key(path):
-        async with rotation_lock(path):
+        async with lock_rotation(path):
             await finish(ctx, log, path, name)
     if path is not None:
-        await put_back(ctx, log, path, name)
+        await reinstate_old_key(ctx, log, path, name)
     return path
 
 
 @contextmanager
-def no_other_key(names: Iterable[str]) -> Iterator[None]:
+def suggest_new_key(names: Iterable[str]) -> Iterator[None]:
     """Add a hint to a KeyNotValid error. Use it when all local keys of these agents have been tried."""
     try:
         yield
@@ -128,49 +128,49 @@ async def finish_admin(ctx: Context, file: AdminKeyFile) -> bool:
     """Finish an interrupted rotation of the admin key, and return whether there was one."""
     if not has_next_key(file.path):
         return False
-    secret = passphrase(ctx, file)
+    secret = get_passphrase(ctx, file)
     next_key = await asyncio.to_thread(file.prepare_next, secret)
     log = await ctx.database.read(logs.require_log)
     if next_key.public != log.admin:
         return False
-    await asyncio.to_thread(take_admin, file)
+    await asyncio.to_thread(activate_next_admin_key, file)
     return True
 
 
-def take_admin(file: AdminKeyFile) -> None:
+def activate_next_admin_key(file: AdminKeyFile) -> None:
     """Replace the admin key with the prepared one. The old key is kept, because older backups know only that key."""
     file.take_next(keep_old=True)
 
 
-async def current_admin_key(ctx: Context) -> tuple[Log, EventSigner]:
+async def load_admin_key(ctx: Context) -> tuple[Log, EventSigner]:
     log = await ctx.database.read(logs.require_log)
-    file = signing.admin_file(ctx.settings, log.origin)
+    file = signing.get_admin_key_file(ctx.settings, log.origin)
     if has_next_key(file.path) and file.state != "absent":
-        async with rotation_lock(file.path):
+        async with lock_rotation(file.path):
             await finish_admin(ctx, file)
         log = await ctx.database.read(logs.require_log)
-    passphrase(ctx, file)
+    get_passphrase(ctx, file)
     admin = await asyncio.to_thread(signing.read_admin_key, ctx, log)
     if admin.path != file.path:
         # Hold the lock so that no rotation happens between reading the log and reading the file.
-        async with rotation_lock(file.path):
+        async with lock_rotation(file.path):
             log = await ctx.database.read(logs.require_log)
             admin = await asyncio.to_thread(signing.read_admin_key, ctx, log)
-            await asyncio.to_thread(signing.put_back, ctx.settings, log, admin)
+            await asyncio.to_thread(signing.reinstate_old_key, ctx.settings, log, admin)
     return log, admin
 
 
-async def admin_at_hand(ctx: Context) -> EventSigner | None:
+async def find_usable_admin_key(ctx: Context) -> EventSigner | None:
     log = await ctx.database.read(logs.require_log)
-    if not signing.is_at_hand(signing.admin_file(ctx.settings, log.origin), ctx.settings):
+    if not signing.is_usable(signing.get_admin_key_file(ctx.settings, log.origin), ctx.settings):
         return None
     try:
-        return (await current_admin_key(ctx))[1]
+        return (await load_admin_key(ctx))[1]
     except KeyNotValid:
         return None  # The key was rotated on another machine.
 
 
-def passphrase(ctx: Context, file: AdminKeyFile) -> str | None:
+def get_passphrase(ctx: Context, file: AdminKeyFile) -> str | None:
     configured = ctx.settings.admin_passphrase
     if configured is None and file.state == "locked":
         hint = "set CORTEX_ADMIN_PASSPHRASE to its passphrase"

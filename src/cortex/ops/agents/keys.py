@@ -15,13 +15,13 @@ from cortex.ops.agents.trust_level import (
     AgentChange,
     Globs,
     Name,
-    change_answer,
+    build_agent_change,
     check_globs,
     check_key,
-    globs,
-    keys_of,
+    list_keys,
+    normalize_globs,
     propose,
-    valid_key,
+    require_valid_key,
 )
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
@@ -30,7 +30,7 @@ from cortex.votes import events, verdicts
 from cortex.votes import log as logs
 from cortex.votes.events import KeyChanged
 from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.log import Log
 
 
@@ -63,11 +63,11 @@ async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
     change, or else the admin key.
     """
     log = await ctx.database.read(lambda tx: _require_unrevoked_agent(tx, request.name))
-    by = await _find_agent_signer(ctx, log, request) or (await key_rotation.current_admin_key(ctx))[1]
-    path, at, event_id = fields.path_of(request.out), ctx.now(), ctx.new_id()
+    by = await _find_agent_signer(ctx, log, request) or (await key_rotation.load_admin_key(ctx))[1]
+    path, at, event_id = fields.parse_path(request.out), ctx.now(), ctx.new_id()
 
     def build_event(tx: Tx, public: str) -> KeyChanged:
-        signer_projects = next((key.projects for key in keys_of(tx, request.name) if key.public == by.public), ALL)
+        signer_projects = next((key.projects for key in list_keys(tx, request.name) if key.public == by.public), ALL)
         build_event = KeyChanged(
             agent=request.name,
             at=at,
@@ -77,7 +77,7 @@ async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
             key=public,
             log=log.origin,
             op="add",
-            projects=globs(request.projects, signer_projects),
+            projects=normalize_globs(request.projects, signer_projects),
             v=events.VERSION,
         )
         check_key(tx, logs.require_log(tx), build_event)
@@ -100,23 +100,23 @@ async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
 
 def _require_unrevoked_agent(tx: Tx, name: str) -> Log:
     log = logs.require_log(tx)
-    if verdicts.agent(tx, name).level == "revoked":
+    if verdicts.require_agent(tx, name).level == "revoked":
         raise Conflict(f"agent {name} was revoked", f"reinstate it with `cortex agent trust {name} LEVEL`")
     return log
 
 
 async def _find_agent_signer(ctx: Context, log: Log, request: AddAgentKey) -> EventSigner | None:
     if request.key is not None:
-        path = fields.path_of(request.key)
-        key = signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, log.origin), "agent", path)
-        await ctx.database.read(lambda tx: valid_key(tx, request.name, key.public))
+        path = fields.parse_path(request.key)
+        key = make_signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, log.origin), "agent", path)
+        await ctx.database.read(lambda tx: require_valid_key(tx, request.name, key.public))
         return key
     key_path = await key_rotation.recover(ctx, log, request.name)
     if key_path is None:
         return None
-    key = signer(await asyncio.to_thread(agent_keys.load, key_path, request.name, log.origin), "agent", key_path)
+    key = make_signer(await asyncio.to_thread(agent_keys.load, key_path, request.name, log.origin), "agent", key_path)
     try:
-        await ctx.database.read(lambda tx: valid_key(tx, request.name, key.public))
+        await ctx.database.read(lambda tx: require_valid_key(tx, request.name, key.public))
     except KeyNotValid:
         return None
     return key
@@ -150,13 +150,17 @@ async def rotate(ctx: Context, request: RotateAgentKey) -> AgentChange:
     log = await ctx.database.read(logs.require_log)
     if request.key is None and not _is_rotating(ctx, log, request.name):
         await derived_keys.restore_derived_key(ctx, log.origin, request.name)
-    path = fields.path_of(request.key) if request.key is not None else key_rotation.place_of(ctx, log, request.name)
+    path = (
+        fields.parse_path(request.key)
+        if request.key is not None
+        else key_rotation.find_key_path(ctx, log, request.name)
+    )
     if path is None:
         raise NotFound(f"no key of agent {request.name} is on this machine", "pass its file with --key FILE")
     # Load the key first, to avoid creating a lock file for a missing key.
     await asyncio.to_thread(agent_keys.load, path, request.name, log.origin)
-    await key_rotation.put_back(ctx, log, path, request.name)
-    async with key_rotation.rotation_lock(path):
+    await key_rotation.reinstate_old_key(ctx, log, path, request.name)
+    async with key_rotation.lock_rotation(path):
         finished = await key_rotation.finish(ctx, log, path, request.name)
         if finished is not None:
             return await ctx.database.read(
@@ -166,20 +170,20 @@ async def rotate(ctx: Context, request: RotateAgentKey) -> AgentChange:
 
 
 def _is_rotating(ctx: Context, log: Log, name: str) -> bool:
-    path = key_rotation.place_of(ctx, log, name)
+    path = key_rotation.find_key_path(ctx, log, name)
     return path is not None and key_rotation.has_next_key(path)
 
 
 async def _rotate(ctx: Context, log: Log, path: Path, name: str) -> AgentChange:
-    old = signer(await asyncio.to_thread(agent_keys.load, path, name, log.origin), "agent", path)
-    custody = (await ctx.database.read(lambda tx: valid_key(tx, name, old.public))).custody
+    old = make_signer(await asyncio.to_thread(agent_keys.load, path, name, log.origin), "agent", path)
+    custody = (await ctx.database.read(lambda tx: require_valid_key(tx, name, old.public))).custody
     shared = custody == "server" or await derived_keys.is_derived(ctx, log.origin, name, bytes.fromhex(old.public))
     derived = ctx.keyring.derive_key(log.origin, name, bytes.fromhex(old.public)) if shared else None
-    new = signer(await asyncio.to_thread(agent_keys.prepare_next, path, derived), "agent", path)
+    new = make_signer(await asyncio.to_thread(agent_keys.prepare_next, path, derived), "agent", path)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
-        old_key = valid_key(tx, name, old.public)
+        old_key = require_valid_key(tx, name, old.public)
         event = KeyChanged(
             agent=name,
             at=at,
@@ -201,5 +205,5 @@ async def _rotate(ctx: Context, log: Log, path: Path, name: str) -> AgentChange:
 
 
 def _describe_finished_rotation(tx: Tx, name: str, public: str, path: Path) -> AgentChange:
-    key = next(key for key in keys_of(tx, name) if key.public == public)
-    return change_answer(tx, "key rotated", name, public, path, key.since)
+    key = next(key for key in list_keys(tx, name) if key.public == public)
+    return build_agent_change(tx, "key rotated", name, public, path, key.since)

@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import Any
 
 from cortex.base import ids, limits
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, Unavailable
 from cortex.memory.activity.client_names import KNOWN_CLIENTS
 from cortex.ops.agents import key_rotation
@@ -48,7 +48,7 @@ def is_person(ctx: Context) -> bool:
 
 
 def is_person_name(tx: Tx, name: str) -> bool:
-    log = logs.state(tx)
+    log = logs.read_state(tx)
     return log is not None and _find_mark(tx, log.origin, name)[1]
 
 
@@ -95,7 +95,7 @@ def _name_stand_in(person: str) -> str:
 
 
 def read_level(tx: Tx, name: str) -> str | None:
-    level = value(tx, "SELECT level FROM vote_agent WHERE name = ?", (name,))
+    level = query_value(tx, "SELECT level FROM vote_agent WHERE name = ?", (name,))
     return None if level is None else str(level)
 
 
@@ -147,7 +147,7 @@ async def plan_promotion(ctx: Context, *, required: bool) -> Promotion | None:
     try:
         if ctx.reach.limited:
             raise Forbidden("this API key may access only some projects", "use an admin API key for all projects")
-        return Promotion(name, (await key_rotation.current_admin_key(ctx))[1])
+        return Promotion(name, (await key_rotation.load_admin_key(ctx))[1])
     except Forbidden as error:
         if not is_due:
             return None
@@ -161,6 +161,9 @@ def _find_mark(tx: Tx, origin: str, name: str) -> tuple[str, bool]:
     """Return the id of the event that marks a name as a person's, and whether the log contains it."""
     event_id = ids.uuid8(f"person\n{origin}\n{name}")
     # Voters choose their own ids, so a vote may have taken this one.
-    while (kind := value(tx, "SELECT kind FROM vote_ledger WHERE event_id = ?", (event_id,))) not in {None, "trust"}:
+    while (kind := query_value(tx, "SELECT kind FROM vote_ledger WHERE event_id = ?", (event_id,))) not in {
+        None,
+        "trust",
+    }:
         event_id = ids.uuid8(event_id)
     return event_id, kind is not None

@@ -22,14 +22,14 @@ _SIMILARITY_MIN = 0.8
 
 
 @asynccontextmanager
-async def votes_log_ready(ctx: Context) -> AsyncIterator[list[str]]:
+async def ensure_votes_log(ctx: Context) -> AsyncIterator[list[str]]:
     """Create the votes log if necessary, and yield the notes to show if this request created it.
 
     The notes are added to errors too, since no later response says where the admin key was created.
     """
     notes = []
     if await signing.ensure_log(ctx):
-        notes = first_use_notes(ctx, (await ctx.database.read(logs.require_log)).origin)
+        notes = build_first_use_notes(ctx, (await ctx.database.read(logs.require_log)).origin)
     try:
         yield notes
     except CortexError as error:
@@ -37,7 +37,7 @@ async def votes_log_ready(ctx: Context) -> AsyncIterator[list[str]]:
         raise
 
 
-def first_use_notes(ctx: Context, origin: str) -> list[str]:
+def build_first_use_notes(ctx: Context, origin: str) -> list[str]:
     """Return the note about the new admin key, for the request that created the log.
 
     Models and remote callers do not get the path. A caller that may access only some projects gets no note, since it
@@ -47,11 +47,11 @@ def first_use_notes(ctx: Context, origin: str) -> list[str]:
         return []
     if ctx.caller.face == "mcp" or ctx.caller.grant.key is not None:
         return ["Created an admin key. It is needed only for voting. Its owner should keep a copy elsewhere."]
-    path = signing.admin_file(ctx.settings, origin).path
+    path = signing.get_admin_key_file(ctx.settings, origin).path
     return [f"Created an admin key at {path}. You need it only for voting. Keep a copy elsewhere."]
 
 
-def registration_notes(ctx: Context, tx: Tx, signed: Sequence[Signed]) -> dict[str, str]:
+def build_registration_notes(ctx: Context, tx: Tx, signed: Sequence[Signed]) -> dict[str, str]:
     events = [each.event for each in signed if isinstance(each.event, AgentRegistered)]
     # Suggesting a name could reveal agents that vote in projects that the caller may not access.
     suggest_names = len(events) <= NEAR_AGENTS_ASKED_MAX and not ctx.reach.limited

@@ -15,16 +15,16 @@ from cortex.votes import log as logs
 from cortex.votes.apply import Applied
 from cortex.votes.events import Genesis
 from cortex.votes.keys import agent_keys
-from cortex.votes.keys.admin_key import AdminKeyFile, origin_in
-from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.keys.admin_key import AdminKeyFile, read_origin
+from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.log import Log
 
 # The number of attempts to create the votes log while other processes race to do the same.
 BEGIN_ATTEMPTS_MAX = 100
 
 
-def admin_file(settings: Settings, origin: str) -> AdminKeyFile:
-    return AdminKeyFile(settings.admin_key or agent_keys.admin_path(settings.home, origin), origin)
+def get_admin_key_file(settings: Settings, origin: str) -> AdminKeyFile:
+    return AdminKeyFile(settings.admin_key or agent_keys.get_admin_path(settings.home, origin), origin)
 
 
 def read_admin_key(ctx: Context, log: Log) -> EventSigner:
@@ -32,12 +32,12 @@ def read_admin_key(ctx: Context, log: Log) -> EventSigner:
 
     Raises Forbidden if the key is missing, or locked without a passphrase.
     """
-    file = admin_file(ctx.settings, log.origin)
-    check_here(file)
+    file = get_admin_key_file(ctx.settings, log.origin)
+    require_admin_key_file(file)
     return _open_matching_key(file, ctx.settings, log)
 
 
-def check_here(file: AdminKeyFile) -> None:
+def require_admin_key_file(file: AdminKeyFile) -> None:
     if file.state == "absent":
         raise Forbidden(
             f"the admin key of this log is not on this machine ({file.path})",
@@ -45,19 +45,19 @@ def check_here(file: AdminKeyFile) -> None:
         )
 
 
-def admin_at_hand(settings: Settings, log: Log) -> EventSigner | None:
-    file = admin_file(settings, log.origin)
-    return _open_matching_key(file, settings, log) if is_at_hand(file, settings) else None
+def find_usable_admin_key(settings: Settings, log: Log) -> EventSigner | None:
+    file = get_admin_key_file(settings, log.origin)
+    return _open_matching_key(file, settings, log) if is_usable(file, settings) else None
 
 
-def is_at_hand(file: AdminKeyFile, settings: Settings) -> bool:
+def is_usable(file: AdminKeyFile, settings: Settings) -> bool:
     state = file.state
     return state == "plain" or (state == "locked" and settings.admin_passphrase is not None)
 
 
-def note_of_old_key(settings: Settings, log: Log, admin: EventSigner) -> str | None:
+def describe_old_key(settings: Settings, log: Log, admin: EventSigner) -> str | None:
     """Describe `admin` if it is an old key, needed because the log predates a rotation. Otherwise return None."""
-    path = admin_file(settings, log.origin).path
+    path = get_admin_key_file(settings, log.origin).path
     if admin.path is None or admin.path == path:
         return None
     return (
@@ -65,9 +65,9 @@ def note_of_old_key(settings: Settings, log: Log, admin: EventSigner) -> str | N
     )
 
 
-def put_back(settings: Settings, log: Log, admin: EventSigner) -> None:
+def reinstate_old_key(settings: Settings, log: Log, admin: EventSigner) -> None:
     """Move an old admin key back to the usual file, if the log predates the rotation that replaced it."""
-    file = admin_file(settings, log.origin)
+    file = get_admin_key_file(settings, log.origin)
     if admin.path is not None and admin.path != file.path:
         file.put_back(admin.path)
 
@@ -76,14 +76,14 @@ def _open_matching_key(file: AdminKeyFile, settings: Settings, log: Log) -> Even
     secret = None if settings.admin_passphrase is None else str(settings.admin_passphrase)
     current = file.open(secret)
     if current.public == log.admin:
-        return signer(current, "agent", file.path)
-    old_key = file.old_key(log.admin, secret)
+        return make_signer(current, "agent", file.path)
+    old_key = file.find_old_key(log.admin, secret)
     if old_key is None:
         raise KeyNotValid(
             f"neither {file.path} nor an old key next to it is this log's admin key ({log.admin.hex()[:16]}…)",
             f"copy the right key to that path, or next to it as {file.path.name}.1; a locked key needs its passphrase",
         )
-    return signer(old_key[1], "agent", old_key[0])
+    return make_signer(old_key[1], "agent", old_key[0])
 
 
 async def ensure_log(ctx: Context) -> bool:
@@ -92,7 +92,7 @@ async def ensure_log(ctx: Context) -> bool:
     This creates the admin key and signs the genesis event. The key exists only in a file on this machine, so the
     creator of the log is its admin.
     """
-    log = await ctx.database.read(logs.state)
+    log = await ctx.database.read(logs.read_state)
     if log is not None:
         return False
     at = ctx.now()
@@ -100,7 +100,7 @@ async def ensure_log(ctx: Context) -> bool:
     file = await _prepare_admin_key(ctx, at)
     if file is None:
         return False
-    key, origin = signer(file.open(), "agent", file.path), file.origin
+    key, origin = make_signer(file.open(), "agent", file.path), file.origin
     event = Genesis(
         at=at,
         id=ctx.new_id(),
@@ -113,7 +113,7 @@ async def ensure_log(ctx: Context) -> bool:
     command = EventsOrdered(at=at, events=(sign(event, key),))
 
     def decide(tx: Tx) -> Proposal[bool]:
-        if logs.state(tx) is not None:
+        if logs.read_state(tx) is not None:
             return Proposal(EventsOrdered(at=at, events=()), _report_not_created)
         return Proposal(command, _report_created)
 
@@ -129,8 +129,8 @@ async def ensure_log(ctx: Context) -> bool:
 
 async def _delete_unused_key(ctx: Context, file: AdminKeyFile) -> None:
     """Delete the admin key of a log that was never created. Nothing stored is signed with it."""
-    log = await ctx.database.read(logs.state)
-    if file.path == agent_keys.admin_path(ctx.settings.home, file.origin) and (
+    log = await ctx.database.read(logs.read_state)
+    if file.path == agent_keys.get_admin_path(ctx.settings.home, file.origin) and (
         log is None or log.origin != file.origin
     ):
         file.path.unlink(missing_ok=True)
@@ -145,12 +145,12 @@ async def _prepare_admin_key(ctx: Context, at: str) -> AdminKeyFile | None:
         origin = await _choose_origin(ctx, at)
         if origin is None:
             return None
-        file = admin_file(ctx.settings, origin)
+        file = get_admin_key_file(ctx.settings, origin)
         try:
             await asyncio.to_thread(file.make)
             return file
         except Conflict:
-            if origin_in(file.path) in {None, origin}:
+            if read_origin(file.path) in {None, origin}:
                 raise
             # Another process created the key file in the meantime. Check again which log it belongs to.
     raise Unavailable("other processes are creating the admin key at the same time", "try again", retry_after_ms=100)
@@ -159,20 +159,20 @@ async def _prepare_admin_key(ctx: Context, at: str) -> AdminKeyFile | None:
 async def _choose_origin(ctx: Context, at: str) -> str | None:
     """Return a new origin, or that of an admin key whose process was killed before it wrote the genesis event."""
     key_path = ctx.settings.admin_key
-    key_origin = None if key_path is None else await asyncio.to_thread(origin_in, key_path)
-    transactions = await ctx.database.read(chain.active_log)
+    key_origin = None if key_path is None else await asyncio.to_thread(read_origin, key_path)
+    transactions = await ctx.database.read(chain.find_active_log)
     if key_path is None or key_origin is None:
         if transactions is None:
             transactions = await ctx.database.write(
                 lambda tx: checkpoint_signing.ensure_log(tx, ctx.node_key, at=at, actor=ctx.caller.actor)
             )
-        return logs.new_origin(chain.node_name(transactions.origin))
+        return logs.generate_origin(chain.parse_node_name(transactions.origin))
     is_own_origin = transactions is not None and key_origin.startswith(
-        logs.origin_prefix(chain.node_name(transactions.origin))
+        logs.get_origin_prefix(chain.parse_node_name(transactions.origin))
     )
     if is_own_origin and await asyncio.to_thread(_is_unused_key, ctx.settings, AdminKeyFile(key_path, key_origin)):
         return key_origin
-    if await ctx.database.read(logs.state) is not None:
+    if await ctx.database.read(logs.read_state) is not None:
         return None
     raise Conflict(
         f"admin.key ({key_path}) is the admin key of another log, {key_origin}",
@@ -186,9 +186,10 @@ def _is_unused_key(settings: Settings, file: AdminKeyFile) -> bool:
     Without this check, a database copy that predates the log would create a second log with the same origin.
     """
     folders = (
-        locate(settings.home, file.origin, "x").parent for locate in (agent_keys.agent_path, agent_keys.custody_path)
+        locate(settings.home, file.origin, "x").parent
+        for locate in (agent_keys.get_agent_path, agent_keys.get_custody_path)
     )
-    if file.changed() or any(files.stat_or_none(folder) is not None for folder in folders):
+    if file.was_changed() or any(files.stat_or_none(folder) is not None for folder in folders):
         return False
     return not verified_state.has_log(settings.home, file.origin)
 

@@ -73,7 +73,7 @@ class ShownKey(Struct, frozen=True, kw_only=True):
     ended: Annotated[str | None, Meta(description="rotated or revoked.")]
 
 
-def keys_of(tx: Tx, name: str) -> list[ShownKey]:
+def list_keys(tx: Tx, name: str) -> list[ShownKey]:
     rows: list[Any] = tx.execute(
         "SELECT public, custody, projects, from_idx, until_idx, ended FROM vote_key WHERE agent = ?"
         " ORDER BY from_idx, public",
@@ -87,9 +87,9 @@ def keys_of(tx: Tx, name: str) -> list[ShownKey]:
     ]
 
 
-def valid_key(tx: Tx, name: str, public: str) -> ShownKey:
-    verdicts.agent(tx, name)
-    key = next((key for key in keys_of(tx, name) if key.public == public), None)
+def require_valid_key(tx: Tx, name: str, public: str) -> ShownKey:
+    verdicts.require_agent(tx, name)
+    key = next((key for key in list_keys(tx, name) if key.public == public), None)
     if key is None:
         raise KeyNotValid(
             f"the key {public[:16]}… does not belong to agent {name} in this log",
@@ -105,7 +105,7 @@ def check_globs(patterns: list[str]) -> None:
         fields.check_name("a project", glob)
 
 
-def globs(patterns: list[str], default: list[str]) -> list[str]:
+def normalize_globs(patterns: list[str], default: list[str]) -> list[str]:
     return sorted(set(patterns)) or default
 
 
@@ -116,13 +116,13 @@ def check_key(tx: Tx, log: Log, event: KeyChanged) -> None:
     """
     if event.op == "revoke" or event.projects is None:
         return
-    if verdicts.agent(tx, event.agent).level == "revoked":
+    if verdicts.require_agent(tx, event.agent).level == "revoked":
         raise Conflict(
             f"agent {event.agent} was revoked", f"reinstate it with `cortex agent trust {event.agent} LEVEL`"
         )
     if event.op == "add" and bytes.fromhex(event.by) == log.admin:
         return
-    signer_projects = next((key.projects for key in keys_of(tx, event.agent) if key.public == event.by), ALL)
+    signer_projects = next((key.projects for key in list_keys(tx, event.agent) if key.public == event.by), ALL)
     wider = [glob for glob in event.projects if not any(_is_subset(glob, other) for other in signer_projects)]
     if wider:
         raise Forbidden(
@@ -144,16 +144,18 @@ def propose(at: str, signed: Signed, change: Change, path: Path | None = None) -
     public = None if isinstance(event, TrustSet) else event.key
 
     def build_response(tx: Tx, applied: list[Applied]) -> AgentChange:
-        return change_answer(tx, change, event.agent, public, path, applied[0].idx)
+        return build_agent_change(tx, change, event.agent, public, path, applied[0].idx)
 
     return Proposal(EventsOrdered(at=at, events=(signed,)), build_response)
 
 
-def change_answer(tx: Tx, change: Change, name: str, public: str | None, path: Path | None, entry: int) -> AgentChange:
-    keys = keys_of(tx, name)
+def build_agent_change(
+    tx: Tx, change: Change, name: str, public: str | None, path: Path | None, entry: int
+) -> AgentChange:
+    keys = list_keys(tx, name)
     key = next((key for key in keys if key.public == public), None)
     row: Any = tx.execute("SELECT hash, timestamp FROM vote_ledger WHERE id = ?", (entry + 1,)).fetchone()
-    level = verdicts.agent(tx, name).level
+    level = verdicts.require_agent(tx, name).level
     return AgentChange(
         change=change,
         agent=name,
@@ -166,11 +168,11 @@ def change_answer(tx: Tx, change: Change, name: str, public: str | None, path: P
         hash=row[0].hex(),
         at=row[1],
         origin=logs.require_log(tx).origin,
-        notes=change_notes(change, name, level, valid=any(key.ended is None for key in keys)),
+        notes=build_change_notes(change, name, level, valid=any(key.ended is None for key in keys)),
     )
 
 
-def change_notes(change: Change, name: str, level: str, *, valid: bool) -> list[str]:
+def build_change_notes(change: Change, name: str, level: str, *, valid: bool) -> list[str]:
     notes = []
     if change == "registered" and level == "untrusted":
         until = f"until an admin vouches for it: `cortex agent trust {name} standard`"
@@ -244,7 +246,7 @@ async def revoke(ctx: Context, request: RevokeAgent) -> AgentChange:
     public = request.public
     if public is None:
         return await _set_trust(ctx, request.name, "revoked", "revoked")
-    log, admin = await key_rotation.current_admin_key(ctx)
+    log, admin = await key_rotation.load_admin_key(ctx)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
@@ -267,8 +269,8 @@ async def revoke(ctx: Context, request: RevokeAgent) -> AgentChange:
 
 
 def _find_key_by_prefix(tx: Tx, name: str, prefix: str) -> str:
-    verdicts.agent(tx, name)
-    matches = [key.public for key in keys_of(tx, name) if key.public.startswith(prefix)]
+    verdicts.require_agent(tx, name)
+    matches = [key.public for key in list_keys(tx, name) if key.public.startswith(prefix)]
     if len(matches) == 1:
         return matches[0]
     if matches:
@@ -279,11 +281,11 @@ def _find_key_by_prefix(tx: Tx, name: str, prefix: str) -> str:
 async def _set_trust(
     ctx: Context, name: str, level: Literal["untrusted", "standard", "trusted", "revoked"], change: Change
 ) -> AgentChange:
-    log, admin = await key_rotation.current_admin_key(ctx)
+    log, admin = await key_rotation.load_admin_key(ctx)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
-        if verdicts.agent(tx, name).level == level:
+        if verdicts.require_agent(tx, name).level == level:
             raise Conflict(f"agent {name} is already {level}", "no change is needed")
         event = TrustSet(
             agent=name, at=at, id=event_id, key=admin.public, log=log.origin, trust=level, v=events.VERSION

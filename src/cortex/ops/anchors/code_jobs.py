@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from cortex.base.anchors import Anchor, AnchorRecord, leave_unchecked
+from cortex.base.anchors import Anchor, AnchorRecord, make_unchecked_anchor
 from cortex.code.anchors import jobs
 from cortex.code.jobs import Job
 from cortex.code.trees.git_layout import real_path
@@ -57,7 +57,7 @@ class AnchorJobs:
             return await (run_job(self._ctx, job) if wait else self._run_with_deadline(job))
         except CortexError as error:
             return jobs.CheckedAnchors(
-                [jobs.CheckedAnchor(one, leave_unchecked(one, error.message)) for one in records]
+                [jobs.CheckedAnchor(one, make_unchecked_anchor(one, error.message)) for one in records]
             )
 
     async def select_nearby(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:

@@ -68,7 +68,7 @@ def _quote_segment(value: str) -> str:
     return value.replace(".", "%2E") if value in {".", ".."} else quote(value, safe="")
 
 
-def query(fields: dict[str, Any]) -> list[tuple[str, str]]:
+def encode_query(fields: dict[str, Any]) -> list[tuple[str, str]]:
     """Encode fields as query parameters, repeating the name for each item of a list."""
     lists = {name: items if isinstance(items, list) else [items] for name, items in fields.items()}
     return [(name, _encode_value(value)) for name, values in lists.items() for value in values]
@@ -78,7 +78,7 @@ def _encode_value(value: object) -> str:
     return value if isinstance(value, str) else msgspec.json.encode(value).decode()
 
 
-def error_of(body: bytes, place: str) -> CortexError:
+def decode_error(body: bytes, place: str) -> CortexError:
     """Decode a server's error response. If it is not a Cortex error, return Unavailable, naming `place`."""
     try:
         problem = msgspec.json.decode(body, type=Problem)

@@ -12,7 +12,7 @@ from msgspec import structs
 from cortex.base import ids, times
 from cortex.base.system import files
 from cortex.errors import Corrupt, CortexError
-from cortex.ledger.encoding import fact_digest
+from cortex.ledger.encoding import compute_fact_digest
 from cortex.ops import fields
 from cortex.ops.agents.agents import ListAgents
 from cortex.ops.facts.read import FactView, ShowFact
@@ -24,7 +24,7 @@ from cortex.ops.votes.vote_checker import NewVote
 from cortex.votes import events
 from cortex.votes.events import Ballot
 from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.receipts import receipt_file
 from cortex.votes.receipts.receipt import AgentReceipt
 
@@ -37,7 +37,7 @@ class LocalSigner:
     agent: str | None
     call: Callable[[Request[Any]], Awaitable[Any]]
 
-    async def origin(self) -> str | None:
+    async def fetch_origin(self) -> str | None:
         """Return the origin of the server's votes log, or None if it has no such log yet."""
         origin: str | None = (await self.call(ListAgents(limit=1))).origin
         return origin
@@ -46,8 +46,8 @@ class LocalSigner:
 async def cast(local: LocalSigner, request: CastVote) -> CountedVote | None:
     """Cast a vote with a local signing key. Return None if the agent has none, so that the server signs instead."""
     if request.key is not None:
-        key = await asyncio.to_thread(vote_checker.key_from_file, request.key, request.agent)
-        origin, keys = await local.origin(), {key.name: key}
+        key = await asyncio.to_thread(vote_checker.load_key_file, request.key, request.agent)
+        origin, keys = await local.fetch_origin(), {key.name: key}
         request = structs.replace(request, key=None, agent=key.name)
     else:
         origin, keys = await _find_local_keys(local, [request])
@@ -72,15 +72,15 @@ async def _find_local_keys(local: LocalSigner, votes: Sequence[NewVote]) -> tupl
     names = {name for vote in votes if vote.ballot is None and (name := vote.agent or local.agent) is not None}
     if not names or await asyncio.to_thread(files.stat_or_none, local.home / "agents") is None:
         return None, {}
-    origin = await local.origin()
+    origin = await local.fetch_origin()
     return origin, {} if origin is None else await asyncio.to_thread(load_keys, local.home, origin, names)
 
 
 def load_keys(home: Path, origin: str, names: set[str]) -> dict[str, EventSigner]:
     """Load the signing keys that these agents have on this machine."""
-    places = {name: agent_keys.agent_path(home, origin, name) for name in names}
+    places = {name: agent_keys.get_agent_path(home, origin, name) for name in names}
     return {
-        name: signer(agent_keys.load(place, name, origin), "agent", place)
+        name: make_signer(agent_keys.load(place, name, origin), "agent", place)
         for name, place in places.items()
         if files.stat_or_none(place) is not None
     }
@@ -118,10 +118,10 @@ def sign_ballot(vote: NewVote, key: EventSigner, origin: str, fact_id: str, dige
         author=author,
         fact=fact_id,
         fact_digest=digest,
-        id=vote.vote_id or ids.uuid7(times.micros(at)),
+        id=vote.vote_id or ids.uuid7(times.to_micros(at)),
         key=key.public,
         log=origin,
-        reason_digest=None if salt_bytes is None else events.reason_digest(salt_bytes, vote.reason or "").hex(),
+        reason_digest=None if salt_bytes is None else events.compute_reason_digest(salt_bytes, vote.reason or "").hex(),
         v=events.VERSION,
         vote=vote.vote,
     )
@@ -140,7 +140,7 @@ def _find_earlier_receipt(home: Path, origin: str, name: str, vote: NewVote) -> 
     """Return the receipt of an identical earlier vote with the same vote_id, if there is one."""
     if vote.vote_id is None:
         return None
-    receipt = receipt_file.latest(agent_keys.receipts_path(home, origin, name), vote.vote_id).get(vote.vote_id)
+    receipt = receipt_file.read_latest(agent_keys.get_receipts_path(home, origin, name), vote.vote_id).get(vote.vote_id)
     if receipt is None or not str(receipt.ballot["fact"]).endswith(vote.id) or receipt.ballot["vote"] != vote.vote:
         return None
     return receipt if (receipt.reason or None) == vote.reason else None
@@ -148,7 +148,10 @@ def _find_earlier_receipt(home: Path, origin: str, name: str, vote: NewVote) -> 
 
 def _check_digest(shown: FactView) -> None:
     """Raise Corrupt if the fact text from the server does not match the digest that would be signed."""
-    if fact_digest(bytes.fromhex(shown.entry.salt), fields.as_stored(shown).values()).hex() != shown.entry.digest:
+    if (
+        compute_fact_digest(bytes.fromhex(shown.entry.salt), fields.as_stored(shown).values()).hex()
+        != shown.entry.digest
+    ):
         raise Corrupt(
             f"the server's text of fact {shown.id} does not match its ledger",
             "do not vote on it, and run `cortex ledger verify` on the server",
@@ -161,11 +164,11 @@ async def keep_receipt(local: LocalSigner, counted: CountedVote, signed: NewVote
         return counted
     try:
         proof = await local.call(ProveVote(vote=counted.vote_id, text=False))
-        receipt = AgentReceipt.of_leaf(proof.leaf.encode(), promise=counted.promise, proof=proof.proof)
+        receipt = AgentReceipt.from_leaf(proof.leaf.encode(), promise=counted.promise, proof=proof.proof)
         salt = None if signed.salt is None else bytes.fromhex(signed.salt)
-        place = agent_keys.receipts_path(local.home, counted.origin, counted.agent)
+        place = agent_keys.get_receipts_path(local.home, counted.origin, counted.agent)
         await asyncio.to_thread(
-            ballots.keep_receipt, place, receipt.explained(signed.reason, salt), again=counted.repeated
+            ballots.save_receipt, place, receipt.with_reason(signed.reason, salt), again=counted.repeated
         )
     except CortexError as error:
         # The vote is already in the log, so failing to save its receipt is only a note, not an error.

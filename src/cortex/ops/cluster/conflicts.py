@@ -5,14 +5,14 @@ from typing import Annotated, Any, ClassVar, Literal
 from msgspec import Meta, Struct
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.encoding import fact_digest
+from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import lookup
 from cortex.memory.changes import facts
-from cortex.memory.model import Fact, RevisionContent, said_by
+from cortex.memory.model import Fact, RevisionContent, get_fact_fields
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
@@ -77,7 +77,7 @@ class ListConflicts(Request[ConflictList], frozen=True, kw_only=True):
 )
 async def list_conflicts(ctx: Context, request: ListConflicts) -> ConflictList:
     """List facts that two nodes or devices changed concurrently, with both texts."""
-    within, bindings = ctx.reach.condition("p.name")
+    within, bindings = ctx.reach.to_sql("p.name")
     source = (
         "FROM conflict_log AS c CROSS JOIN fact AS f ON f.id = c.fact_id"
         f" CROSS JOIN project AS p ON p.id = f.project_id WHERE {within}"
@@ -95,7 +95,7 @@ async def list_conflicts(ctx: Context, request: ListConflicts) -> ConflictList:
             size += len(page[-1].kept.content) + len(page[-1].other.content)
             if size >= limits.PAGE_BYTES_MAX:
                 break
-        count = integer(tx, f"SELECT count(*) {source} AND c.settled_at IS NULL", bindings)
+        count = query_integer(tx, f"SELECT count(*) {source} AND c.settled_at IS NULL", bindings)
         return ConflictList(conflicts=page, open=count, next=page[-1].other.rev if len(rows) > len(page) else None)
 
     return await ctx.database.read(read)
@@ -115,7 +115,7 @@ def _read_conflict(tx: Tx, kept: str, other: str, found_at: str, settled_at: str
 
 
 def _read_revision(tx: Tx, rev: str) -> Fact:
-    return lookup.get_revision(tx, integer(tx, "SELECT id FROM revision WHERE rev = ?", (rev,)))
+    return lookup.get_revision(tx, query_integer(tx, "SELECT id FROM revision WHERE rev = ?", (rev,)))
 
 
 def _read_side(tx: Tx, rev: str, fact: Fact, differing: list[str]) -> ConflictSide:
@@ -174,12 +174,12 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
         losers = self._find_losers(tx)
         if self.choice.keep == "other":
             self._apply_losing_change(tx, log, losers[0])
-        fact = lookup.current(tx, self.fact_id)
+        fact = lookup.get_current(tx, self.fact_id)
         newest: Any = tx.execute(
-            f"SELECT r.salt, {lookup.SAID} FROM revision AS r WHERE r.id = ?", (lookup.row_of(tx, fact),)
+            f"SELECT r.salt, {lookup.FIELD_COLUMNS} FROM revision AS r WHERE r.id = ?", (lookup.find_row_id(tx, fact),)
         ).fetchone()
         for rev in losers:
-            digest = fact_digest(newest[0], newest[1:])
+            digest = compute_fact_digest(newest[0], newest[1:])
             log.add("retract", subject=fact.id, project=fact.project, parent=rev, digest=digest)
             tx.execute("UPDATE conflict_log SET settled_at = ? WHERE fact_id = ? AND other = ?", (log.ts, fact.id, rev))
         return SettledConflict(fact=fact, settled=len(losers))
@@ -189,7 +189,9 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
             "SELECT other FROM conflict_log WHERE fact_id = ? AND settled_at IS NULL ORDER BY other", (self.fact_id,)
         )
         losers = [rev for (rev,) in rows if self.choice.other in {None, rev}]
-        newest = value(tx, "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1", (self.fact_id,))
+        newest = query_value(
+            tx, "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1", (self.fact_id,)
+        )
         if not losers or newest is None:
             raise NotFound(f"fact {self.fact_id} has no such open conflict", "`cortex cluster conflicts` lists them")
         if self.choice.kept not in {None, newest}:
@@ -209,16 +211,16 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
             facts.retract(tx, log, self.fact_id, None)
             return
         new = RevisionContent(id=loser.id, project=loser.project, **fields.as_stored(loser), salt=self.salt, dated=True)
-        current = lookup.current(tx, self.fact_id)
+        current = lookup.get_current(tx, self.fact_id)
         if current.retired_at is None:
             facts.revise(tx, log, new, None)
             return
         # The winning side was retracted. The new revision overrules that, which must not count as a new conflict.
-        row_id = lookup.row_of(tx, current)
-        overruled = str(value(tx, "SELECT rev FROM revision WHERE id = ?", (row_id,)))
+        row_id = lookup.find_row_id(tx, current)
+        overruled = str(query_value(tx, "SELECT rev FROM revision WHERE id = ?", (row_id,)))
         tx.execute("UPDATE revision SET retired_at = NULL WHERE id = ?", (row_id,))  # the merge rule sets it again
         facts.revise(tx, log, new, None)
-        digest = fact_digest(new.salt, said_by(new))
+        digest = compute_fact_digest(new.salt, get_fact_fields(new))
         log.add("retract", subject=new.id, project=new.project, parent=overruled, digest=digest)
 
 

@@ -4,7 +4,7 @@ from typing import Annotated, Protocol
 
 from msgspec import Meta
 
-from cortex.db.connect import value
+from cortex.db.connect import query_value
 from cortex.errors import Conflict, Invalid
 from cortex.ops.context import Context
 from cortex.ops.fields import KeyPath, pattern
@@ -191,6 +191,6 @@ async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange
 
 
 async def _require_member(ctx: Context) -> None:
-    cluster = await ctx.database.read(lambda tx: value(tx, "SELECT cluster FROM member"))
+    cluster = await ctx.database.read(lambda tx: query_value(tx, "SELECT cluster FROM member"))
     if cluster is None and not ctx.settings.roster_path.exists():
         raise Conflict("this node is not in a cluster", "`cortex cluster init` creates one and prints its token")

@@ -3,7 +3,7 @@
 from msgspec import structs
 
 from cortex.base import times
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.ledger.exchange import heads
 from cortex.ops.cluster.membership import load_commands
 from cortex.ops.context import Context
@@ -66,7 +66,7 @@ async def read_status(ctx: Context) -> ClusterStatus:
 def read_stored_status(tx: Tx) -> ClusterStatus:
     """Return the status as recorded in the database."""
     [(cluster, node)] = tx.execute("SELECT cluster, node FROM member")
-    log = votes_log.state(tx)
+    log = votes_log.read_state(tx)
     rows = tx.execute("SELECT node, url, region, applied, seen_at FROM cluster_nodes ORDER BY node")
     members = [
         ClusterNode(node=name, role="member", reachable=False, url=url, region=region, applied=applied, seen_at=seen_at)
@@ -86,6 +86,6 @@ def read_stored_status(tx: Tx) -> ClusterStatus:
         node=node,
         members=members,
         vote_entries=0 if log is None else log.size,
-        conflicts=integer(tx, "SELECT count(*) FROM conflict_log WHERE settled_at IS NULL"),
+        conflicts=query_integer(tx, "SELECT count(*) FROM conflict_log WHERE settled_at IS NULL"),
         warnings=[*forks, *clocks],
     )

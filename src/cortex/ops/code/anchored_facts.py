@@ -9,14 +9,14 @@ import apsw
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times, token_count
-from cortex.base.anchors import Anchor, AnchorState, CodeFact, lies_within
-from cortex.base.plurals import counted
+from cortex.base.anchors import Anchor, AnchorState, CodeFact, is_within
+from cortex.base.plurals import format_count
 from cortex.code.anchors.jobs import CheckAnchors, SelectAnchors
 from cortex.code.answers.budget import fit_listing
 from cortex.code.answers.questions import ShowCode
 from cortex.code.answers.results import UnitDetails, UnitListing
 from cortex.code.jobs import TreeField, WorkspaceField
-from cortex.db.connect import Tx, connect, value
+from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
 from cortex.memory.anchors import stored
@@ -26,7 +26,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import reading
 from cortex.ops import fields
 from cortex.ops.code_jobs import run_job
@@ -55,12 +55,12 @@ async def show_with_facts(ctx: Context, request: ShowCode) -> UnitListing:
     citing = stored.select_citing(facts, {key: one for key, one in states.items() if _is_shown(one, listing.units)})
     shown = list(_fit_facts(citing, links, request.max_tokens // FACTS_PART, ctx.now()))
     more = len({fact.id for fact in citing}.difference(fact.id for fact in shown))
-    notes = [f"{counted(more, 'more fact')}: `cortex code facts`."] if more else []
+    notes = [f"{format_count(more, 'more fact')}: `cortex code facts`."] if more else []
     return fit_listing(structs.replace(listing, facts=shown, notes=[*listing.notes, *notes]), request.max_tokens)
 
 
 def _is_shown(anchor: Anchor, units: Sequence[UnitDetails]) -> bool:
-    return not anchor.name or any(lies_within(anchor.address, f"/{unit.address}") for unit in units)
+    return not anchor.name or any(is_within(anchor.address, f"/{unit.address}") for unit in units)
 
 
 def _fit_facts(facts: Sequence[Fact], links: Arrangement, budget: int, now: str) -> Iterator[CodeFact]:
@@ -83,15 +83,20 @@ async def _read_anchored_facts(ctx: Context) -> Arrangement:
     nothing = Arrangement(facts=[])
 
     def read(tx: Tx) -> Arrangement:
-        view, filters = TimeView(effective_now(tx, ctx.now())), Filters(projects=None, reach=ctx.reach).without_false()
-        return arranging.attach_later([reading.Source(tx, filters)], view, stored.find_unasked(tx, filters, view))
+        view, filters = (
+            TimeView(compute_effective_now(tx, ctx.now())),
+            Filters(projects=None, reach=ctx.reach).without_false(),
+        )
+        return arranging.attach_later([reading.Source(tx, filters)], view, stored.find_unprompted(tx, filters, view))
 
     def read_file() -> Arrangement:
         try:
             with closing(connect(ctx.settings.db, busy_timeout_ms=ctx.settings.busy_timeout_ms)) as tx:
-                reading.stand_in_for_missing_tables(tx)
+                reading.add_placeholder_tables(tx)
                 # A database without this table predates anchors.
-                return read(tx) if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'hub_verdict'") else nothing
+                return (
+                    read(tx) if query_value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'hub_verdict'") else nothing
+                )
         except apsw.Error as error:
             raise translate(error, str(ctx.settings.db)) from error
 
@@ -158,20 +163,22 @@ async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> Ancho
     names = fields.search_projects(ctx, request.project, every=request.all_projects)
     filters = fields.filters(ctx, names, [], []).without_false()
     facts = await ctx.database.read(
-        lambda tx: stored.find_anchored(tx, filters, TimeView(effective_now(tx, ctx.now())))
+        lambda tx: stored.find_anchored(tx, filters, TimeView(compute_effective_now(tx, ctx.now())))
     )
     job = CheckAnchors(records=stored.collect_records(facts), wait=True, workspace=request.workspace, tree=request.tree)
     wanted = {
         record: anchor
         for record, anchor in ((await run_job(ctx, job)).by_record if facts else {}).items()
         if not request.states or anchor.state in request.states
-        if request.at is None or lies_within(anchor.address, request.at) or lies_within(record.address, request.at)
+        if request.at is None or is_within(anchor.address, request.at) or is_within(record.address, request.at)
     }
     citing = stored.select_citing(facts, wanted)
     page = citing[: request.limit]
 
     def read_later(tx: Tx) -> dict[str, list[Fact]]:
-        links = arranging.attach_later([reading.Source(tx, filters)], TimeView(effective_now(tx, ctx.now())), page)
+        links = arranging.attach_later(
+            [reading.Source(tx, filters)], TimeView(compute_effective_now(tx, ctx.now())), page
+        )
         return arranging.resolve_later(links.facts, links.later)
 
     return AnchoredFacts(facts=page, total=len(citing), later=await ctx.database.read(read_later))

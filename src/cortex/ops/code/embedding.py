@@ -34,9 +34,9 @@ def get_embedder(ctx: Context) -> EmbedderHandle:
 
 async def find_space(embedder: EmbedderHandle) -> VectorSpace:
     """Return the embedder's name and dimension. Raises a CortexError if it cannot be used."""
-    if (reason := embedder.unavailable_reason()) is not None:
+    if (reason := embedder.explain_unavailable()) is not None:
         raise Unavailable(reason)
-    dimension = embedder.dimension or len(await embedder.query("code"))
+    dimension = embedder.dimension or len(await embedder.embed_query("code"))
     return VectorSpace(embedder.name or "", dimension)
 
 
@@ -44,7 +44,7 @@ async def embed_now(
     ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors, work: Callable[[TreeEmbedder], T]
 ) -> T:
     """Do embedding work while the caller waits."""
-    return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.vectors)))
+    return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.embed_texts)))
 
 
 def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) -> bool:
@@ -76,7 +76,7 @@ def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job
 
     def embed(texts: Sequence[str]) -> "Vectors":
         check_allowed()
-        return embedder.vectors(texts)
+        return embedder.embed_texts(texts)
 
     def embed_in_background() -> None:
         try:

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from cortex.base.plurals import counted
-from cortex.base.quoting import flatten, label
+from cortex.base.plurals import format_count
+from cortex.base.quoting import flatten, format_label
 from cortex.code.commands.model import CommandRun, CommandRuns, WorkspaceCommands
 from cortex.code.flush.model import FlushConflict, FlushReport, ResolvedFlush
 from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
@@ -22,7 +22,7 @@ _OUTCOMES = {
 def format_flush(report: FlushReport) -> Iterator[str]:
     target = quote_path(report.folder or f"the branch {report.branch}")
     verb = "Flushed" if report.flushed else "Would flush" if report.ok else "Cannot flush"
-    yield f"{verb} {label(report.tree)} to {target}: {counted(len(report.files), 'file')}, plan {report.plan}"
+    yield f"{verb} {format_label(report.tree)} to {target}: {format_count(len(report.files), 'file')}, plan {report.plan}"
     if report.blocked:
         yield f"Blocked: {flatten(report.blocked)}"
     remarks = {
@@ -35,7 +35,7 @@ def format_flush(report: FlushReport) -> Iterator[str]:
     if report.snapshot:
         yield f"To get the replaced files back: cortex vfs restore --source {report.snapshot} --folder NEW_FOLDER"
     if report.commit and report.files:
-        yield f"Commit {report.commit} by {', '.join(map(label, report.authors))}"
+        yield f"Commit {report.commit} by {', '.join(map(format_label, report.authors))}"
     yield from _format_conflicts(report.conflicts)
     for file in report.files[:_FILES_MAX]:
         yield f"  {file.change:<8}  {quote_path(file.path)}"
@@ -46,7 +46,7 @@ def format_flush(report: FlushReport) -> Iterator[str]:
 
 
 def format_resolved(result: ResolvedFlush) -> Iterator[str]:
-    yield f"Resolved {name_some(result.resolved)}; {counted(len(result.conflicts), 'conflict')} left."
+    yield f"Resolved {name_some(result.resolved)}; {format_count(len(result.conflicts), 'conflict')} left."
     yield from _format_conflicts(result.conflicts)
 
 
@@ -97,5 +97,5 @@ def _format_conflicts(conflicts: list[FlushConflict]) -> Iterator[str]:
 
 def _summarize_run(run: CommandRun) -> str:
     outcome = _OUTCOMES[run.outcome] + (f" with exit code {run.exit_code}" if run.exit_code else "")
-    place = f"{label(run.tree)} at revision {run.revision[:8]}"
+    place = f"{format_label(run.tree)} at revision {run.revision[:8]}"
     return f"Run {run.id}: {run.name} {outcome} after {run.seconds:.1f} s in {place} ({run.started_at[:19]}Z)"

@@ -117,7 +117,7 @@ async def _search_with_vectors(ctx: Context, embedder: EmbedderHandle, job: RunC
         await embed_now(ctx, embedder, exchange, lambda tree: tree.embed_all(ctx.progress))
     timed = replace(exchange, deadline_ms=job.deadline_ms)
     text = (await embed_now(ctx, embedder, timed, lambda tree: tree.embed_urgent(search))).query_text
-    vector = None if text is None else quantize_vector(await embedder.query(text))
+    vector = None if text is None else quantize_vector(await embedder.embed_query(text))
     is_readable = text is None or search.mode == "meaning" or embedder.knows_words(text)
     hits = await run_job(ctx, replace(job, space=space, query_vector=vector, needs_words=not is_readable))
     if hits.vectors is None or not hits.vectors.pending:

@@ -5,8 +5,8 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from cortex.base.plurals import counted
-from cortex.base.quoting import flatten, label, quote
+from cortex.base.plurals import format_count
+from cortex.base.quoting import flatten, format_label, quote
 from cortex.code.merge.worktree.model import TreeConflict
 from cortex.code.model import CodeSession
 from cortex.code.sessions import results
@@ -35,8 +35,10 @@ def format_details(details: results.SessionDetails) -> Iterator[str]:
             yield f"  {name:<8} {', '.join(map(quote_path, globs))}"
     yield f"  {'ended' if session.ended_at else 'expires':<8} {(session.ended_at or session.expires_at)[:19]}Z"
     for merge in details.merges:
-        yield f"  merge    {merge.at[:19]}Z by {label(merge.author)}, {merge.strategy}: {counted(merge.files, 'file')}"
-        yield from (f"    {quote_path(one.path)}: {one.choice}, by {label(one.author)}" for one in merge.decisions)
+        yield f"  merge    {merge.at[:19]}Z by {format_label(merge.author)}, {merge.strategy}: {format_count(merge.files, 'file')}"
+        yield from (
+            f"    {quote_path(one.path)}: {one.choice}, by {format_label(one.author)}" for one in merge.decisions
+        )
         yield from (f"    {quote_path(path)}: overwritten" for path in merge.overwritten)
     yield from map(flatten, details.notes)
 
@@ -74,7 +76,7 @@ def format_merge(merge: results.SessionMerge) -> Iterator[str]:
         yield f"Ready to merge {subject} (at revision {merge.target_revision}, result {merge.result_revision})."
     else:
         yield f"Cannot merge {subject}" + (
-            f": {counted(merge.open_conflicts, 'conflict')}." if merge.open_conflicts else "."
+            f": {format_count(merge.open_conflicts, 'conflict')}." if merge.open_conflicts else "."
         )
     yield from _format_files(merge.files)
     for conflict in merge.conflicts:
@@ -93,9 +95,9 @@ def format_merge(merge: results.SessionMerge) -> Iterator[str]:
 
 
 def format_cleanup(cleanup: results.SessionCleanup) -> Iterator[str]:
-    yield f"Removed {counted(len(cleanup.removed), 'folder')}."
+    yield f"Removed {format_count(len(cleanup.removed), 'folder')}."
     if cleanup.deleted_sessions:
-        yield f"Deleted {counted(cleanup.deleted_sessions, 'ended session')}."
+        yield f"Deleted {format_count(cleanup.deleted_sessions, 'ended session')}."
     yield from map(flatten, cleanup.notes)
 
 
@@ -144,7 +146,7 @@ def _cut_file(file: results.SessionFile, items: int, chars: int) -> results.Sess
 
 def _format_heading(session: CodeSession) -> str:
     purpose = f", {quote(session.purpose, _PURPOSE_CHARS_MAX)}" if session.purpose else ""
-    return f"Session {session.name} of {label(session.agent)}: {session.state}{purpose}"
+    return f"Session {session.name} of {format_label(session.agent)}: {session.state}{purpose}"
 
 
 def _format_files(files: Sequence[results.SessionFile]) -> Iterator[str]:
@@ -159,7 +161,7 @@ def _format_files(files: Sequence[results.SessionFile]) -> Iterator[str]:
 
 def _format_conflict(conflict: TreeConflict) -> Iterator[str]:
     place = quote_path(conflict.path) + (f":{conflict.line}" if conflict.line else "")
-    unit = f" ({label(conflict.unit)})" if conflict.unit else ""
+    unit = f" ({format_label(conflict.unit)})" if conflict.unit else ""
     yield f"Conflict {conflict.id} in {place}{unit}: {flatten(conflict.reason)}"
     for name, text in conflict.texts.items():
         yield f"  {_TEXT_HEADINGS.get(name, name)}:"

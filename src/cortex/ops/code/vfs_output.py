@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cortex.base.plurals import counted
-from cortex.base.quoting import label
+from cortex.base.plurals import format_count
+from cortex.base.quoting import format_label
 from cortex.code.trees.model import name_some, quote_path
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
 from cortex.code.vfs import results
@@ -22,7 +22,7 @@ def _name_tree(answer: Any) -> list[str]:
 
 
 def _describe_content(file: results.FileContent) -> list[str]:
-    facts = [f"version {file.version}", counted(file.size, "byte"), file.language]
+    facts = [f"version {file.version}", format_count(file.size, "byte"), file.language]
     facts += ["binary (base64 as text)"] if file.encoding == "base64" else []
     facts += [f"continues at offset {file.next_offset}"] if file.next_offset is not None else []
     return [f"{quote_path(file.path)} in {file.tree.describe()}: {', '.join(filter(None, facts))}"]
@@ -42,7 +42,9 @@ def _shorten_content(file: results.FileContent, fits: Callable[[Any], bool]) -> 
 
 
 def _format_state(version: FileVersion) -> str:
-    state = "deleted" if not version.blob else "unchanged" if version.size is None else counted(version.size, "byte")
+    state = (
+        "deleted" if not version.blob else "unchanged" if version.size is None else format_count(version.size, "byte")
+    )
     return state + (f" (not stored: {OMISSION_TEXTS[version.omitted]})" if version.omitted else "")
 
 
@@ -58,19 +60,19 @@ def _format_listing(listing: results.FolderItems) -> Iterator[str]:
     width = max((len(item.path) for item in listing.items), default=0) + 1
     for item in listing.items:
         if item.kind == "folder":
-            yield f"{quote_path(item.path + '/'):<{width}}  {counted(item.files or 0, 'file')}"
+            yield f"{quote_path(item.path + '/'):<{width}}  {format_count(item.files or 0, 'file')}"
         else:
-            size = "" if item.size is None else counted(item.size, "byte")
+            size = "" if item.size is None else format_count(item.size, "byte")
             kind = "link" if item.kind == "link" else item.language or ""
             yield f"{quote_path(item.path):<{width}}  v{item.version}  {size}  {kind}".rstrip()
     if len(listing.items) < listing.total or not listing.items:
-        yield f"{len(listing.items):,} of {counted(listing.total, 'item')}"
+        yield f"{len(listing.items):,} of {format_count(listing.total, 'item')}"
 
 
 def _format_author(version: FileVersion) -> str:
     if version.author is None:
         return _CAUSES.get(version.cause, version.cause)
-    author = label(version.author)
+    author = format_label(version.author)
     return {"hook": author, "shell": f"probably {author} (shell)"}.get(version.cause, f"{author} ({version.cause})")
 
 
@@ -89,7 +91,7 @@ def _format_history(history: results.FileHistory) -> Iterator[str]:
 
 def _describe_differences(differences: results.FileDifferences) -> list[str]:
     shown = f"; the first {len(differences.files):,} are shown" if len(differences.files) < differences.total else ""
-    return [f"{counted(differences.total, 'changed file')} in {differences.tree.describe()}{shown}"]
+    return [f"{format_count(differences.total, 'changed file')} in {differences.tree.describe()}{shown}"]
 
 
 def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
@@ -113,14 +115,14 @@ def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
 
 
 def _format_copy(copy: results.CopiedTree) -> Iterator[str]:
-    yield f"Created {copy.tree.describe()}: {counted(copy.tree.files, 'file')}. Pass its name as `tree` or `source`."
+    yield f"Created {copy.tree.describe()}: {format_count(copy.tree.files, 'file')}. Pass its name as `tree` or `source`."
     if copy.left_out:
         yield f"Left out (secrets files, or too large): {name_some(copy.left_out)}"
 
 
 def _format_forgotten(forgotten: results.ForgottenVersions) -> Iterator[str]:
     paths = f" of {name_some(forgotten.paths)}" if forgotten.paths else ""
-    yield f"{'Would erase' if forgotten.dry_run else 'Erased'} {counted(forgotten.contents, 'stored version')}{paths}."
+    yield f"{'Would erase' if forgotten.dry_run else 'Erased'} {format_count(forgotten.contents, 'stored version')}{paths}."
     yield from _truncate_lines([f"still on disk: {quote_path(path)}" for path in forgotten.remaining])
     yield "Git's commits and earlier backups are not changed."
 
@@ -131,12 +133,12 @@ def _format_status(status: results.VersionsStatus) -> Iterator[str]:
         yield "watching   no: changes are detected only by hooks and queries"
     else:
         until = "until `cortex vfs watch --stop`" if status.always_watched else "while in use"
-        yield f"watching   {counted(status.watched_worktrees, 'worktree')} {until}, delay {status.delay_seconds} s"
+        yield f"watching   {format_count(status.watched_worktrees, 'worktree')} {until}, delay {status.delay_seconds} s"
     yield from (f"failure    {failure}" for failure in status.failures)
     space = f"{status.used_bytes / 1e6:,.1f} of {status.budget_bytes / 1e6:,.0f} MB"
-    yield f"stored     {counted(status.versions, 'version')}, {space} (code.versions_mb)"
+    yield f"stored     {format_count(status.versions, 'version')}, {space} (code.versions_mb)"
     if status.pruned_at:
-        yield f"pruned     {counted(status.pruned_contents, 'version')}, last at {status.pruned_at}"
+        yield f"pruned     {format_count(status.pruned_contents, 'version')}, last at {status.pruned_at}"
     yield from _truncate_lines([f"left out   {quote_path(path)}: {reason}" for path, reason in status.left_out.items()])
     yield from _truncate_lines([f"{tree.kind:<10} {quote_path(tree.name)}  {tree.created_at}" for tree in status.trees])
     yield from _truncate_lines([f"removed    {quote_path(root)}" for root in status.removed_worktrees])

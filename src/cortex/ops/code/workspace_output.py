@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.code.model import (
     IndexStatus,
     WorkspaceDeleted,
@@ -18,13 +18,13 @@ _LISTED_FILES_MAX = 10
 def format_status(status: IndexStatus) -> Iterator[str]:
     """Format the size of a tree's index, how changes are detected, and the files that were skipped."""
     tree = status.tree
-    yield _format_row("workspace", f"{tree.workspace}, {counted(status.worktrees, 'worktree')}")
+    yield _format_row("workspace", f"{tree.workspace}, {format_count(status.worktrees, 'worktree')}")
     yield _format_row("tree", tree.describe())
-    contents = f"{counted(status.lines, 'line')}, {counted(status.units, 'symbol')}"
-    yield _format_row("indexed", f"{status.source_files:,} of {counted(tree.files, 'file')}: {contents}")
-    yield _format_row("parsed now", f"{counted(status.parsed, 'file')} in {status.seconds:.1f} s")
+    contents = f"{format_count(status.lines, 'line')}, {format_count(status.units, 'symbol')}"
+    yield _format_row("indexed", f"{status.source_files:,} of {format_count(tree.files, 'file')}: {contents}")
+    yield _format_row("parsed now", f"{format_count(status.parsed, 'file')} in {status.seconds:.1f} s")
     if tree.pending:
-        yield _format_row("pending", f"{counted(tree.pending, 'file')}; `cortex code index` waits for them")
+        yield _format_row("pending", f"{format_count(tree.pending, 'file')}; `cortex code index` waits for them")
     if status.languages:
         yield _format_row(
             "languages", ", ".join(f"{language} {files:,}" for language, files in status.languages.items())
@@ -77,7 +77,7 @@ def format_verification(verified: WorkspaceVerification) -> Iterator[str]:
     yield from (_format_row("damaged", problem) for problem in verified.problems)
     yield from (_format_row("rebuilt", repair) for repair in verified.repairs)
     if verified.ok:
-        checked = f"{counted(verified.files, 'file')} and {counted(verified.kept_contents, 'stored version')}"
+        checked = f"{format_count(verified.files, 'file')} and {format_count(verified.kept_contents, 'stored version')}"
         yield f"{verified.workspace} is intact: {checked} checked."
     else:
         yield f"The workspace database of {verified.workspace} is damaged. Restore a backup with `cortex restore FROM`."

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import msgspec
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, Sensitive, TooLarge
 from cortex.memory.anchors import stored
@@ -14,7 +14,7 @@ from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, read_episode
 from cortex.memory.episodes.patterns import EpisodeGroup, group_episodes, recount_pattern, summarize_group
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts import write
 
@@ -40,7 +40,7 @@ def read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[s
     """Read the episodes that count as evidence, oldest first, and map imported episodes' old ids to local ids."""
     # Exclude untrusted agents. Otherwise their text could reach briefings inside a pattern with a trusted author.
     filters = Filters(projects=(project,), vouched=True).without_false()
-    facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(effective_now(tx, now))))
+    facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(compute_effective_now(tx, now))))
     return select_evidence(map(read_episode, facts)), queries.map_imported_ids(facts)
 
 
@@ -68,7 +68,7 @@ def _plan_store(project: str, group: EpisodeGroup) -> write.StoreFact | None:
     return write.StoreFact(
         content=data.format_content(),
         type=PATTERN,
-        key=f"pattern {short(data.evidence[0])}",
+        key=f"pattern {shorten_id(data.evidence[0])}",
         meta={PATTERN: msgspec.to_builtins(data)},
         confidence="inferred",
         project=project,

@@ -8,8 +8,8 @@ import msgspec
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.base.anchors import lies_within
-from cortex.base.ids import short
+from cortex.base.anchors import is_within
+from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup
@@ -18,7 +18,7 @@ from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
 from cortex.memory.episodes.patterns import rank_pattern, recount_pattern
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.reading import load_code_jobs
 from cortex.ops.context import Context
@@ -60,7 +60,7 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
         content=data.format_content(),
         type=model.EPISODE,
         # A unique key, so that doing the same work twice records two episodes instead of a duplicate.
-        key=request.key or f"episode {short(ctx.new_id())}",
+        key=request.key or f"episode {shorten_id(ctx.new_id())}",
         meta={model.EPISODE: msgspec.to_builtins(data)},
         tags=request.tags,
         valid_from=request.valid_from,
@@ -91,7 +91,7 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
     filters = fields.filters(ctx, fields.list_projects(ctx, request.project, every=request.all_projects), [], [])
 
     def read(tx: Tx) -> messages.EpisodeList:
-        episodes = queries.read_episodes(tx, filters.without_false(), TimeView(effective_now(tx, ctx.now())))
+        episodes = queries.read_episodes(tx, filters.without_false(), TimeView(compute_effective_now(tx, ctx.now())))
         wanted = (one for one in episodes if request.outcome in (None, one.outcome) and _is_match(one, request))
         return messages.EpisodeList(episodes=list(islice(wanted, request.limit)))
 
@@ -160,7 +160,7 @@ async def _list_units(ctx: Context, request: messages.RecordEpisode) -> list[str
 
 
 def _find_pattern(tx: Tx, ctx: Context, name: str, project: str) -> str:
-    fact = lookup.current(tx, lookup.resolve(tx, name, ctx.reach))
+    fact = lookup.get_current(tx, lookup.resolve(tx, name, ctx.reach))
     if (fact.type, fact.project) != (model.PATTERN, project):
         raise Invalid(f"fact {name} is not a pattern of the project {project}", "`cortex pattern list` shows them")
     return fact.id
@@ -170,7 +170,7 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
     """Read the patterns in order of rank. Their stored statistics may be outdated, so recount the evidence."""
 
     def read(tx: Tx) -> Iterator[WorkPattern]:
-        now, filters = effective_now(tx, ctx.now()), fields.filters(ctx, projects, [], []).without_false()
+        now, filters = compute_effective_now(tx, ctx.now()), fields.filters(ctx, projects, [], []).without_false()
         facts = list(queries.read_facts(tx, model.PATTERN, filters, TimeView(now)))
         for project in dict.fromkeys(fact.project for fact in facts):
             counted, local_ids = read_evidence(tx, project, now)
@@ -179,14 +179,14 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
                 data = model.read_pattern(fact)
                 cited = (local_ids.get(one, one) for one in data.evidence)
                 data = recount_pattern(data, [by_id[one] for one in cited if one in by_id]) if data.evidence else data
-                if data.evidence or not model.is_drawn(fact):
+                if data.evidence or not model.is_derived_pattern(fact):
                     yield WorkPattern(**structs.asdict(data), id=fact.id, project=project, rank=rank_pattern(data, now))
 
     return sorted(await ctx.database.read(lambda tx: list(read(tx))), key=lambda pattern: -pattern.rank)
 
 
 def _is_match(item: Episode | PatternData, request: messages.ListEpisodes | messages.ListPatterns) -> bool:
-    if request.at is not None and not any(lies_within(unit, request.at) for unit in item.units):
+    if request.at is not None and not any(is_within(unit, request.at) for unit in item.units):
         return False
     text = " ".join([item.task, *item.lessons, *item.units])
     return request.query is None or not list_stems(request.query).isdisjoint(list_stems(text))

@@ -7,7 +7,7 @@ from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.anchors import ANCHORS_MAX, AnchorRecord
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory import kept_sessions
 from cortex.memory.anchors import stored
@@ -61,7 +61,7 @@ async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionConten
     records = stored.read_records(msgspec.json.decode(wanted.meta))
     if all(record.inferred or record.address in holding for record in records):
         return shown
-    note = f"Its anchors are unchanged: revise {short(fact.id)} with `at` to set them."
+    note = f"Its anchors are unchanged: revise {shorten_id(fact.id)} with `at` to set them."
     return structs.replace(shown, notes=[*shown.notes, note])
 
 
@@ -139,4 +139,4 @@ def _add_records(fact: RevisionContent, records: list[AnchorRecord]) -> Revision
     if not records and stored.META_KEY not in (fact.meta or ""):
         return fact
     meta = stored.write_records(msgspec.json.decode(fact.meta or "null"), records)
-    return structs.replace(fact, meta=fields.meta_text(meta))
+    return structs.replace(fact, meta=fields.encode_meta(meta))

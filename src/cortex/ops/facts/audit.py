@@ -15,7 +15,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from cortex.base import limits
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.sensitive import credentials
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
@@ -31,7 +31,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import is_resolved_false
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.statements.related_pairs import StoredVector
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.reading import attach_to_all
 from cortex.ops.context import Context
@@ -198,7 +198,7 @@ class _Sample:
 
 async def _read_fact_sample(ctx: Context, request: AuditFacts) -> _Sample:
     filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=request.all_projects), [], [])
-    now = await ctx.database.read(lambda tx: effective_now(tx, ctx.now()))
+    now = await ctx.database.read(lambda tx: compute_effective_now(tx, ctx.now()))
     before: int | None = limits.SEQ_MAX
     if request.before is not None:
         before = await ctx.database.read(partial(_find_row, name=request.before, reach=ctx.reach))
@@ -217,12 +217,12 @@ async def _read_fact_sample(ctx: Context, request: AuditFacts) -> _Sample:
 
 
 def _find_row(tx: Tx, name: str, reach: ProjectAccess) -> int:
-    return lookup.row_of(tx, lookup.current(tx, lookup.resolve(tx, name, reach)))
+    return lookup.find_row_id(tx, lookup.get_current(tx, lookup.resolve(tx, name, reach)))
 
 
 def _read_batch(tx: Tx, filters: lookup.Filters, now: str, before: int) -> tuple[list[AuditedText], int | None]:
     """Read the next batch of statements. Also return the row to continue from, or None at the end."""
-    revisions = lookup.revisions(tx, filters, TimeView(now), before=before, limit=AUDIT_STEP_FACTS)
+    revisions = lookup.iter_revisions(tx, filters, TimeView(now), before=before, limit=AUDIT_STEP_FACTS)
     rows, statements = [], []
     for revision in revisions:
         rows.append(revision.row_id)
@@ -254,7 +254,7 @@ def _find_secret_vote_reason(tx: Tx, fact: str) -> str:
 def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVector | None) -> AuditedText:
     """Build the statement for a fact. It includes a vote's reason, because forgetting the fact erases that too."""
     fact = revision.fact
-    return audit_rules.audited_text(
+    return audit_rules.make_audited_text(
         id=fact.id,
         project=fact.project,
         texts={**dict(refuse_secrets.texts(fact)), "reason of a vote": reason},
@@ -266,7 +266,7 @@ def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVect
         holds=revision.holds and not is_resolved_false(fact),
         confirmed=fact.revision > 1 or revision.voted,
         apart=revision.apart,
-        document=document_names.document(fact.key, fact.source),
+        document=document_names.find_document(fact.key, fact.source),
         standing=fact.consensus_score,
         vector=vector,
     )
@@ -300,7 +300,7 @@ def _read_items(path: Path, file_format: str | None) -> Iterator[Item]:
 
 def _convert_item(item: Item, file: str, now: str) -> AuditedText:
     since = item.valid_from or now
-    return audit_rules.audited_text(
+    return audit_rules.make_audited_text(
         id=item.where,
         project=f"{file}: {item.project}" if item.project else file,
         texts=dict(refuse_secrets.texts(item)),
@@ -356,20 +356,20 @@ def _list_removal_commands(statement: AuditedText, flaw: AuditFinding) -> list[s
     newer = flaw.about[0]
     if flaw.kind == "secret":
         # A retracted fact stays readable in the history, so a secret must be forgotten.
-        command = f"cortex forget {short(statement.id)}"
+        command = f"cortex forget {shorten_id(statement.id)}"
     elif not statement.holds and statement.since < newer.since:
         # The fact was true until the newer one began, so end it instead of retracting it.
-        command = f"cortex revise {short(statement.id)} --valid-until {newer.since}"
+        command = f"cortex revise {shorten_id(statement.id)} --valid-until {newer.since}"
     else:
-        command = f"cortex retract {short(statement.id)}"
+        command = f"cortex retract {shorten_id(statement.id)}"
     path = statement.document
     # The location of another repository's file is unknown, and a path that contains a secret must not be shown.
     if path is None or ":" in path or credentials.find(path):
         return [command]
-    return [command, edit_command(path)] if flaw.kind == "secret" else [edit_command(path)]
+    return [command, build_edit_command(path)] if flaw.kind == "secret" else [build_edit_command(path)]
 
 
-def edit_command(path: str) -> str:
+def build_edit_command(path: str) -> str:
     """Build the shell command that opens a document in the editor.
 
     Agents choose these paths, and some editors execute an argument such as `+!reboot`, so odd names get a `./` prefix.
@@ -382,14 +382,14 @@ def edit_command(path: str) -> str:
 def _build_suggestion(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
     fixes = [command for each in flaw.may_go for command in _list_removal_commands(each, flaw)]
     if flaw.by_code:
-        fixes = [f"cortex revise {short(flaw.about[0].id)} --confirm", *fixes]
+        fixes = [f"cortex revise {shorten_id(flaw.about[0].id)} --confirm", *fixes]
     elif flaw.kind == "update":
         later, earlier = flaw.about
-        replace_it = f"cortex revise {short(later.id)} --replaces {short(earlier.id)}"
+        replace_it = f"cortex revise {shorten_id(later.id)} --replaces {shorten_id(earlier.id)}"
         fixes = _list_removal_commands(earlier, flaw) if earlier.document else [replace_it]
     elif flaw.kind == "stale":
         # A +1 vote records that the fact is still true.
-        fixes = [f"cortex vote {short(flaw.about[0].id)} +1", *fixes]
+        fixes = [f"cortex vote {shorten_id(flaw.about[0].id)} +1", *fixes]
     return AuditSuggestion(
         kind=flaw.kind,
         project=flaw.about[0].project,

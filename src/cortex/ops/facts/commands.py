@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from msgspec import Struct, structs
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup, pins, projects, slots
@@ -19,9 +19,9 @@ from cortex.memory.model import (
     RevisionContent,
     StoredFact,
     WrittenFact,
-    said_by,
-    stored_fact,
-    written_fact,
+    get_fact_fields,
+    make_stored_fact,
+    make_written_fact,
 )
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.search import near_duplicates
@@ -63,8 +63,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         # Bulk loads skip comparison and fingerprinting, for speed.
         if len(self.facts) > STORED_COMPARED_MAX:
             return self._store_bulk(tx, log)
-        fingerprints = [near_duplicates.fingerprint(new.content) for new in self.facts]
-        previous_holders = [slots.current(tx, new.project, new.key, log.ts) for new in self.facts]
+        fingerprints = [near_duplicates.compute_fingerprint(new.content) for new in self.facts]
+        previous_holders = [slots.find_current_id(tx, new.project, new.key, log.ts) for new in self.facts]
         inserted, ended = [], []
         for number, (new, fingerprint) in enumerate(zip(self.facts, fingerprints, strict=True)):
             with name_position(number, is_batch=len(self.facts) > 1):
@@ -76,15 +76,15 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         view = TimeView(as_of=log.ts)
         new_projects = {one.fact.project for one in inserted if one.new_project}
         answers = [
-            stored_fact(
+            make_stored_fact(
                 fact,
                 duplicate=duplicate,
                 new_project=fact.project in new_projects,
-                similar_to=near_duplicates.similar_to_stored(tx, fact, row_id, project_id, fingerprint, view),
+                similar_to=near_duplicates.find_similar_to_stored(tx, fact, row_id, project_id, fingerprint, view),
                 contradicts=near_duplicates.find_contradicting(tx, fact),
                 personal=new.personal,
                 slot_before=before,
-                slot_now=slots.current(tx, fact.project, fact.key, log.ts),
+                slot_now=slots.find_current_id(tx, fact.project, fact.key, log.ts),
             )
             for new, fingerprint, before, (fact, row_id, project_id, duplicate, _) in zip(
                 self.facts, fingerprints, previous_holders, inserted, strict=True
@@ -120,7 +120,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         if not new.replaces:
             return []
         since, now = facts.date_from_recording(new, log.ts).valid_from, clamp_clock_step(self.at, log.ts)
-        fact = lookup.current(tx, fact_id)
+        fact = lookup.get_current(tx, fact_id)
         return replacing.end_replaced(
             tx, log, fact, new.replaces, since=since, now=now, reach=ProjectAccess(self.reach)
         )
@@ -135,7 +135,7 @@ def _add_succession(tx: Tx, log: LogAppender, fact: StoredFact, ended: list[Chai
 def _build_bulk_response(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> StoredFact:
     new = result.written
     if result.duplicate_of is None:
-        shown = lookup.decode_row((new.id, new.project, *said_by(new), log.ts, None, 1, log.actor, False, None))
+        shown = lookup.decode_row((new.id, new.project, *get_fact_fields(new), log.ts, None, 1, log.actor, False, None))
     else:
         shown = structs.asdict(lookup.get_revision(tx, result.duplicate_of))
     shown["duplicate"], shown["new_project"] = result.duplicate_of is not None, result.new_project
@@ -168,10 +168,10 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
 
     def apply(self, tx: Tx, log: LogAppender) -> WrittenFact:
         slot = self.new.project, self.new.key, log.ts
-        before = slots.current(tx, *slot)
+        before = slots.find_current_id(tx, *slot)
         if not self.is_unchanged:
             facts.revise(tx, log, self.new, self.if_revision)
-        fact = lookup.current(tx, lookup.resolve(tx, self.new.id, EVERYWHERE))
+        fact = lookup.get_current(tx, lookup.resolve(tx, self.new.id, EVERYWHERE))
         if self.is_unchanged and fact.revision != self.if_revision:
             raise RevisionConflict(f"fact {fact.id} is at revision {fact.revision}", "read it again")
         ended = []
@@ -180,7 +180,9 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
             ended = replacing.end_replaced(
                 tx, log, fact, self.new.replaces, since=fact.valid_from, now=now, reach=ProjectAccess(self.reach)
             )
-        answer = written_fact(fact, self.new.personal, slot_before=before, slot_now=slots.current(tx, *slot))
+        answer = make_written_fact(
+            fact, self.new.personal, slot_before=before, slot_now=slots.find_current_id(tx, *slot)
+        )
         return structs.replace(answer, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id))
 
 
@@ -194,10 +196,10 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
     reach: tuple[str, ...] | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> ChangedFact:
-        current = lookup.current(tx, self.fact_id)
-        before = slots.current(tx, current.project, current.key, log.ts)
+        current = lookup.get_current(tx, self.fact_id)
+        before = slots.find_current_id(tx, current.project, current.key, log.ts)
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
-        now = slots.current(tx, fact.project, fact.key, log.ts)
+        now = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach))
         return ChangedFact(**structs.asdict(fact), slot_before=before, slot_now=now, notes=notes)
 
@@ -238,7 +240,7 @@ class ProjectRenamed(Command[int], frozen=True, kw_only=True, tag="project_renam
         if self.join:
             merge_projects.join(tx, self.old, self.new)
         projects.rename(tx, log, self.old, self.new)
-        return integer(
+        return query_integer(
             tx,
             "SELECT count(*) FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE p.name = ?"
             " AND f.erased_at IS NULL",

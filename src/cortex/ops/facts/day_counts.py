@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Request, operation
@@ -50,13 +50,13 @@ async def count_days(ctx: Context, request: CountDays) -> DayCounts:
     In a large database, the counts are estimated from a sample.
     """
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
-    within, bindings = ctx.caller.grant.reach.condition("name")
+    within, bindings = ctx.caller.grant.reach.to_sql("name")
     parameters = {**bindings, "name": names and names[0], "days": request.limit}
     scope = f"project_id IN (SELECT id FROM project WHERE (:name IS NULL OR name = :name) AND {within})"
 
     def run(tx: Tx) -> DayCounts:
         # The index covers project and id, so only every `step`th row has to be read from the table.
-        total = integer(tx, f"SELECT count(*) FROM revision WHERE {scope}", parameters)
+        total = query_integer(tx, f"SELECT count(*) FROM revision WHERE {scope}", parameters)
         step = max(1, total // DAYS_FACTS_MAX)
         rows = tx.execute(
             f"SELECT substr(valid_from, 1, 10) AS day, count(*) * :step FROM revision WHERE {scope} AND id % :step = 0"

@@ -8,14 +8,14 @@ from typing import ClassVar, Literal
 from msgspec import Struct, structs
 
 from cortex.base import resident
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 from cortex.ledger.chain import LogAppender
 from cortex.memory import erasure, import_marks
 from cortex.memory.activity.record import list_records
 from cortex.memory.changes import bulk_erase
-from cortex.memory.episodes.queries import find_drawn_from
+from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactErased
@@ -58,7 +58,7 @@ class ErasureCleanup(Struct, frozen=True):
 
 async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
     """Erase every revision of a fact, and report any traces that may remain."""
-    patterns = await ctx.database.read(lambda tx: find_drawn_from(tx, [fact_id], ctx.reach))
+    patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, [fact_id], ctx.reach))
     samples = await _prepare_erasure(ctx, [*patterns, fact_id])
     if patterns:  # Patterns quote the episode. Erase them first, because only the episode leads to them.
         await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(patterns)))
@@ -79,7 +79,7 @@ async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
 
 async def erase_facts(ctx: Context, fact_ids: Sequence[str]) -> ErasureCleanup:
     """Erase facts in batches, then clean the raw files once. If interrupted, the remaining facts stay intact."""
-    patterns = await ctx.database.read(lambda tx: find_drawn_from(tx, fact_ids, ctx.reach))
+    patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, fact_ids, ctx.reach))
     fact_ids = [*patterns, *fact_ids]
     samples = await _prepare_erasure(ctx, fact_ids)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
@@ -91,7 +91,7 @@ async def erase_facts(ctx: Context, fact_ids: Sequence[str]) -> ErasureCleanup:
 
 async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> ErasureCleanup:
     """Clean caches, receipts and the raw files after receiving erasures from another node."""
-    return await _clean_up(ctx, await ctx.database.read(erasure.unscrubbed), tuple(samples))
+    return await _clean_up(ctx, await ctx.database.read(erasure.list_unscrubbed), tuple(samples))
 
 
 async def _confirm_erasures(ctx: Context, cleanup: ErasureCleanup, patterns: Sequence[str]) -> ErasureCleanup:
@@ -103,7 +103,9 @@ async def _confirm_erasures(ctx: Context, cleanup: ErasureCleanup, patterns: Seq
     if unconfirmed:
         notes += await ctx.database.read(lambda tx: explain_unconfirmed(tx, peers.unconfirmed, ctx.now()))
     if patterns:
-        notes.append(f"Also erased: {counted(len(patterns), 'pattern')} derived from it; see `cortex pattern draw`")
+        notes.append(
+            f"Also erased: {format_count(len(patterns), 'pattern')} derived from it; see `cortex pattern draw`"
+        )
     note = ". ".join([*notes, cleanup.note])
     return structs.replace(cleanup, note=note, confirmed=peers.confirmed, unconfirmed=unconfirmed)
 
@@ -115,7 +117,7 @@ async def _prepare_erasure(ctx: Context, fact_ids: Sequence[str]) -> tuple[erasu
         batch = fact_ids[start : start + ERASE_BATCH_FACTS]
         await ctx.database.write(partial(import_marks.mark_forgotten, key=ctx.node_key, fact_ids=batch))
     sampled = fact_ids[:: len(fact_ids) // SAMPLED_FACTS + 1]
-    return await ctx.database.read(lambda tx: tuple(one for fact in sampled for one in erasure.samples(tx, fact)))
+    return await ctx.database.read(lambda tx: tuple(one for fact in sampled for one in erasure.take_samples(tx, fact)))
 
 
 async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasure.Sample, ...]) -> ErasureCleanup:
@@ -125,7 +127,7 @@ async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasur
     if await ctx.answers.evict() is False:
         # The cached text is unreadable, because the secret that encrypted it has been replaced.
         problems.append("Redis could not be reached: its cached copy of the text is unreadable and will expire")
-    ctx.semantic_index.forgotten()
+    ctx.semantic_index.on_forget()
     await ctx.database.read(ctx.semantic_index.purge)
     is_unrecorded = await asyncio.to_thread(clear_activity, ctx.settings, fact_ids)
     if not is_unrecorded:
@@ -147,7 +149,7 @@ async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasur
 
 async def _drop_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
     """Remove the reasons of votes on these facts from the local receipts. Return any problems."""
-    votes, hub = await ctx.database.read(lambda tx: (logs.state(tx), hub_state.read_info(tx)))
+    votes, hub = await ctx.database.read(lambda tx: (logs.read_state(tx), hub_state.read_info(tx)))
     problems: list[str] = []
     for origin in filter(None, {votes.origin if votes else None, hub.votes_log if hub else None}):
         problems += await asyncio.to_thread(drop_reasons, ctx.settings.home, origin, *fact_ids)
@@ -190,4 +192,4 @@ def _sweep_leftovers(tx: Tx) -> None:
 
 async def _count_residue(ctx: Context, samples: tuple[erasure.Sample, ...]) -> int:
     left = await asyncio.to_thread(erasure.scan, ctx.database.path, samples)
-    return await ctx.database.read(lambda tx: sum(not erasure.held_elsewhere(tx, sample) for sample in left))
+    return await ctx.database.read(lambda tx: sum(not erasure.is_stored_elsewhere(tx, sample) for sample in left))

@@ -13,7 +13,7 @@ from cortex.memory.background import backlog
 from cortex.memory.graph import extract, name_patterns, relation_words, traversal
 from cortex.memory.graph.traversal import EntitySummary, GraphEdge, GraphNode
 from cortex.memory.model import StoredFact
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
@@ -65,7 +65,7 @@ class ListEntities(Request[EntityList], frozen=True, kw_only=True):
 
 
 @operation(
-    "graph.entities",
+    "graph.render_entities",
     effect="read",
     order="local",
     method="entities",
@@ -149,7 +149,7 @@ async def show(ctx: Context, request: ShowGraph) -> Neighbourhood:
         return Neighbourhood(
             entity=around.nodes[0].name,
             kind=around.nodes[0].kind,
-            evidence=traversal.facts_mentioning(tx, start, view, most=limits.GRAPH_EVIDENCE_MAX),
+            evidence=traversal.list_mentioning_facts(tx, start, view, limit=limits.GRAPH_EVIDENCE_MAX),
             nodes=around.nodes,
             edges=around.edges,
             more=around.more,
@@ -185,7 +185,7 @@ class FindPath(Request[EntityPath], frozen=True, kw_only=True):
 
 
 @operation(
-    "graph.path",
+    "graph.render_path",
     effect="read",
     order="local",
     method="path",
@@ -234,11 +234,11 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
         """Raise Invalid for an invalid name or predicate."""
         for name in ("subject", "predicate", "object", "subject_kind", "object_kind"):
             fields.check_name(name, getattr(self, name))
-        if relation_words.predicate_stated(self.predicate) is None:
+        if relation_words.normalize_predicate(self.predicate) is None:
             raise Invalid(f"invalid predicate {self.predicate!r}", "say how the two are related, such as uses or owns")
-        if name_patterns.comparison_key(name_patterns.clean_name(self.subject) or "") == name_patterns.comparison_key(
-            name_patterns.clean_name(self.object) or ""
-        ):
+        if name_patterns.make_comparison_key(
+            name_patterns.clean_name(self.subject) or ""
+        ) == name_patterns.make_comparison_key(name_patterns.clean_name(self.object) or ""):
             raise Invalid(f"cannot relate {self.subject!r} to itself", "name two different entities")
         _build_relation_fact(self).check()
 
@@ -276,7 +276,7 @@ def _build_relation_fact(request: RelateEntities) -> NewFact:
     stated = [{"name": name, "kind": kind} for name, kind in kinds.items() if kind is not None]
     relation = {"subject": request.subject, "predicate": request.predicate, "object": request.object}
     return NewFact(
-        content=extract.relation_sentence(request.subject, request.predicate, request.object),
+        content=extract.format_relation(request.subject, request.predicate, request.object),
         type=_TYPE,
         tags=request.tags,
         source=request.source,
@@ -288,7 +288,7 @@ def _build_relation_fact(request: RelateEntities) -> NewFact:
 
 
 def _make_view(ctx: Context, tx: Tx, request: ListEntities | ShowGraph | FindPath) -> TimeView:
-    return fields.view(request.as_of, request.known_at, effective_now(tx, ctx.now()))
+    return fields.view(request.as_of, request.known_at, compute_effective_now(tx, ctx.now()))
 
 
 def _require_entity(tx: Tx, project: str, name: str, view: TimeView) -> int:
@@ -296,7 +296,7 @@ def _require_entity(tx: Tx, project: str, name: str, view: TimeView) -> int:
     entity = traversal.find_entity(tx, number, name, view)
     if entity is not None:
         return entity
-    similar = traversal.similar_names(tx, number, name, view)
+    similar = traversal.suggest_names(tx, number, name, view)
     hint = f"similar names: {', '.join(map(repr, similar))}" if similar else "`cortex entities` lists them"
     raise NotFound(f"no fact in the project {project!r} mentions {name!r}", hint)
 
@@ -306,4 +306,4 @@ async def _extract_pending(ctx: Context) -> int:
     if ctx.database.writable:
         await backlog.renew_outdated_graph(ctx.database)
         return await ctx.semantic_index.extract(ctx.reach)
-    return await ctx.database.read(lambda tx: backlog.count_unread(tx, ctx.reach))
+    return await ctx.database.read(lambda tx: backlog.count_unextracted(tx, ctx.reach))

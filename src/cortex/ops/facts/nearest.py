@@ -13,8 +13,8 @@ from cortex.memory.language_share import is_foreign
 from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
 from cortex.memory.nearest import word_overlap
 from cortex.memory.nearest.word_overlap import COMPARED_CHARS
-from cortex.memory.search.vector_filter import vector_filter
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.search.vector_filter import build_vector_filter
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.index.vector_query import VectorFilter
@@ -45,7 +45,7 @@ def choose_method(ctx: Context, content: str) -> ComparedBy:
     An MCP server loads the model for this, because it needs the model to embed the fact anyway.
     """
     embedder = ctx.semantic_index.embedder
-    is_ready = embedder.loaded or (ctx.caller.face == "mcp" and embedder.unavailable_reason() is None)
+    is_ready = embedder.loaded or (ctx.caller.face == "mcp" and embedder.explain_unavailable() is None)
     if not is_ready or embedder.name not in _COSINE_MIN:
         return "words"
     # The English model gives similar vectors to any two texts in another language.
@@ -76,10 +76,10 @@ async def _find_semantic_matches(ctx: Context, fact: StoredFact) -> dict[int, fl
     index, text = ctx.semantic_index, fact.content[:COMPARED_CHARS]
     cosine_min = _COSINE_MIN[index.embedder.name or ""]
     limit = _UNEMBEDDED_MAX if index.embedder.loaded else _UNEMBEDDED_SCANNED_MAX
-    near = await index.nearest(text, alike=False)
+    near = await index.prepare_search(text, alike=False)
 
     def read(tx: Tx) -> tuple[dict[int, float] | None, dict[int, str]]:
-        if index.made_by_another(tx) is not None:
+        if index.find_foreign_embedder(tx) is not None:
             return None, {}
         condition = _filter_others(tx, ctx, fact)
         return {hit.revision_id: hit.cosine for hit in near(tx, PASSAGE, NEAREST_MAX, condition)}, _read_unembedded(
@@ -91,7 +91,7 @@ async def _find_semantic_matches(ctx: Context, fact: StoredFact) -> dict[int, fl
         return None
     for row_id, other in unembedded.items():
         # The embedder has both vectors cached if the facts were compared when they were stored.
-        cosines[row_id] = float(await index.embedder.query(text) @ await index.embedder.query(other))
+        cosines[row_id] = float(await index.embedder.embed_query(text) @ await index.embedder.embed_query(other))
     return {row_id: cosine for row_id, cosine in cosines.items() if cosine >= cosine_min}
 
 
@@ -129,8 +129,8 @@ def _filter_others(tx: Tx, ctx: Context, fact: StoredFact) -> VectorFilter:
     """Build a filter for the other facts that the caller would recall together with this one."""
     names = (USER, ctx.caller.project if fact.project == USER else fact.project)
     filters = lookup.Filters(projects=names, reach=ctx.reach, sessions="without", hide_false=True)
-    view = TimeView(as_of=effective_now(tx, ctx.now()))
-    condition = vector_filter(filters, view, projects.find_numbers(tx, names, ctx.reach))
+    view = TimeView(as_of=compute_effective_now(tx, ctx.now()))
+    condition = build_vector_filter(filters, view, projects.find_numbers(tx, names, ctx.reach))
     return replace(
         condition, sql=f"{condition.sql} AND r.fact_id <> :own", bindings={**condition.bindings, "own": fact.id}
     )

@@ -4,7 +4,7 @@ from typing import Annotated, ClassVar
 
 from msgspec import Meta, structs
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden
 from cortex.ledger.chain import LogAppender
@@ -35,16 +35,16 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
 
     def apply(self, tx: Tx, log: LogAppender) -> PinResult:
         # Resolve the id again, because another process may have forgotten the fact.
-        fact = lookup.current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
-        if not marks.may_mark(tx, log.actor):
+        fact = lookup.get_current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
+        if not marks.can_mark(tx, log.actor):
             raise Forbidden(
                 f"cannot pin or unpin as {log.actor!r}: that agent is not trusted",
                 "ask an admin to trust it with `cortex agent trust`",
             )
         if self.pinned and fact.retired_at is not None:
-            raise Conflict(f"cannot pin fact {short(fact.id)}: it was retracted", "store it again if it is true")
+            raise Conflict(f"cannot pin fact {shorten_id(fact.id)}: it was retracted", "store it again if it is true")
         changed = pins.set_pinned(tx, log, fact.id, fact.project, pinned=self.pinned)
-        holder = slots.current(tx, fact.project, fact.key, log.ts)
+        holder = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         reason = _explain_absence(tx, fact, holder, log.ts) if self.pinned else None
         return PinResult(
             **structs.asdict(structs.replace(fact, pinned=self.pinned)),
@@ -65,7 +65,7 @@ def _explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> st
         return f"it is valid only from {fact.valid_from}"
     if fact.key is not None and key_holder != fact.id:
         return "a newer fact has its key"
-    if unvouched.unvouched_ids(tx, [fact]):
+    if unvouched.find_unvouched_ids(tx, [fact]):
         return "its author is not trusted, so it is listed separately until it gets a trusted vote"
     return None
 

@@ -39,4 +39,4 @@ async def _has_key_value(ctx: Context, key: str | None) -> bool:
     """Check whether the current project has a value for this fact key, which the new fact should then replace."""
     if key is None or not ctx.reach.includes(ctx.caller.project):
         return False
-    return await ctx.database.read(lambda tx: slots.current(tx, ctx.caller.project, key, ctx.now())) is not None
+    return await ctx.database.read(lambda tx: slots.find_current_id(tx, ctx.caller.project, key, ctx.now())) is not None

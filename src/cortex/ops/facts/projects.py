@@ -49,7 +49,7 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
 )
 async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     """List the projects and their number of facts."""
-    within, patterns = ctx.reach.condition("p.name")
+    within, patterns = ctx.reach.to_sql("p.name")
 
     def read(tx: Tx) -> Projects:
         rows = tx.execute(

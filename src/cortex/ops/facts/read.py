@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
 from cortex.memory import change_order, lookup, pages, replacements, slots
@@ -19,7 +19,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Contradicts, Fact, Later, Replaced, ReplacedBy, SimilarTo, SlotNow, SlotValue
 from cortex.memory.search import near_duplicates
 from cortex.memory.tally_sql import select_tally
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates.reading import Source
 from cortex.ops import fields
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
@@ -29,7 +29,7 @@ from cortex.ops.facts.authors import FactChange, list_changes
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.search import later_facts
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
-from cortex.ops.votes.last_resolution import AdminResolution, last_resolution
+from cortex.ops.votes.last_resolution import AdminResolution, find_last_resolution
 from cortex.votes import log as logs
 from cortex.votes import standing
 
@@ -102,24 +102,24 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     """
 
     def read(tx: Tx) -> FactView:
-        fact = lookup.current(tx, lookup.resolve(tx, request.id, ctx.reach), request.known_at)
-        slot = slots.values(tx, fact.project, fact.key, request.known_at) if request.history and fact.key else []
-        now = effective_now(tx, ctx.now())
+        fact = lookup.get_current(tx, lookup.resolve(tx, request.id, ctx.reach), request.known_at)
+        slot = slots.list_values(tx, fact.project, fact.key, request.known_at) if request.history and fact.key else []
+        now = compute_effective_now(tx, ctx.now())
         view = fields.view(None, request.known_at, now)
         return FactView(
             **structs.asdict(fact),
             entry=_read_entry(tx, fact),
             unchanged=fact_texts.is_recorded(tx, fact.id),
-            slot_now=slots.current(tx, fact.project, fact.key, now, request.known_at),
+            slot_now=slots.find_current_id(tx, fact.project, fact.key, now, request.known_at),
             similar_to=near_duplicates.find_similar(tx, [fact], view)[0],
             contradicts=near_duplicates.find_contradicting(tx, fact, request.known_at),
             **_read_votes(tx, fact),
-            revisions=lookup.history(tx, fact.id) if request.history else [],
+            revisions=lookup.read_history(tx, fact.id) if request.history else [],
             slot=slot,
             changes=list_changes(tx, fact.id) if request.history else [],
             **_read_chain(tx, ctx, fact, request.known_at),
             later=later_facts.find_for_fact(
-                [Source(tx, later_facts.scope_of_fact(ctx, fact, request.known_at))], view, fact
+                [Source(tx, later_facts.build_fact_scope(ctx, fact, request.known_at))], view, fact
             ),
         )
 
@@ -132,18 +132,18 @@ def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -
     """Read the facts that this one replaced and those that replaced it, as recorded at `known_at`."""
     earlier = replacements.read_earlier(tx, fact, ctx.reach)
     if known_at is not None:
-        earlier = [old for old in earlier if lookup.current(tx, old.id).recorded_at <= known_at]
+        earlier = [old for old in earlier if lookup.get_current(tx, old.id).recorded_at <= known_at]
     return {"replaced": earlier, "replaced_by": replacements.read_later(tx, fact, ctx.reach)}
 
 
 def _read_votes(tx: Tx, fact: Fact) -> dict[str, Any]:
     """Read the votes on a revision and, if there are any, the unmet conditions for a verdict."""
-    log, digest = logs.get_log(tx), value(tx, _VOTED_DIGEST, (fact.id, fact.revision))
+    log, digest = logs.get_log(tx), query_value(tx, _VOTED_DIGEST, (fact.id, fact.revision))
     if log is None or not isinstance(digest, bytes):
         return {"votes": [], "missing": [], "resolution": None}
-    votes = standing.current_votes(tx, log, fact.id, digest, SHOWN_VOTES)
-    missing = standing.standing_of_text(tx, log, fact.id, digest).missing if votes else []
-    resolution = last_resolution(tx, fact.id, digest) if fact.resolved else None
+    votes = standing.list_current_votes(tx, log, fact.id, digest, SHOWN_VOTES)
+    missing = standing.read_standing(tx, log, fact.id, digest).missing if votes else []
+    resolution = find_last_resolution(tx, fact.id, digest) if fact.resolved else None
     return {"votes": [to_shown_vote(tx, vote) for vote in votes], "missing": missing, "resolution": resolution}
 
 
@@ -196,9 +196,9 @@ async def history(ctx: Context, request: ReadHistory) -> FactHistory:
 
     def read(tx: Tx) -> FactHistory:
         fact_id = _resolve_or_name_eraser(tx, ctx, request.id)
-        revisions = lookup.history(tx, fact_id)
+        revisions = lookup.read_history(tx, fact_id)
         newest = revisions[-1]
-        slot = slots.values(tx, newest.project, newest.key) if newest.key else []
+        slot = slots.list_values(tx, newest.project, newest.key) if newest.key else []
         chain = _read_chain(tx, ctx, newest)
         return FactHistory(revisions=revisions, slot=slot, changes=list_changes(tx, fact_id), **chain)
 
@@ -320,7 +320,7 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
         time_view = TimeView(
             as_of=None if request.every else at.as_of, known_at=at.known_at, before=end if cursor_state else None
         )
-        return at, list_filters.dated(at.since, at.until), time_view
+        return at, list_filters.with_dates(at.since, at.until), time_view
 
     stale = None
     if request.stale:
@@ -360,11 +360,11 @@ def _check_cursor_matches(state: _CursorState, request: ListFacts, request_hash:
     """Raise Invalid if the request's filters or times differ from those of the cursor's first page."""
     # A relative time such as "7d" resolves a little later for each page. Allow for that, and keep using the first
     # page's time.
-    elapsed = times.micros(now) // 1_000_000 - state.read_at + _CLOCK_SLACK_SECONDS if state.read_at else 0
+    elapsed = times.to_micros(now) // 1_000_000 - state.read_at + _CLOCK_SLACK_SECONDS if state.read_at else 0
 
     def is_same(requested: str | None, original: str | None) -> bool:
         return requested is None or (
-            original is not None and original <= requested <= times.later(original, seconds=max(0, elapsed))
+            original is not None and original <= requested <= times.add_seconds(original, seconds=max(0, elapsed))
         )
 
     if state.asked != request_hash or not all(map(is_same, _list_times(request), _list_times(state))):
@@ -379,12 +379,12 @@ def _list_times(holder: ListFacts | _CursorState) -> list[str | None]:
 def _start_cursor(tx: Tx, request: ListFacts, now: str, request_hash: str) -> _CursorState:
     """Capture the time view of the first page, which later pages reuse."""
     snapshot = pages.take_snapshot(tx) if change_order.is_merged(tx) else None
-    head = None if snapshot else chain.active_log(tx)
+    head = None if snapshot else chain.find_active_log(tx)
     log, size = (head.id, head.size) if head else (0, 0)
     as_of, known_at, since, until = request_times = _list_times(request)
-    read_at = max(0, times.micros(now) // 1_000_000) if any(request_times) else 0
+    read_at = max(0, times.to_micros(now) // 1_000_000) if any(request_times) else 0
     return _CursorState(
-        0, as_of or effective_now(tx, now), known_at, log, size, request_hash, snapshot, since, until, read_at
+        0, as_of or compute_effective_now(tx, now), known_at, log, size, request_hash, snapshot, since, until, read_at
     )
 
 
@@ -397,7 +397,7 @@ def _decode_cursor(cursor: str | None) -> _CursorState | None:
         return None
     try:
         state = msgspec.json.decode(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)), type=_CursorState)
-        if any(time is not None and times.canonical(time) != time for time in _list_times(state)):
+        if any(time is not None and times.to_stored(time) != time for time in _list_times(state)):
             raise ValueError("a time is not in canonical form")
         return state
     except (msgspec.DecodeError, binascii.Error, ValueError, Invalid):

@@ -7,8 +7,8 @@ import msgspec
 from msgspec import Meta, structs
 
 from cortex.base import times
-from cortex.base.ids import short
-from cortex.db.connect import Tx, value
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Invalid
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup, pins, replacements
@@ -16,7 +16,7 @@ from cortex.memory.changes import facts
 from cortex.memory.model import ChainFact, Fact, RevisionContent, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.replacements import REPLACED_BY, REPLACES_SHARED
-from cortex.memory.time_view import effective_now
+from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.settings.project_detection import USER
 
@@ -47,18 +47,20 @@ def resolve_all(tx: Tx, names: Iterable[str], reach: ProjectAccess) -> tuple[str
 
 def choose_time(tx: Tx, now: str) -> str:
     """Choose a replacement time later than every recorded change, so that even a just-stored fact can be ended."""
-    return times.later(effective_now(tx, times.later(now, seconds=-_MICROSECOND)), seconds=_MICROSECOND)
+    return times.add_seconds(
+        compute_effective_now(tx, times.add_seconds(now, seconds=-_MICROSECOND)), seconds=_MICROSECOND
+    )
 
 
 def choose_end(old: Fact, since: str, now: str) -> str:
     """Choose the end of a replaced fact: its successor's start `since`, or now if that is not after its own start."""
-    end = since if since > old.valid_from else max(now, times.later(old.valid_from, seconds=_MICROSECOND))
+    end = since if since > old.valid_from else max(now, times.add_seconds(old.valid_from, seconds=_MICROSECOND))
     return min(end, old.valid_until or end)
 
 
 def check_replaceable(old: Fact, project: str) -> None:
     """Raise unless a fact of `project` may replace `old`."""
-    fault = f"cannot replace fact {short(old.id)}"
+    fault = f"cannot replace fact {shorten_id(old.id)}"
     if old.retired_at is not None:
         raise Conflict(f"{fault}: it was retracted at {old.retired_at}", "leave it out of `replaces`")
     if project != old.project and USER not in (project, old.project):
@@ -69,7 +71,7 @@ def check_replaceable(old: Fact, project: str) -> None:
 
 def check_successor(new: Fact) -> None:
     """Raise Conflict if a fact may not replace another. This also rules out cycles."""
-    fault = f"fact {short(new.id)} cannot replace another"
+    fault = f"fact {shorten_id(new.id)} cannot replace another"
     if new.retired_at is not None:
         raise Conflict(f"{fault}: it was retracted", "store it again if it is true")
     if is_resolved_false(new):
@@ -83,14 +85,14 @@ def refuse_replaced(old: Fact, later: Sequence[ChainFact]) -> None:
     if later and not later[0].retracted:
         newest = next(one for one in reversed(later) if not one.retracted)
         raise Conflict(
-            f"cannot replace fact {short(old.id)}: it was already replaced by {short(later[0].id)}",
-            f"replace {short(newest.id)} if that is outdated too, or leave it out of `replaces`",
+            f"cannot replace fact {shorten_id(old.id)}: it was already replaced by {shorten_id(later[0].id)}",
+            f"replace {shorten_id(newest.id)} if that is outdated too, or leave it out of `replaces`",
         )
 
 
 def describe_undo(fact_id: str) -> str:
     """Return the command that undoes the replacement of a fact."""
-    return f"`cortex revise {short(fact_id)} --clear valid_until`"
+    return f"`cortex revise {shorten_id(fact_id)} --clear valid_until`"
 
 
 def end_replaced(
@@ -100,7 +102,7 @@ def end_replaced(
     check_successor(new)
     ended = []
     for fact_id in old_ids:
-        old = lookup.current(tx, lookup.resolve(tx, fact_id, EVERYWHERE))  # it may have been forgotten meanwhile
+        old = lookup.get_current(tx, lookup.resolve(tx, fact_id, EVERYWHERE))  # it may have been forgotten meanwhile
         _check_pair(old, new)
         later = replacements.read_later(tx, old, reach)
         if not later or later[0].id != new.id:
@@ -113,11 +115,13 @@ def end_replaced(
 
 def _check_pair(old: Fact, new: Fact) -> None:
     if old.id == new.id:
-        raise Invalid(f"fact {short(old.id)} cannot replace itself", "change the text, or leave it out of `replaces`")
+        raise Invalid(
+            f"fact {shorten_id(old.id)} cannot replace itself", "change the text, or leave it out of `replaces`"
+        )
     check_replaceable(old, new.project)
     if new.key is not None and (new.project, new.key) == (old.project, old.key) and new.valid_from < old.valid_from:
         raise Invalid(
-            f"cannot replace fact {short(old.id)}: it has the same key and begins later, at {old.valid_from}",
+            f"cannot replace fact {shorten_id(old.id)}: it has the same key and begins later, at {old.valid_from}",
             "pass a later valid_from, or retract that fact if it was never true",
         )
 
@@ -131,7 +135,7 @@ def _end_fact(tx: Tx, log: LogAppender, old: Fact, new_id: str, end: str, ending
     # ended fact does not become the winner.
     for (fact_id,) in tied:
         if fact_id not in ending:
-            _record_again(tx, log, lookup.current(tx, fact_id))
+            _record_again(tx, log, lookup.get_current(tx, fact_id))
     return ended
 
 
@@ -144,7 +148,7 @@ def _record_again(tx: Tx, log: LogAppender, fact: Fact) -> Fact:
 
 
 def read_salt(tx: Tx, fact: Fact) -> bytes:
-    salt = value(tx, "SELECT salt FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
+    salt = query_value(tx, "SELECT salt FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
     assert isinstance(salt, bytes)
     return salt
 
@@ -174,6 +178,6 @@ def only_ends_or_reopens(before: Fact, after: RevisionContent) -> bool:
 def describe_retraction(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[str]:
     """Describe the facts that stay ended after their successor is retracted, each with the command to restore it."""
     return [
-        f"Fact {short(old.id)}, which it replaced, stays ended. To restore it: {describe_undo(old.id)}."
+        f"Fact {shorten_id(old.id)}, which it replaced, stays ended. To restore it: {describe_undo(old.id)}."
         for old in replacements.list_predecessors(tx, fact, reach)[:REPLACES_MAX]
     ]

@@ -4,7 +4,7 @@ from typing import ClassVar, Literal
 
 from msgspec import Struct
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
 from cortex.memory.model import Fact
@@ -26,7 +26,7 @@ class FactsRetracted(Command[None], frozen=True, kw_only=True, tag="facts_retrac
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
         for fact_id in self.fact_ids:
-            if value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL", (fact_id,)):
+            if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL", (fact_id,)):
                 facts.retract(tx, log, fact_id, None)
 
 

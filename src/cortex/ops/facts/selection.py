@@ -73,7 +73,7 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     def to_filters(self, ctx: Context, projects: tuple[str, ...] | None) -> lookup.Filters:
         """Convert all filters except `source`. Raises Invalid for an invalid type or tag."""
-        filters = fields.filters(ctx, projects, self.types, self.tags).dated(self.since, self.until)
+        filters = fields.filters(ctx, projects, self.types, self.tags).with_dates(self.since, self.until)
         return structs.replace(filters, agent=self.agent)
 
 

@@ -33,9 +33,9 @@ class StaleFacts(NamedTuple):
         """Check whether a fact that matched `narrow` is stale. Facts from documents and junk never go stale by age."""
         if fact.id in self.staleness.outdated_ids:
             return True
-        if document_names.document(fact.key, fact.source):
+        if document_names.find_document(fact.key, fact.source):
             return False
-        audited = audit_rules.audited_text(
+        audited = audit_rules.make_audited_text(
             id=fact.id,
             project=fact.project,
             texts=dict(refuse_secrets.texts(fact)),
@@ -54,5 +54,5 @@ async def find_stale(ctx: Context, filters: Filters, view: TimeView) -> StaleFac
     checked = await attach_to_all(ctx, anchored, wait=True)
     outdated = frozenset(fact.id for fact in checked if any(anchor.is_outdated for anchor in fact.anchors))
     unchecked = {fact.id for fact in checked if any(anchor.state == "unchecked" for anchor in fact.anchors)}
-    recorded_by = times.later(ctx.now(), seconds=-audit_rules.FLAW_OLD_DAYS * _DAY_SECONDS)
+    recorded_by = times.add_seconds(ctx.now(), seconds=-audit_rules.FLAW_OLD_DAYS * _DAY_SECONDS)
     return StaleFacts(Staleness(outdated, recorded_by), len(unchecked - outdated))

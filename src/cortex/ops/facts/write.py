@@ -8,10 +8,10 @@ from typing import Annotated, Any, Literal
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
-from cortex.base.ids import plain
+from cortex.base.ids import to_hex
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
-from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
+from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import lookup, slots
 from cortex.memory.model import (
@@ -22,8 +22,8 @@ from cortex.memory.model import (
     RevisionContent,
     StoredFact,
     WrittenFact,
-    said_by,
-    written_fact,
+    get_fact_fields,
+    make_written_fact,
 )
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops import fields, journal, refuse_secrets
@@ -35,7 +35,7 @@ from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.settings.project_detection import USER
 
 _REVISE_ATTEMPTS_MAX = 8
-_LINES = fields_with("line")
+_LINES = list_fields_of_type("line")
 
 Clearable = Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until", "anchors"]
 Compare = Annotated[
@@ -74,7 +74,7 @@ class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         _check_names(self)
         for tag in self.tags:
             fields.check_name("a tag", tag)
-        fields.meta_text(self.meta)
+        fields.encode_meta(self.meta)
         if self.meta and PIN_EXPORT_KEY in self.meta:
             raise Invalid(f"the meta key {PIN_EXPORT_KEY!r} is reserved", "pin the fact with `cortex pin ID`")
         if self.meta and REVIEW_EXPORT_KEY in self.meta:
@@ -249,7 +249,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
         _check_names(self)
         for tag in self.tags or ():
             fields.check_name("a tag", tag)
-        fields.meta_text(self.meta)
+        fields.encode_meta(self.meta)
 
     def changes(self) -> dict[str, Any]:
         """Return the fields that the request sets."""
@@ -278,7 +278,7 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
     """
 
     def read(tx: Tx) -> tuple[Fact, bytes, tuple[str, ...], str]:
-        fact = lookup.current(tx, lookup.resolve(tx, request.id, ctx.reach))
+        fact = lookup.get_current(tx, lookup.resolve(tx, request.id, ctx.reach))
         replaced = replacing.resolve_all(tx, request.replaces, ctx.reach)
         return fact, replacing.read_salt(tx, fact), replaced, replacing.choose_time(tx, ctx.now()) if replaced else ""
 
@@ -290,9 +290,9 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
         is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
         if is_same and not replaced:
             slot = await ctx.database.read(
-                partial(slots.current, project=before.project, key=before.key, now=ctx.now())
+                partial(slots.find_current_id, project=before.project, key=before.key, now=ctx.now())
             )
-            return await attach_anchors(ctx, written_fact(before, after.personal, slot_before=slot, slot_now=slot))
+            return await attach_anchors(ctx, make_written_fact(before, after.personal, slot_before=slot, slot_now=slot))
         if replacing.only_ends_or_reopens(before, after):
             after = structs.replace(after, salt=salt)  # The same salt preserves the author and votes.
         command = FactRevised(
@@ -372,7 +372,7 @@ async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
     from cortex.ops.facts.erase import erase_fact  # imported late for fast start-up
 
     fact_id = await resolve_id(ctx, request.id)
-    if len(plain(request.id)) < 32 and await ctx.database.read(journal.read_ordering) != "local":
+    if len(to_hex(request.id)) < 32 and await ctx.database.read(journal.read_ordering) != "local":
         # On the member that showed the short id, it may mean another fact, which has not reached this member yet.
         raise Invalid(
             f"{request.id!r} is a shortened id", f"a cluster requires the full id; on this node it matches {fact_id}"
@@ -382,7 +382,7 @@ async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
 
 async def resolve_id(ctx: Context, name: str) -> str:
     """Resolve an id to the full id. Raises Invalid for a short id if the caller must use full ids."""
-    if ctx.caller.full_ids and len(plain(name)) < 32:
+    if ctx.caller.full_ids and len(to_hex(name)) < 32:
         raise Invalid(f"{name!r} is a shortened id", "pass the full id, which `cortex_show` returns")
     return await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
 
@@ -450,7 +450,7 @@ def decide_revision(ctx: Context, request: ReviseFact, before: Fact) -> Revision
 
 def is_unchanged(after: RevisionContent, before: Fact) -> bool:
     """Check whether a revision is identical to the fact's current state."""
-    return before.retired_at is None and said_by(after) == tuple(fields.as_stored(before).values())
+    return before.retired_at is None and get_fact_fields(after) == tuple(fields.as_stored(before).values())
 
 
 def _check_interval(valid_from: str, valid_until: str | None) -> None:

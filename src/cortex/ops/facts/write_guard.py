@@ -6,7 +6,7 @@ from typing import TypeVar
 from msgspec import structs
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.memory.model import ChangedFact
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
@@ -35,9 +35,9 @@ async def commit_with_warnings(ctx: Context, command: Command[F]) -> F:
 
 def _find_warnings(tx: Tx, settings: Settings, now: str) -> list[str]:
     warnings = []
-    last = value(tx, "SELECT ts FROM ledger_log WHERE active = 1 AND log = 'transactions'")
+    last = query_value(tx, "SELECT ts FROM ledger_log WHERE active = 1 AND log = 'transactions'")
     if isinstance(last, str) and times.is_stored(last):
-        gap_seconds = (times.micros(now) - times.micros(last)) // 1_000_000
+        gap_seconds = (times.to_micros(now) - times.to_micros(last)) // 1_000_000
         if gap_seconds > limits.CLOCK_JUMP_DAYS * 86_400:
             warnings.append(
                 f"the clock shows {now}, {gap_seconds // 86_400} days after the last change; check that it is correct"

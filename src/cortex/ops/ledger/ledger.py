@@ -37,7 +37,7 @@ class LedgerHead(Struct, frozen=True, kw_only=True):
     @property
     def exit_code(self) -> int:
         """1 if a witness has seen a different history, 3 if a witness failed, and otherwise 0."""
-        return witnesses.exit_code(self.witnesses)
+        return witnesses.compute_exit_code(self.witnesses)
 
 
 class MakeCheckpoint(Request[LedgerHead], frozen=True, kw_only=True):
@@ -180,7 +180,7 @@ async def prove(ctx: Context, request: ProveFact) -> ProofOfFact:
         note = _get_covering_note(tx, state, row[0], row[1], ctx.node_key)
         return ProofOfFact(
             format=proof.FORMAT,
-            leaf=chain.leaf_bytes(tx, row[0], row[1]).decode(),
+            leaf=chain.read_leaf_bytes(tx, row[0], row[1]).decode(),
             proof=proof.prove_inclusion(chain.open_log(tx, row[0]), row[1], note),
             disclosure=_build_disclosure(row[2:]) if request.text else None,
         )
@@ -195,7 +195,7 @@ async def prove(ctx: Context, request: ProveFact) -> ProofOfFact:
 
 def _read_revision(tx: Tx, fact_id: str, number: int | None) -> tuple[Any, ...]:
     row: Any = tx.execute(
-        f"SELECT r.log, r.idx, lower(hex(r.salt)), {lookup.SAID} FROM revision AS r"
+        f"SELECT r.log, r.idx, lower(hex(r.salt)), {lookup.FIELD_COLUMNS} FROM revision AS r"
         " WHERE r.fact_id = ? AND (? IS NULL OR r.number = ?)"
         " ORDER BY r.number DESC LIMIT 1",
         (fact_id, number, number),
@@ -279,14 +279,14 @@ async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
     The export has entries and checkpoints, but no text of any fact. `verifier` is a single Python file that checks it
     without Cortex.
     """
-    target = fields.path_of(request.path)
-    form = request.format or export.format_of(target)
+    target = fields.parse_path(request.path)
+    form = request.format or export.detect_format(target)
     # If the log no longer extends its last checkpoint, export it as last signed. The verifier then shows the damage.
     with suppress(Corrupt):
         await _seal(ctx)
 
     def write(tx: Tx) -> ExportedLedger:
-        states = chain.logs(tx)
+        states = chain.list_logs(tx)
         known = [state.origin for state in states]
         if request.origin is not None and request.origin not in known:
             raise NotFound(f"unknown log {request.origin!r}", f"choose one of: {', '.join(known)}")
@@ -301,7 +301,7 @@ async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
             unsigned=state.size - signed,
             checkpoints=len(bundle.notes),
             origin=state.origin,
-            digest=export.digest(target, form).hex(),
+            digest=export.compute_digest(target, form).hex(),
             others=[origin for origin in known if origin != state.origin],
             trust=f"log {state.vkey}",
             verifier=str(offline_verifier.PATH),
@@ -340,7 +340,7 @@ class ReadLedgerHistory(Request[LedgerHistory], frozen=True, kw_only=True):
 
 
 @operation(
-    "ledger.history",
+    "ledger.render_history",
     effect="read",
     order="local",
     method="ledger_history",

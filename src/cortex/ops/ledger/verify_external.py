@@ -67,10 +67,10 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
     jobs = min(VERIFY_JOBS_MAX, os.cpu_count() or 1) if ctx.caller.face == "cli" else 1
     report = await asyncio.to_thread(
         offline_verifier.verify_offline,
-        fields.path_of(request.path),
-        fields.path_of(request.trust) if request.trust is not None else None,
-        [fields.path_of(name) for name in request.checkpoint],
-        receipts=[fields.path_of(name) for name in request.receipts],
+        fields.parse_path(request.path),
+        fields.parse_path(request.trust) if request.trust is not None else None,
+        [fields.parse_path(name) for name in request.checkpoint],
+        receipts=[fields.parse_path(name) for name in request.receipts],
         jobs=jobs,
     )
     status = {0: "valid", 1: "tampered"}.get(report.exit_code, "unchecked")
@@ -87,7 +87,7 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
 def _verify_earlier_log(request: VerifyExternal) -> ExternalReport | None:
     from cortex.importers.cortex4 import votes_export  # rarely needed, and every command imports this module
 
-    path = fields.path_of(request.path)
+    path = fields.parse_path(request.path)
     report = ExternalReport(status="unchecked", origin="CORTEX 4", entries=0, checked=[], findings=[], reason="")
     try:
         log = votes_export.read_log(path)

@@ -49,7 +49,7 @@ class ApiKeyCache:
 
     def admit(self, secret: str, *, allow_stale: bool = False) -> ApiKeyAccess:
         """Admit a request. Raises Unauthenticated for an unknown, revoked or expired key, or RateLimited."""
-        return self.readmit(api_keys.digest(secret), allow_stale=allow_stale)
+        return self.readmit(api_keys.hash_secret(secret), allow_stale=allow_stale)
 
     def readmit(self, hashed: bytes, *, allow_stale: bool = False) -> ApiKeyAccess:
         """Admit a request by the key's digest, for example for a user who signed in earlier."""
@@ -72,14 +72,14 @@ class ApiKeyCache:
             self._record_use(access.grant.key)
         return access
 
-    def known(self, secret: str) -> ApiKeyAccess | None:
+    def find_access(self, secret: str) -> ApiKeyAccess | None:
         """Look up a key without counting a request. Return None if it is not valid. Raises Unavailable."""
-        access = self._look_up(api_keys.digest(secret))
+        access = self._look_up(api_keys.hash_secret(secret))
         return (
             None if access is None or access.is_stale or has_expired(access.grant.expires_at, self._clock()) else access
         )
 
-    async def settle(self) -> None:
+    async def flush_usage(self) -> None:
         """Wait for pending last-use updates. Call this before closing the database."""
         if self._noting:
             await asyncio.wait(self._noting)
@@ -92,7 +92,7 @@ class ApiKeyCache:
         if (cached := self._known.get(hashed)) is not None:
             return cached
         # The result is a list, because None means that the database could not be read.
-        matches = self._database.try_read_now(lambda tx: _read(tx, hashed))
+        matches = self._database.try_read_now(lambda tx: _read_access(tx, hashed))
         if matches is None:
             raise Unavailable("API keys cannot be looked up now", "try again", retry_after_ms=100)
         if matches and version is not None:
@@ -132,13 +132,13 @@ async def _write_last_used(database: Database, key: str) -> None:
         pass  # Requests still work if the database is not writable. The next minute tries again.
 
 
-def _read(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:
+def _read_access(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:
     row = tx.execute(
         f"SELECT {api_keys.COLUMNS} FROM api_key WHERE hash = ? AND revoked_at IS NULL", (hashed,)
     ).fetchone()
     if row is None:
         return []
-    key = api_keys.of_row(row)
+    key = api_keys.decode_key_row(row)
     reach = EVERYWHERE if key.projects is None else ProjectAccess(tuple(key.projects))
     taken = list_key_agents(tx) if key.agent is None else frozenset[str]()
     grant = Permissions(

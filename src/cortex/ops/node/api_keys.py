@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ops import fields
 from cortex.ops.consistency import Consistency
@@ -143,7 +143,7 @@ async def create_first_key(ctx: Context) -> str | None:
 
 
 def _count_keys(tx: Tx) -> int:
-    return integer(tx, "SELECT count(*) FROM api_key")
+    return query_integer(tx, "SELECT count(*) FROM api_key")
 
 
 async def _add_confirmations(ctx: Context, key: K) -> K:
@@ -169,16 +169,16 @@ def generate_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
         expires_at=None if request.expires is None else parse_expiry(request.expires, now),
         secret=secret,
     )
-    return key, digest(secret)
+    return key, hash_secret(secret)
 
 
-def digest(secret: str) -> bytes:
+def hash_secret(secret: str) -> bytes:
     """Hash a key for storage. A secret of 32 random bytes needs neither a salt nor a slow hash."""
     return hashlib.sha256(secret.encode()).digest()
 
 
-def any_valid(tx: Tx) -> bool:
-    return bool(integer(tx, f"SELECT EXISTS (SELECT 1 FROM api_key WHERE {VALID})", (times.now(),)))
+def has_valid_key(tx: Tx) -> bool:
+    return bool(query_integer(tx, f"SELECT EXISTS (SELECT 1 FROM api_key WHERE {VALID})", (times.now(),)))
 
 
 def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
@@ -186,7 +186,7 @@ def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
 
     Raises Conflict if a valid key has that name.
     """
-    if integer(tx, "SELECT count(*) FROM api_key WHERE revoked_at IS NULL") >= KEYS_MAX:
+    if query_integer(tx, "SELECT count(*) FROM api_key WHERE revoked_at IS NULL") >= KEYS_MAX:
         raise Conflict(f"the limit of {KEYS_MAX} API keys is reached", "revoke some that are not needed")
     same_name = [old for old in read_records(tx, key.name) if old.name == key.name and old.revoked_at is None]
     if not all(has_expired(old.expires_at, key.created_at) for old in same_name):
@@ -225,7 +225,7 @@ async def list_keys(ctx: Context, request: ListKeys) -> ApiKeys:
     def read(tx: Tx) -> ApiKeys:
         condition = "1" if request.revoked else "revoked_at IS NULL"
         rows = tx.execute(f"SELECT {COLUMNS} FROM api_key WHERE {condition} ORDER BY id DESC LIMIT {KEYS_MAX}")
-        return ApiKeys(keys=[of_row(row, ctx.now()) for row in rows])
+        return ApiKeys(keys=[decode_key_row(row, ctx.now()) for row in rows])
 
     return await ctx.database.read(read)
 
@@ -261,7 +261,9 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
         # Each database that joined a cluster may have brought a key of this name. Revoke them all.
         revoked = tuple(structs.replace(key, revoked_at=at) for key in named if key.revoked_at is None)
         query, shown = f"SELECT {COLUMNS} FROM api_key WHERE id = ?", (revoked or named)[-1].id
-        return Proposal(KeysChanged(revoked), lambda tx, applied: of_row(tx.execute(query, (shown,)).fetchone(), at))
+        return Proposal(
+            KeysChanged(revoked), lambda tx, applied: decode_key_row(tx.execute(query, (shown,)).fetchone(), at)
+        )
 
     await asyncio.to_thread(disk_reserve.release_reserve, ctx.database.path)
     try:
@@ -274,7 +276,7 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
 COLUMNS = "id, name, scope, projects, agent, per_minute, created_at, created_by, revoked_at, last_used_at, expires_at"
 
 
-def of_row(row: Any, now: str | None = None) -> ApiKey:
+def decode_key_row(row: Any, now: str | None = None) -> ApiKey:
     """Convert a row of COLUMNS to a key. Expiry is judged at `now`, which defaults to the current time."""
     key_id, name, scope, projects, agent, per_minute, *rest = row
     created_at, created_by, revoked_at, last_used_at, expires_at = rest

@@ -33,7 +33,7 @@ class BackupStatus(Struct, kw_only=True):
 
     def measure_age_seconds(self) -> float | None:
         """Return the seconds since the last success. The result is negative if the clock was set back."""
-        return (times.micros(times.now()) - times.micros(self.succeeded_at)) / 1e6 if self.succeeded_at else None
+        return (times.to_micros(times.now()) - times.to_micros(self.succeeded_at)) / 1e6 if self.succeeded_at else None
 
     def describe(self) -> str:
         """Describe the status in one line."""
@@ -58,11 +58,14 @@ def record_attempt(settings: Settings) -> Iterator[BackupRecord]:
     """Lock out other backups of this database, and record the outcome of the `with` block."""
     path = locate_record(settings)
     try:
-        with path.with_suffix(".lock").open("ab") as lock, file_lock.locked(lock.fileno(), "this database's backups"):
+        with (
+            path.with_suffix(".lock").open("ab") as lock,
+            file_lock.hold_lock(lock.fileno(), "this database's backups"),
+        ):
             record = _read_idle_record(path)
             status = record.status
             status.running = True
-            files.replace_whole(path, msgspec.json.encode(record))
+            files.replace_atomically(path, msgspec.json.encode(record))
             status.running, status.error = False, _INTERRUPTED
             try:
                 yield record
@@ -73,7 +76,7 @@ def record_attempt(settings: Settings) -> Iterator[BackupRecord]:
                 status.error = str(error)
                 raise
             finally:
-                files.replace_whole(path, msgspec.json.encode(record))
+                files.replace_atomically(path, msgspec.json.encode(record))
     except OSError as error:
         raise Unavailable(f"{error.filename or path}: {error.strerror}", "fix that, then back up again") from None
 

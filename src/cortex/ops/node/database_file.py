@@ -12,7 +12,7 @@ from cortex.base import resident, times
 from cortex.base.system.files import stat_or_none
 from cortex.base.version import __version__
 from cortex.db import backup, migrate
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import ClockAhead
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
@@ -91,8 +91,8 @@ async def init(ctx: Context, request: InitNode) -> Initialized:
         lambda tx: checkpoint_signing.ensure_log(tx, ctx.node_key, at=at, actor=ctx.caller.actor)
     )
     votes = await ctx.database.read(logs.require_log)
-    trust = await ctx.database.read(lambda tx: export.trust_lines(tx, votes))
-    admin = signing.admin_file(ctx.settings, votes.origin)
+    trust = await ctx.database.read(lambda tx: export.build_trust_lines(tx, votes))
+    admin = signing.get_admin_key_file(ctx.settings, votes.origin)
     return Initialized(
         path=str(ctx.database.path),
         key_path=str(ctx.node_key.path),
@@ -201,24 +201,24 @@ async def read_figures(ctx: Context) -> Status:
     """Read the status without counting the review queue, which takes longer than all the rest."""
 
     def read(tx: Tx) -> Status:
-        head = chain.active_log(tx)
+        head = chain.find_active_log(tx)
         return Status(
             version=__version__,
             sqlite=apsw.sqlite_lib_version(),
             path=str(ctx.database.path),
             bytes=_measure_file(ctx.database.path),
             log_bytes=_measure_file(Path(f"{ctx.database.path}-wal")),
-            schema=migrate.version(tx),
+            schema=migrate.read_version(tx),
             project=ctx.caller.project,
             **structs.asdict(counts.count(tx)),
             origin=head.origin if head else None,
             last_entry_at=head.ts if head else None,
-            embedder=backlog.embedder_of_vectors(tx),
-            vectors=integer(tx, "SELECT count(*) FROM vector"),
-            pending=ctx.semantic_index.waiting(tx),
+            embedder=backlog.find_stored_embedder(tx),
+            vectors=query_integer(tx, "SELECT count(*) FROM vector"),
+            pending=ctx.semantic_index.count_pending(tx),
             trouble=ctx.semantic_index.trouble,
             votes_log=_read_votes_figures(tx, ctx),
-            verified=run_history.last_runs(tx),
+            verified=run_history.list_last_runs(tx),
             hub=read_device_status(tx, ctx),
             suggestion=model_advice.suggest_multilingual(tx, ctx),
             workspaces=code_files.measure_workspaces(ctx.settings),
@@ -235,7 +235,7 @@ async def read_figures(ctx: Context) -> Status:
 
 
 def _read_votes_figures(tx: Tx, ctx: Context) -> VotesFigures | None:
-    log = logs.state(tx)
+    log = logs.read_state(tx)
     if log is None:
         return None
     closed = _explain_votes_closed(tx, ctx, log)
@@ -243,7 +243,7 @@ def _read_votes_figures(tx: Tx, ctx: Context) -> VotesFigures | None:
         origin=log.origin,
         entries=log.size,
         votes=log.votes,
-        agents=integer(tx, "SELECT count(*) FROM vote_agent"),
+        agents=query_integer(tx, "SELECT count(*) FROM vote_agent"),
         last_entry_at=log.ts,
         takes_votes=closed is None,
         closed=closed,
@@ -252,7 +252,7 @@ def _read_votes_figures(tx: Tx, ctx: Context) -> VotesFigures | None:
 
 def _explain_votes_closed(tx: Tx, ctx: Context, log: Log) -> str | None:
     """Return the reason why the votes log accepts no votes, or None if it accepts them."""
-    if votes_signing.checkpoint_state(tx).restored:
+    if votes_signing.read_checkpoint_state(tx).restored:
         return "the database was restored from a backup: run `cortex vote-ledger init` to record that"
     # Check that the key exists first, because a read must not create one.
     if not ctx.node_key.exists() or ctx.node_key.vkey(log.origin) != log.vkey:
@@ -356,4 +356,4 @@ async def reindex(ctx: Context, request: Reindex) -> Reindexed:
     revisions = await ctx.database.write(derived_data.rebuild)
     await asyncio.to_thread(ctx.semantic_index.drop_sidecars)
     await ctx.semantic_index.link_backlog()
-    return Reindexed(revisions=revisions, pending=await ctx.database.read(ctx.semantic_index.waiting))
+    return Reindexed(revisions=revisions, pending=await ctx.database.read(ctx.semantic_index.count_pending))

@@ -4,7 +4,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from cortex.memory.runtime.resource_guard import disk_is_full
+from cortex.memory.runtime.resource_guard import is_disk_full
 
 # Enough for SQLite's shared memory file and a few dozen small commits.
 RESERVE_BYTES = 1 << 20
@@ -25,6 +25,6 @@ def fill_reserve(database: Path) -> None:
 
 def release_reserve(database: Path) -> None:
     """Free the space if the disk is nearly full."""
-    if disk_is_full(database.parent):
+    if is_disk_full(database.parent):
         with suppress(OSError):  # The next write reports a disk that is still full.
             _locate_reserve(database).unlink()

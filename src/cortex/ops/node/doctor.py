@@ -13,7 +13,7 @@ import apsw
 from msgspec import Struct
 
 from cortex.base import limits, times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.system.files import stat_or_none
 from cortex.base.version import __version__
 from cortex.db.connect import Tx
@@ -39,7 +39,7 @@ from cortex.retrieval.index import full_text, hnsw, vector_store
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
 from cortex.votes.checkpoint_signing import CheckpointState
-from cortex.votes.keys.keyring import signer
+from cortex.votes.keys.keyring import make_signer
 from cortex.votes.log import Log
 
 _SPACE_BYTES_MIN = 64 << 20
@@ -179,11 +179,11 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
     """Check that all facts are embedded by the configured embedder, and that the vector segments are intact."""
 
     def read(tx: Tx) -> tuple[int, str | None, int, int]:
-        wrong = len(vector_store.damaged_rows(tx)) + backlog.count_missed(tx)
+        wrong = len(vector_store.find_damaged_rows(tx)) + backlog.count_missed(tx)
         return (
-            ctx.semantic_index.waiting(tx),
-            ctx.semantic_index.made_by_another(tx),
-            len(vector_store.damaged_segments(tx)),
+            ctx.semantic_index.count_pending(tx),
+            ctx.semantic_index.find_foreign_embedder(tx),
+            len(vector_store.find_damaged_segments(tx)),
             wrong,
         )
 
@@ -200,13 +200,15 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
         return _report_problem(name, finding, "`cortex reindex`, then `cortex embed`")
     if ctx.semantic_index.embedder.unwanted:
         return _report_ok(name, "the embedder is turned off: only full-text search is used")
-    reason = ctx.semantic_index.embedder.unavailable_reason()
+    reason = ctx.semantic_index.embedder.explain_unavailable()
     if reason is not None:
         return _report_ok(name, f"only full-text search is used: {reason}")
     if ctx.semantic_index.trouble is not None:
         return _report_problem(name, ctx.semantic_index.trouble, "see docs/model.md")
     finding = (
-        f"{counted(pending, 'fact')} to embed; `cortex embed` or the next search does that" if pending else "complete"
+        f"{format_count(pending, 'fact')} to embed; `cortex embed` or the next search does that"
+        if pending
+        else "complete"
     )
     return _report_ok(name, finding)
 
@@ -228,7 +230,7 @@ async def _check_sidecars(ctx: Context, name: str) -> Check:
 
 
 async def _check_clock(ctx: Context, name: str) -> Check:
-    head = await ctx.database.read(chain.active_log)
+    head = await ctx.database.read(chain.find_active_log)
     now = ctx.now()
     if head is None or head.ts <= now:
         return _report_ok(name, f"{now}")
@@ -246,7 +248,7 @@ async def _check_clock(ctx: Context, name: str) -> Check:
 
 
 async def _check_key(ctx: Context, name: str) -> Check:
-    head = await ctx.database.read(chain.active_log)
+    head = await ctx.database.read(chain.find_active_log)
     if head is None:
         return _report_ok(name, "will be created with the first change")
     if not ctx.node_key.exists():
@@ -259,7 +261,7 @@ async def _check_key(ctx: Context, name: str) -> Check:
 
 
 async def _check_origins(ctx: Context, name: str) -> Check:
-    logs = await ctx.database.read(chain.logs)
+    logs = await ctx.database.read(chain.list_logs)
     if logs and logs[0].seen is not None:
         return await _check_merged_origins(ctx, name, len(logs))
     if len(logs) < 2:
@@ -288,7 +290,7 @@ async def _check_votes(ctx: Context, name: str) -> Check:
     """Check that the votes log can accept events: its key is present, any restore is recorded, and its time is sane."""
 
     def read(tx: Tx) -> tuple[Log | None, CheckpointState]:
-        return logs.state(tx), checkpoint_signing.checkpoint_state(tx)
+        return logs.read_state(tx), checkpoint_signing.read_checkpoint_state(tx)
 
     log, last = await ctx.database.read(read)
     if log is None:
@@ -307,7 +309,7 @@ async def _check_votes(ctx: Context, name: str) -> Check:
             name, "the last event has an invalid time", "run `cortex vote-ledger verify` for details"
         )
     now = ctx.now()
-    ahead = times.micros(log.ts) - times.micros(now)
+    ahead = times.to_micros(log.ts) - times.to_micros(now)
     if ahead > limits.CLOCK_STEP_SECONDS * 1_000_000:
         finding = f"the last event is dated {log.ts}, but this machine's clock shows {now}"
         return _report_problem(name, finding, "correct the clock; until then, new events get the time of the last one")
@@ -316,13 +318,13 @@ async def _check_votes(ctx: Context, name: str) -> Check:
         return _report_problem(
             name, finding, "if the clock is right, run `cortex vote-ledger confirm-clock` with the admin key"
         )
-    return _report_ok(name, f"{counted(log.size, 'entry', 'entries')}, {counted(log.votes, 'vote')}")
+    return _report_ok(name, f"{format_count(log.size, 'entry', 'entries')}, {format_count(log.votes, 'vote')}")
 
 
 async def _check_verified(ctx: Context, name: str) -> Check:
     """Report the recorded result of a log's last verification."""
     log, command = _VERIFIED[name]
-    last = next((run for run in await ctx.database.read(run_history.last_runs) if run.log == log), None)
+    last = next((run for run in await ctx.database.read(run_history.list_last_runs) if run.log == log), None)
     if last is None:
         return _report_ok(name, f"never; run {command}")
     if last.damaged is not None:
@@ -346,10 +348,10 @@ _VERIFIED = {
 
 
 async def _check_admin(ctx: Context, name: str) -> Check:
-    log = await ctx.database.read(logs.state)
+    log = await ctx.database.read(logs.read_state)
     if log is None:
         return _report_ok(name, "will be created with the votes log")
-    file = signing.admin_file(ctx.settings, log.origin)
+    file = signing.get_admin_key_file(ctx.settings, log.origin)
     state = file.state
     if state == "absent":
         # This is not a fault, because the key may be stored on another machine on purpose.
@@ -357,8 +359,8 @@ async def _check_admin(ctx: Context, name: str) -> Check:
     mode = _check_mode(name, file.path)
     if not mode.ok or state == "locked":
         return mode if not mode.ok else _report_ok(name, f"{file.path} is locked by a passphrase")
-    if signer(file.open(), "agent").public != log.admin.hex():
-        old_key = file.old_key(log.admin)
+    if make_signer(file.open(), "agent").public != log.admin.hex():
+        old_key = file.find_old_key(log.admin)
         hint = (
             "put the current admin key there"
             if old_key is None
@@ -373,14 +375,16 @@ def _format_times(count: int) -> str:
 
 
 async def _check_scrubbed(ctx: Context, name: str) -> Check:
-    waiting = await ctx.database.read(erasure.unscrubbed)
+    waiting = await ctx.database.read(erasure.list_unscrubbed)
     if not waiting:
         return _report_ok(name, "no traces of forgotten facts remain in the raw files")
     if not ctx.database.writable:
-        finding = f"{counted(len(waiting), 'forgotten fact')} may remain in the raw files, which are read-only"
+        finding = f"{format_count(len(waiting), 'forgotten fact')} may remain in the raw files, which are read-only"
         return _report_problem(name, finding, "run `cortex doctor` as a user who can write to them")
     if not await asyncio.to_thread(clear_activity, ctx.settings, waiting):
-        finding = f"{counted(len(waiting), 'forgotten fact')} may remain in the activity record, which is read-only"
+        finding = (
+            f"{format_count(len(waiting), 'forgotten fact')} may remain in the activity record, which is read-only"
+        )
         return _report_problem(name, finding, "make the folder that ends in .activity writable, or delete it")
     # The erased text is no longer known, so it cannot be searched for. Rewriting the database removes it wherever it
     # is.
@@ -390,10 +394,10 @@ async def _check_scrubbed(ctx: Context, name: str) -> Check:
             at = ctx.now()
             await ctx.database.write(lambda tx: erasure.mark_scrubbed(tx, waiting, at))
             return _report_ok(
-                name, f"rewrote the database to remove the traces of {counted(len(waiting), 'forgotten fact')}"
+                name, f"rewrote the database to remove the traces of {format_count(len(waiting), 'forgotten fact')}"
             )
     finding = (
-        f"{counted(len(waiting), 'forgotten fact')} may remain in the write-ahead log, which another process reads"
+        f"{format_count(len(waiting), 'forgotten fact')} may remain in the write-ahead log, which another process reads"
     )
     return _report_problem(name, finding, "close that process, then run `cortex doctor` again")
 

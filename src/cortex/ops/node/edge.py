@@ -6,7 +6,7 @@ from msgspec import Meta, Struct
 
 from cortex.base import metrics as process_metrics
 from cortex.base.system.circuit_breaker import Breaker, State
-from cortex.base.system.process_memory import resident_mb
+from cortex.base.system.process_memory import measure_resident_mb
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 
@@ -55,10 +55,10 @@ async def health(ctx: Context, request: ReadEdgeHealth) -> EdgeHealth:
     """
     embedder, guard, shared = ctx.semantic_index.embedder, ctx.resource_guard, ctx.answers.shared
     if guard is not None:
-        guard.look()
-    lacking = embedder.unavailable_reason()
+        guard.measure()
+    lacking = embedder.explain_unavailable()
     breakers = [] if shared is None else [_describe_breaker("redis", shared.breaker)]
-    used = resident_mb()
+    used = measure_resident_mb()
     return EdgeHealth(
         edge_mode=ctx.settings.edge_mode == "on",
         breakers=[*breakers, *([] if embedder.absent else [_describe_breaker("embedder", embedder.breaker)])],

@@ -5,8 +5,8 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from cortex.base import limits, metrics
-from cortex.db.connect import Tx, integer
-from cortex.memory.runtime.resource_guard import disk_is_full
+from cortex.db.connect import Tx, query_integer
+from cortex.memory.runtime.resource_guard import is_disk_full
 from cortex.ops.context import Context
 from cortex.ops.node_state.removed_member import is_removed
 from cortex.ops.operation import Cli, Request, operation
@@ -73,8 +73,8 @@ def _build_check(
 
 def _check_storage(ctx: Context) -> tuple[HealthCheck, HealthCheck]:
     def read_last_runs(tx: Tx) -> list[LastRun]:
-        integer(tx, "SELECT change_seq FROM file_state")
-        return run_history.last_runs(tx)
+        query_integer(tx, "SELECT change_seq FROM file_state")
+        return run_history.list_last_runs(tx)
 
     # The database may have been deleted while it is open, in which case writes would be lost.
     last = ctx.database.try_read_now(read_last_runs) if ctx.database.path.exists() else None
@@ -86,7 +86,7 @@ def _check_storage(ctx: Context) -> tuple[HealthCheck, HealthCheck]:
 def _check_database(ctx: Context) -> HealthCheck:
     if not ctx.database.writable:
         return _build_check("database", "degraded", "can be read, but not written")
-    if disk_is_full(ctx.database.path.parent):
+    if is_disk_full(ctx.database.path.parent):
         return _build_check("database", "degraded", "the disk is nearly full")
     if ctx.database.writes_waiting > limits.QUEUE_OPS_MAX // 2:
         return _build_check("database", "degraded", "many writes are waiting")
@@ -110,7 +110,7 @@ def _check_embeddings(ctx: Context) -> HealthCheck:
         return _build_check("embeddings", "ok", "turned off: full-text search only")
     if embedder.absent:
         return _build_check("embeddings", "degraded", "no model is installed: full-text search only")
-    if embedder.unavailable_reason() is not None:
+    if embedder.explain_unavailable() is not None:
         return _build_check("embeddings", "degraded", "the embedder is not responding: full-text search only")
     return _build_check("embeddings", "ok", "semantic and full-text search are available")
 

@@ -12,9 +12,9 @@ FOREIGN_SHARE_MIN = 0.2
 
 def suggest_multilingual(tx: Tx, ctx: Context) -> str | None:
     """Suggest the multilingual model if the English one is in use, many facts are not English, and it would fit."""
-    if ctx.semantic_index.embedder.name != ENGLISH.version or choose.why_too_big(ctx.settings, MULTILINGUAL):
+    if ctx.semantic_index.embedder.name != ENGLISH.version or choose.explain_too_big(ctx.settings, MULTILINGUAL):
         return None
-    if backlog.embedder_of_vectors(tx) == MULTILINGUAL.version:
+    if backlog.find_stored_embedder(tx) == MULTILINGUAL.version:
         return (
             "the multilingual model computed the stored vectors: set embedder.local_model to multilingual to use them"
         )

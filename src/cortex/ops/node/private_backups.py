@@ -56,7 +56,7 @@ def unpack_private_file(settings: Settings, copy: Path) -> Path | None:
         if not tx.table_exists("main", "packed_private_file"):
             return None
         rows: Any = tx.execute("SELECT data FROM packed_private_file ORDER BY rowid")
-        with files.new_file(path) as file:
+        with files.create_file(path) as file:
             file.writelines(data for (data,) in rows)
         tx.execute("PRAGMA secure_delete = ON").fetchall()
         tx.execute("DROP TABLE packed_private_file")
@@ -71,7 +71,7 @@ def _carry_keeps_user(settings: Settings, unpacked: Path) -> None:
     with suppress(apsw.Error, CortexError):
         if settings.private_db.exists():
             with closing(connect(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as current:
-                keeps = private_facts.keeps_user(current)
+                keeps = private_facts.has_private_user_project(current)
     if keeps:
         with closing(connect(unpacked, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             private_facts.set_keeps_user(tx, keeps=True)

@@ -12,9 +12,9 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import limits
-from cortex.base.plurals import counted
-from cortex.db.connect import Tx, value
-from cortex.db.sqlite_errors import caller_error
+from cortex.base.plurals import format_count
+from cortex.db.connect import Tx, query_value
+from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError
 from cortex.memory import vote_target
 from cortex.memory.project_access import EVERYWHERE
@@ -37,7 +37,7 @@ from cortex.votes.verification import log_diff
 from cortex.votes.verification.log_diff import LogDiff
 
 # The maximum number of facts, and of admin events, that a report lists.
-RESTORE_TOLD_MAX = 1_000
+RESTORE_REPORTED_MAX = 1_000
 
 
 class RevertedChange(Struct, frozen=True, kw_only=True):
@@ -73,7 +73,7 @@ def compare(tx: Tx, replaced: Path) -> RestoreDiff:
         undone, untold = _list_undone_changes(tx, replaced)
     except (apsw.Error, UnicodeDecodeError, CortexError) as error:
         untold = [f"cannot compare {replaced} with the backup: {_describe_error(error, replaced)}"]
-    shown = RESTORE_TOLD_MAX
+    shown = RESTORE_REPORTED_MAX
     return RestoreDiff(
         forgotten=forgotten,
         forgotten_ids=ids,
@@ -91,7 +91,7 @@ def attach_replaced(tx: Tx, replaced: Path) -> None:
 
 
 def _describe_error(error: Exception, path: Path) -> str:
-    translated = caller_error(error, str(path))
+    translated = to_caller_error(error, str(path))
     return translated.message if isinstance(translated, CortexError) else str(translated)
 
 
@@ -104,20 +104,20 @@ def _find_unforgotten(tx: Tx) -> tuple[int, list[str]]:
     count, ids = 0, []
     for (fact,) in rows:
         count += 1
-        if count <= RESTORE_TOLD_MAX:
+        if count <= RESTORE_REPORTED_MAX:
             ids.append(fact)
     return count, ids
 
 
 def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple["_Rank", int, RevertedChange]], list[str]]:
     """List the votes log changes that the restore undid, most serious first, and notes on what was not compared."""
-    log = logs.state(tx)
+    log = logs.read_state(tx)
     row: Any = tx.execute("SELECT origin, size FROM replaced.vote_log").fetchone()
     if row is None:
         return [], []
     origin, size = row
     if log is None:
-        entries = counted(size, "entry", "entries")
+        entries = format_count(size, "entry", "entries")
         return [], [f"the backup has no votes log; the replaced log, with {entries}, is in {replaced}"]
     if origin != log.origin:
         named = origin[: limits.EVENT_TEXT_CHARS_MAX]
@@ -131,7 +131,7 @@ def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple["_Rank", in
 def list_revocations(tx: Tx) -> list[tuple[str | None, TrustSet | KeyChanged]]:
     """List the trust reductions and key revocations that the backup lacks, each with the revoked key, if any."""
     log = logs.require_log(tx)
-    if value(tx, "SELECT origin FROM replaced.vote_log") != log.origin:
+    if query_value(tx, "SELECT origin FROM replaced.vote_log") != log.origin:
         return []
     last = _read_last_events(tx, log, LogDiff())
     revocations: list[tuple[str | None, TrustSet | KeyChanged]] = []
@@ -146,7 +146,7 @@ def list_revocations(tx: Tx) -> list[tuple[str | None, TrustSet | KeyChanged]]:
 def _describe_skipped_events(diff: LogDiff) -> list[str]:
     notes = []
     if diff.unsigned:
-        events = counted(diff.unsigned, "event")
+        events = format_count(diff.unsigned, "event")
         notes.append(f"ignored {events} in the replaced votes log without a signature from an authorized key")
     if diff.cut:
         limit = f"{limits.RESTORE_EVENTS_MAX:,} events"
@@ -160,7 +160,7 @@ _LastEvents = dict[tuple[str, ...], tuple[int, Event]]
 
 def _read_last_events(tx: Tx, log: Log, diff: LogDiff) -> _LastEvents:
     last: _LastEvents = {}
-    for entry, event in log_diff.events_beyond(tx, "replaced", log.origin, diff):
+    for entry, event in log_diff.iter_extra_events(tx, "replaced", log.origin, diff):
         subject = _find_subject(event)
         if subject is not None:
             last[subject] = entry, event
@@ -254,7 +254,7 @@ _LEVELS = ("revoked", "untrusted", "standard", "trusted")
 
 
 def _describe_trust_change(tx: Tx, event: TrustSet) -> _Reversal | None:
-    level = value(tx, "SELECT level FROM main.vote_agent WHERE name = ?", (event.agent,))
+    level = query_value(tx, "SELECT level FROM main.vote_agent WHERE name = ?", (event.agent,))
     if level in (None, event.trust):
         return None
     lower = _LEVELS.index(event.trust) < _LEVELS.index(str(level))
@@ -267,7 +267,10 @@ def _describe_trust_change(tx: Tx, event: TrustSet) -> _Reversal | None:
 
 def _describe_registration(tx: Tx, last: _LastEvents, event: AgentRegistered) -> _Reversal | None:
     level = _find_last_level(last, event.agent) or event.trust
-    if level == "revoked" or value(tx, "SELECT 1 FROM main.vote_agent WHERE name = ?", (event.agent,)) is not None:
+    if (
+        level == "revoked"
+        or query_value(tx, "SELECT 1 FROM main.vote_agent WHERE name = ?", (event.agent,)) is not None
+    ):
         return None
     what = f"agent {event.agent} was registered but is now missing"
     if event.custody == "agent":
@@ -298,14 +301,14 @@ def _describe_key_change(tx: Tx, last: _LastEvents, public: str, event: KeyChang
         return None  # Revoking the agent revokes its keys too.
     key = bytes.fromhex(public)
     if isinstance(event, KeyChanged) and event.op == "add":
-        known = value(tx, "SELECT 1 FROM main.vote_agent WHERE name = ?", (agent,)) is not None
-        lost = value(tx, "SELECT until_idx IS NULL FROM replaced.vote_key WHERE public = ?", (key,)) == 1
-        if not known or not lost or value(tx, "SELECT 1 FROM main.vote_key WHERE public = ?", (key,)) is not None:
+        known = query_value(tx, "SELECT 1 FROM main.vote_agent WHERE name = ?", (agent,)) is not None
+        lost = query_value(tx, "SELECT until_idx IS NULL FROM replaced.vote_key WHERE public = ?", (key,)) == 1
+        if not known or not lost or query_value(tx, "SELECT 1 FROM main.vote_key WHERE public = ?", (key,)) is not None:
             return None
         command = ["agent", "key", agent, "--out", "FILE", *_build_project_options(event.projects)]
         return _Rank.KEY_ADDED, f"the key {start}… was added to agent {agent} but is now missing", command
     valid = "SELECT 1 FROM main.vote_key WHERE public = ? AND agent = ? AND until_idx IS NULL"
-    if value(tx, valid, (key, agent)) is None:
+    if query_value(tx, valid, (key, agent)) is None:
         return None
     if isinstance(event, KeyChanged) and event.op == "rotate":
         what = f"the key {start}… of agent {agent} was rotated but is valid again"
@@ -317,7 +320,7 @@ def _describe_key_change(tx: Tx, last: _LastEvents, public: str, event: KeyChang
 def _describe_resolution(tx: Tx, event: FactResolved) -> _Reversal | None:
     digest = bytes.fromhex(event.fact_digest)
     now = "SELECT resolved FROM main.vote_tally WHERE fact = ? AND digest = ?"
-    if (value(tx, now, (event.fact, digest)) or 0) == event.truth:
+    if (query_value(tx, now, (event.fact, digest)) or 0) == event.truth:
         return None
     word = TRUTHS[event.truth]
     what = f"fact {event.fact} was resolved as {word}"

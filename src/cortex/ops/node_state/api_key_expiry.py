@@ -4,7 +4,7 @@ import re
 from typing import Any
 
 from cortex.base import times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 
@@ -37,7 +37,7 @@ def has_expired(expires_at: str | None, now: str) -> bool:
 
 def expires_soon(expires_at: str | None, now: str) -> bool:
     """Check whether a key expires within WARNING_DAYS."""
-    return has_expired(expires_at, times.later(now, seconds=WARNING_DAYS * _DAY_SECONDS))
+    return has_expired(expires_at, times.add_seconds(now, seconds=WARNING_DAYS * _DAY_SECONDS))
 
 
 def diagnose_expiry(tx: Tx, now: str) -> tuple[str, str] | None:
@@ -51,6 +51,6 @@ def diagnose_expiry(tx: Tx, now: str) -> tuple[str, str] | None:
     soon = [f"{name!r} expires at {at[:19]}Z" for name, at in keys[len(expired) :] if expires_soon(at, now)]
     parts = [*(soon or [f"none expires within {WARNING_DAYS} days"]), *expired]
     if len(parts) > NAMED_KEYS_MAX:
-        parts[NAMED_KEYS_MAX:] = [f"`cortex key list` shows {counted(len(parts) - NAMED_KEYS_MAX, 'other')}"]
+        parts[NAMED_KEYS_MAX:] = [f"`cortex key list` shows {format_count(len(parts) - NAMED_KEYS_MAX, 'other')}"]
     hint = "create a replacement with `cortex key create`, then run `cortex key revoke NAME`"
     return "; ".join(parts), hint if soon else ""

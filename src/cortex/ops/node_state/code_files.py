@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
@@ -87,7 +87,7 @@ def check_workspaces(settings: Settings, progress: Progress) -> str:
         raise Corrupt("; ".join([*damage.values()][:3]), f"restore only what is damaged: {commands}")
     listed = registry.list_workspaces(settings.code_folder)
     gone = [f"; the folder of {record.name} is gone" for record in listed.workspaces if not Path(record.root).is_dir()]
-    return f"{counted(len(listed.workspaces), 'workspace')}, every workspace database is intact{''.join(gone)}"
+    return f"{format_count(len(listed.workspaces), 'workspace')}, every workspace database is intact{''.join(gone)}"
 
 
 def add_work_files(settings: Settings, errors: list[str], target: Tx) -> None:

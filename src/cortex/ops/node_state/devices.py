@@ -6,7 +6,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange
 from cortex.ops.node_state import hub_state
@@ -84,7 +84,7 @@ def list_states(tx: Tx, now: str) -> list[DeviceState]:
             to_send=sum(max(0, size - hub_sizes.get(origin, 0)) for origin, size in device_sizes.items()),
             to_receive=sum(max(0, size - device_sizes.get(origin, 0)) for origin, size in hub_sizes.items()),
             refusals=[refusal.cause for refusal in record.refusals.values()],
-            key_valid=name == "owner" or value(tx, valid, (name, now)) is not None,
+            key_valid=name == "owner" or query_value(tx, valid, (name, now)) is not None,
         )
         states.append(state)
     return states

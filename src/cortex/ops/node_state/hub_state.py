@@ -6,7 +6,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base.sensitive import personal
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.memory.erasure import UNSCRUBBED
@@ -35,7 +35,7 @@ class HubInfo(Struct, frozen=True, kw_only=True):
 
 
 def read_value(tx: Tx, name: str) -> str | None:
-    stored = value(tx, "SELECT value FROM hub_state WHERE name = ?", (name,))
+    stored = query_value(tx, "SELECT value FROM hub_state WHERE name = ?", (name,))
     return None if stored is None else str(stored)
 
 

@@ -4,7 +4,7 @@ Such a member hears of no revocations and its writes reach no other node, so it 
 is in the database, so that every process sees it.
 """
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
 
 
@@ -21,4 +21,4 @@ class MemberRemoved(Unavailable):
 
 def is_removed(tx: Tx) -> bool:
     """Check whether this member has learned that it was removed."""
-    return bool(integer(tx, "SELECT removed FROM member"))
+    return bool(query_integer(tx, "SELECT removed FROM member"))

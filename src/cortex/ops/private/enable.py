@@ -5,7 +5,7 @@ from functools import partial
 
 from msgspec import Struct
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Unavailable
 from cortex.ledger.exchange import heads
@@ -61,9 +61,11 @@ async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -
     sent = {one for one, is_sent in own.items() if is_sent}
     await moving.move_facts(ctx, own, keep=sent)
     path, moved = str(ctx.settings.private_db), len(own) - len(sent)
-    notes = [f"`user` facts stay on this machine, in {path}; {counted(moved, 'fact')} moved there"]
+    notes = [f"`user` facts stay on this machine, in {path}; {format_count(moved, 'fact')} moved there"]
     if sent:
-        notes.append(f"{counted(len(sent), 'fact')} copied: the hub already has them, and `cortex forget` erases both")
+        notes.append(
+            f"{format_count(len(sent), 'fact')} copied: the hub already has them, and `cortex forget` erases both"
+        )
     return PrivateFile(path=path, moved=moved, copied=len(sent), notes=notes)
 
 

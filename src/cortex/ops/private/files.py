@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from cortex.base.ids import plain
+from cortex.base.ids import to_hex
 from cortex.errors import Conflict, NotFound, Unavailable
 from cortex.memory import lookup
 from cortex.ops.context import Context
@@ -54,7 +54,7 @@ class BothFiles:
     async def resolve_private(self, name: str) -> str | None:
         """Like `find_private`, but raise Conflict if a short id also matches a shared fact."""
         fact_id = await self.find_private(name)
-        if fact_id is not None and len(plain(name)) < _FULL_ID_DIGITS:
+        if fact_id is not None and len(to_hex(name)) < _FULL_ID_DIGITS:
             from cortex.ops.facts.read import ShowFact  # imported late for fast start-up
 
             with suppress(NotFound, Unavailable):  # Private facts stay usable while the server is down.

@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.errors import CortexError, NotFound
 from cortex.importers.transcripts.outcomes import find_lessons
 from cortex.ledger.fact_fields import FACT_FIELDS
@@ -40,7 +40,7 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
             notes += await _rewrite_episodes(both, project, key, [lesson.text for lesson in lessons])
         except CortexError as error:
             failure = error
-            error.message = f"forgot {short(lessons[0].id)}, but its episode may still quote it: {error.message}"
+            error.message = f"forgot {shorten_id(lessons[0].id)}, but its episode may still quote it: {error.message}"
             error.hint = f"find the episode with `cortex list --project {project} --key '{key}'`, and forget it too"
     if failure is not None:
         raise failure
@@ -119,7 +119,7 @@ async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: li
         if episode.pinned:
             await both.shared(PinFact(id=stored.id))
         notes.append(
-            f"The episode {short(episode.id)} quoted the lesson, so it was replaced by {short(stored.id)}, which does "
+            f"The episode {shorten_id(episode.id)} quoted the lesson, so it was replaced by {shorten_id(stored.id)}, which does "
             "not."
         )
     return notes

@@ -6,7 +6,7 @@ from typing import Any, ClassVar
 
 from msgspec import Struct, structs
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger import chain
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
@@ -64,8 +64,8 @@ class FactsCopied(Command[None], frozen=True, kw_only=True, tag="facts_copied"):
 
 def _is_next(tx: Tx, step: _Step) -> bool:
     if step.revision is not None and step.number == 1:
-        return value(tx, "SELECT 1 FROM fact WHERE id = ?", (step.fact_id,)) is None
-    current = value(tx, "SELECT number FROM revision WHERE fact_id = ? AND retired_at IS NULL", (step.fact_id,))
+        return query_value(tx, "SELECT 1 FROM fact WHERE id = ?", (step.fact_id,)) is None
+    current = query_value(tx, "SELECT number FROM revision WHERE fact_id = ? AND retired_at IS NULL", (step.fact_id,))
     return current == step.number - 1
 
 
@@ -77,7 +77,7 @@ class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copi
     histories: dict[str, list[Fact]]
 
     def apply(self, tx: Tx, log: LogAppender) -> list[str]:
-        changed = [one for one, copied in self.histories.items() if lookup.history(tx, one) != copied]
+        changed = [one for one, copied in self.histories.items() if lookup.read_history(tx, one) != copied]
         bulk_erase.erase_facts(tx, log, [one for one in self.histories if one not in changed])
         return changed
 
@@ -89,7 +89,7 @@ async def set_keeps_user(ctx: Context, *, keeps: bool) -> None:
 
 def list_user_facts(tx: Tx, ctx: Context, hub_sizes: Mapping[str, int]) -> dict[str, bool]:
     """Map each `user` fact that this machine created to whether the hub has it."""
-    logs = {log.id: log for log in chain.logs(tx) if log.seen is None or ctx.node_key.vkey(log.origin) == log.vkey}
+    logs = {log.id: log for log in chain.list_logs(tx) if log.seen is None or ctx.node_key.vkey(log.origin) == log.vkey}
     rows: Any = tx.execute(_USER_FACTS, (USER,))
     return {fact_id: idx < hub_sizes.get(logs[log].origin, 0) for fact_id, log, idx in rows if log in logs}
 
@@ -125,7 +125,7 @@ async def _copy_decisions(ctx: Context, private: Context, histories: dict[str, l
 
 
 def _read_histories(tx: Tx, fact_ids: list[str]) -> dict[str, list[Fact]]:
-    return {one: history for one in fact_ids if (history := lookup.history(tx, one))}
+    return {one: history for one in fact_ids if (history := lookup.read_history(tx, one))}
 
 
 def list_steps(histories: dict[str, list[Fact]], actor: str, new_salt: Callable[[], bytes]) -> tuple[_Step, ...]:

@@ -108,7 +108,7 @@ def _read_phrase(both: BothFiles, request: "SearchFacts | Recall", period: Perio
     phrase = read_phrase(request.query or "", request.as_of, request.known_at, both.ctx.now())
     if phrase is None or period is None:
         return None
-    return phrase._replace(since=period.since or EARLIEST, until=times.later(period.until, seconds=1e-6))
+    return phrase._replace(since=period.since or EARLIEST, until=times.add_seconds(period.until, seconds=1e-6))
 
 
 def _put_dated_first(
@@ -120,7 +120,7 @@ def _put_dated_first(
         return fact.pinned or fact.type == "preference"
 
     def is_dated(fact: Fact) -> bool:
-        return is_standing(fact) or phrase.covers(fact.valid_from) or period_ranking.names_time(phrase, fact.content)
+        return is_standing(fact) or phrase.covers(fact.valid_from) or period_ranking.mentions_time(phrase, fact.content)
 
     first = {fact.id for facts in lists for fact in itertools.takewhile(is_dated, facts)}
     return sorted(merged, key=lambda fact: (fact.id in apart, not is_standing(fact), fact.id not in first))
@@ -232,12 +232,12 @@ def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Pa
         return None
     target = Path(request.output)
     if request.format == "markdown":
-        with files.new_folder(target) as folder:
+        with files.create_folder(target) as folder:
             for page in parts[0].iterdir():
                 shutil.copy(page, folder)
             for page in parts[1].iterdir():
-                files.write_whole(folder / f"{page.stem}.private.md", private_marks.mark_page(page.read_bytes()))
+                files.write_atomically(folder / f"{page.stem}.private.md", private_marks.mark_page(page.read_bytes()))
     else:
-        with files.new_file(target) as file:
+        with files.create_file(target) as file:
             _copy_lines(request, parts, file.write)
     return str(target.absolute())

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from msgspec import structs
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.request_base import Deadline
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.memory import replacements
@@ -71,8 +71,8 @@ async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, si
             )
             ended.append(replacements.to_chain_fact(await other(request)))
     except CortexError as error:
-        left = ", ".join(short(old.id) for old in olds if all(old.id != one.id for one in ended))
-        error.message = f"fact {short(new.id)} is stored, but {left} could not be ended: {error.message}"
+        left = ", ".join(shorten_id(old.id) for old in olds if all(old.id != one.id for one in ended))
+        error.message = f"fact {shorten_id(new.id)} is stored, but {left} could not be ended: {error.message}"
         error.hint = "repeat the request to end it"
         raise
     notes = ["The shared fact ends for everyone, but the new one is private."] if is_private and olds else []
@@ -162,6 +162,6 @@ async def _read_earlier_across(both: BothFiles, fact: Fact) -> list[ChainFact]:
         shown = [await _find_linked_fact(both, one) for one in replacements.read_shared_predecessors(fact)]
         olds = [old for old in shown if old and replacements.read_link(old) == PRIVATE]
     else:
-        named = await both.ctx.database.read(lambda tx: replacements.list_naming(tx, fact))
+        named = await both.ctx.database.read(lambda tx: replacements.list_possible_predecessors(tx, fact))
         olds = [old for one in named if (old := await _find_fact(both, one.id))]
     return [one for old in olds for one in (replacements.to_chain_fact(old), *old.replaced)]

@@ -5,7 +5,7 @@ from typing import Annotated, NoReturn
 
 from msgspec import Meta, Struct
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import ENDING_DIGITS
@@ -89,8 +89,8 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             await _record_lesson_link(both, fact, stored.id)
             await both.private(ForgetFact(id=fact.id))
         except CortexError as error:
-            done = ", ".join(short(one.private_id) for one in shared) or "none"
-            error.message = f"cannot finish sharing {short(fact.id)} (already shared: {done}): {error.message}"
+            done = ", ".join(shorten_id(one.private_id) for one in shared) or "none"
+            error.message = f"cannot finish sharing {shorten_id(fact.id)} (already shared: {done}): {error.message}"
             raise
         shared.append(SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=fact.content))
     return SharedFacts(facts=shared)
@@ -115,9 +115,9 @@ async def _record_lesson_link(both: BothFiles, fact: Fact, shared_id: str) -> No
 
 async def _read_shareable(both: BothFiles, name: str) -> Fact:
     fact_id = await both.find_private(name) or refuse_unknown(name)
-    fact = await both.ctx.database.read(partial(lookup.current, fact_id=fact_id))
+    fact = await both.ctx.database.read(partial(lookup.get_current, fact_id=fact_id))
     now = both.ctx.now()
-    slot = await both.ctx.database.read(partial(slots.current, project=fact.project, key=fact.key, now=now))
+    slot = await both.ctx.database.read(partial(slots.find_current_id, project=fact.project, key=fact.key, now=now))
     if fact.retired_at is None and captured.is_candidate(fact):
         raise Conflict(f"cannot share {name}: it is only a candidate for a rule", "accept it first: `cortex review`")
     if fact.retired_at or (fact.valid_until and fact.valid_until <= now) or slot not in {None, fact.id}:
@@ -132,7 +132,7 @@ async def _read_shareable(both: BothFiles, name: str) -> Fact:
 
 def _make_store(fact: Fact) -> StoreFact:
     """Build the store request. Drop the client tags, which would hide the fact from every user of that client."""
-    own_tags = {captured.memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
+    own_tags = {captured.make_memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
     meta = {key: value for key, value in (fact.meta or {}).items() if key not in _PRIVATE_META}
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}

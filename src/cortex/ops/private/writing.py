@@ -38,7 +38,10 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
         or bool(private_ids)
         or both.is_private_project(request.project)
         or (both.keeps_user and is_personal)
-        or (request.key and await ctx.database.read(lambda tx: slots.current(tx, project, request.key, ctx.now())))
+        or (
+            request.key
+            and await ctx.database.read(lambda tx: slots.find_current_id(tx, project, request.key, ctx.now()))
+        )
     )
     if not is_private:
         return await both.shared(request)

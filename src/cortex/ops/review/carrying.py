@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, KEPT_REPEAT, REVIEWED, stamp_revision
@@ -65,7 +65,7 @@ def _find_facts(tx: Tx, file: int, endings: set[str], reach: ProjectAccess) -> d
     facts = {}
     for ending in endings:
         with suppress(NotFound, Conflict):  # If the fact is missing here, skip its link.
-            fact = lookup.current(tx, lookup.resolve(tx, ending, reach))
+            fact = lookup.get_current(tx, lookup.resolve(tx, ending, reach))
             facts[ending] = PlacedFact(file, fact.id, fact.project)
     return facts
 
@@ -93,5 +93,5 @@ def _list_marks(tx: Tx, entry: DecidedFact) -> Iterator[NewMark]:
 
 def _is_missing(tx: Tx, mark: NewMark) -> bool:
     """Check whether a mark must be written. A decision that was undone in this database stays undone."""
-    latest = value(tx, _LATEST_MARK, (decisions.name_subject(DECISION, mark.fact_id, mark.topic),))
+    latest = query_value(tx, _LATEST_MARK, (decisions.make_subject(DECISION, mark.fact_id, mark.topic),))
     return latest is None or decisions.read_state(latest) not in (0, mark.state)

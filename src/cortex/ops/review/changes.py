@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Sensitive
 from cortex.ledger.mark_entries import DECISION
@@ -34,7 +34,7 @@ _UNCONFIRMED_TAGS = (captured.LESSON_TAG, captured.CANDIDATE_TAG)
 
 def read_stamp(tx: Tx, fact_id: str) -> int:
     """Return the stamp of a fact's newest revision."""
-    fact = lookup.current(tx, fact_id)
+    fact = lookup.get_current(tx, fact_id)
     return decisions.stamp_revision(replacing.read_salt(tx, fact), fact.valid_until)
 
 
@@ -45,7 +45,7 @@ def read_truth(fact: Fact) -> int:
 
 def read_text_stamp(tx: Tx, fact_id: str) -> int:
     """Return the low bits of a stamp that, like the fact's votes, stays the same when the fact is replaced."""
-    return decisions.stamp_revision(replacing.read_salt(tx, lookup.current(tx, fact_id)), None) % (1 << STAMP_BITS)
+    return decisions.stamp_revision(replacing.read_salt(tx, lookup.get_current(tx, fact_id)), None) % (1 << STAMP_BITS)
 
 
 def list_endorsed(case: ReviewCase, action: ActionName) -> Sequence[FactRow]:
@@ -75,12 +75,12 @@ class CaseChanges:
             return await self._replace(case.rows[:-1], case.rows[-1]) if action == "replace" else self._dismiss_link()
         if action in ("retract", "discard"):
             await self._retract(first)
-            return f"Retracted {short(first.id)}."
+            return f"Retracted {shorten_id(first.id)}."
         if action in ("keep", "pin"):
             return await self._keep(case.rows, pin=action == "pin")
         if action in REVISING:
             await self._revise(first, text)
-            return f"{REVISING[action]} {short(first.id)}."
+            return f"{REVISING[action]} {shorten_id(first.id)}."
         return await (self._merge(first, case.rows[1:]) if action == "merge" else self._revert(first))
 
     def add_step(self, row: FactRow, kind: StepKind, argument: int = 0) -> None:
@@ -98,25 +98,27 @@ class CaseChanges:
         resolution = await self._call(ResolveFact(id=row.id, truth=is_true, revision=row.revision))
         self.add_step(row, StepKind.RESOLVED, 3 * is_true + 1 + read_truth(before))
         await self._mark_reviewed(row)
-        return f"Resolved {short(row.id)} as {resolution.truth}."
+        return f"Resolved {shorten_id(row.id)} as {resolution.truth}."
 
     async def _replace(self, older: Sequence[FactRow], newer: FactRow) -> str:
         # An earlier item of the same request may have ended one of them.
         holding = [row for row in older if row.holds and (await self._read(row)).valid_until == row.valid_until]
         if not holding:
-            return f"{short(older[0].id)} was already replaced."
+            return f"{shorten_id(older[0].id)} was already replaced."
         written: WrittenFact = await self._call(ReviseFact(id=newer.id, replaces=[row.id for row in holding]))
         if written.pinned and not newer.is_pinned:
             self.add_step(newer, StepKind.PINNED)
         for row in holding:
             await self._note_revision(row)
             await self._mark_reviewed(row)  # Otherwise other reviewers would see it as an agent's change.
-        return f"{short(newer.id)} replaces {', '.join(short(row.id) for row in holding)}."
+        return f"{shorten_id(newer.id)} replaces {', '.join(shorten_id(row.id) for row in holding)}."
 
     def _dismiss_link(self) -> str:
         older, newer = self.case.rows[0], self.case.rows[-1]
         if older.successor == newer.id and not older.holds:
-            raise Conflict(f"{short(newer.id)} has already replaced {short(older.id)}", "undo that decision first")
+            raise Conflict(
+                f"{shorten_id(newer.id)} has already replaced {shorten_id(older.id)}", "undo that decision first"
+            )
         # The displayed facts may be rewordings of the linked ones, with a link of their own.
         pairs = [
             (self.case.subject, self.case.topic),
@@ -125,14 +127,14 @@ class CaseChanges:
         for later, topic in dict.fromkeys(pairs):
             self._mark(self.case.file, later, newer.project, topic)
         if not older.holds:
-            return f"{short(older.id)} was already replaced by another fact."
-        return f"Both {short(older.id)} and {short(newer.id)} stay current."
+            return f"{shorten_id(older.id)} was already replaced by another fact."
+        return f"Both {shorten_id(older.id)} and {shorten_id(newer.id)} stay current."
 
     async def _merge(self, survivor: FactRow, repeats: Sequence[FactRow]) -> str:
         await self._keep([survivor], pin=any(row.is_pinned for row in repeats))
         for row in repeats:
             await self._retract(row)
-        return f"Kept {short(survivor.id)} and retracted {', '.join(short(row.id) for row in repeats)}."
+        return f"Kept {shorten_id(survivor.id)} and retracted {', '.join(shorten_id(row.id) for row in repeats)}."
 
     async def _keep(self, rows: Sequence[FactRow], *, pin: bool) -> str:
         for row in rows:
@@ -141,7 +143,7 @@ class CaseChanges:
             if len(rows) > 1:
                 self._mark(row.file, row.id, row.project, decisions.KEPT_REPEAT)
             self._mark(row.file, row.id, row.project, decisions.REVIEWED, _compute_stamp(row))
-        names = ", ".join(short(row.id) for row in rows)
+        names = ", ".join(shorten_id(row.id) for row in rows)
         if self.case.kind == "changed":
             return f"Kept the change to {names}."
         is_faded = self.case.kind == "junk" and not pin and (rows[0].trait is not None or rows[0].type == "task")
@@ -160,12 +162,14 @@ class CaseChanges:
         )
         await self._note_revision(row)
         await self._mark_reviewed(row)
-        holder = await ctx.database.read(partial(slots.current, project=row.project, key=row.key, now=ctx.now()))
+        holder = await ctx.database.read(
+            partial(slots.find_current_id, project=row.project, key=row.key, now=ctx.now())
+        )
         if holder not in (None, row.id):
             self.notes.append(
-                f"Its key still has a newer value. If that is wrong, run `cortex retract {short(holder)}`."
+                f"Its key still has a newer value. If that is wrong, run `cortex retract {shorten_id(holder)}`."
             )
-        return f"Reverted {short(row.id)} to revision {self.case.base}."
+        return f"Reverted {shorten_id(row.id)} to revision {self.case.base}."
 
     async def _revise(self, row: FactRow, text: str | None) -> None:
         changes: dict[str, Any] = {"content": text, "confirm": self.case.kind == "stale" and text is None}
@@ -178,7 +182,7 @@ class CaseChanges:
             written: WrittenFact = await self._call(ReviseFact(id=row.id, if_revision=row.revision, **changes))
         except Sensitive as error:
             # A review decision has no `allow_secret` option, so suggest `revise`.
-            command = f"cortex revise {short(row.id)} TEXT --allow-secret"
+            command = f"cortex revise {shorten_id(row.id)} TEXT --allow-secret"
             error.hint = error.hint.replace(TO_ALLOW, f"; if it is not a secret, or may be stored, run `{command}`")
             raise
         if written.revision != row.revision:
@@ -205,7 +209,7 @@ class CaseChanges:
         return response
 
     async def _read(self, row: FactRow) -> Fact:
-        return await self.files.contexts[row.file].database.read(partial(lookup.current, fact_id=row.id))
+        return await self.files.contexts[row.file].database.read(partial(lookup.get_current, fact_id=row.id))
 
     async def _read_stamp(self, row: FactRow) -> int:
         return await self.files.contexts[row.file].database.read(partial(read_stamp, fact_id=row.id))

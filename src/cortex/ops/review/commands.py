@@ -57,11 +57,11 @@ class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_r
     if_revision: int
 
     def apply(self, tx: Tx, log: LogAppender) -> Fact:
-        earlier = lookup.history(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))[self.number - 1]
+        earlier = lookup.read_history(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))[self.number - 1]
         facts.revise(tx, log, copy_revision(earlier, replacing.read_salt(tx, earlier)), self.if_revision)
         # Undo the certain score that the replacement gave the link.
         tx.execute(f"UPDATE fact_link SET score = 0 WHERE earlier = ? AND score >= {REPLACED_SCORE}", (self.fact_id,))
-        return lookup.current(tx, self.fact_id)
+        return lookup.get_current(tx, self.fact_id)
 
 
 def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
@@ -71,7 +71,7 @@ def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
 
 def refuse_unvouched(tx: Tx, actor: str) -> None:
     """Raise Forbidden for an untrusted agent, whose marks would not count."""
-    if not marks.may_mark(tx, actor):
+    if not marks.can_mark(tx, actor):
         raise Forbidden(
             f"cannot review as {actor!r}: that agent is not trusted",
             "ask an admin to trust it with `cortex agent trust`",

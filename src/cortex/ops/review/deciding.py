@@ -152,7 +152,7 @@ def describe_failure(item_id: str, error: CortexError, undo: str | None = None) 
 async def _name_decision(files: ReviewFiles) -> str:
     """Create a decision name that sorts after all earlier ones, even if the clock went back."""
     last_ms = max([await ctx.database.read(undo_log.read_last_time_ms) for ctx in files.contexts])
-    at_ms = min(max(times.micros(files.ctx.now()) // 1000, last_ms + 1), 16**undo_log.TIME_DIGITS - 1)
+    at_ms = min(max(times.to_micros(files.ctx.now()) // 1000, last_ms + 1), 16**undo_log.TIME_DIGITS - 1)
     return f"{at_ms:012x}{files.ctx.new_salt()[:2].hex()}"
 
 

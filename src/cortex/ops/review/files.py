@@ -8,7 +8,7 @@ from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
 from cortex.memory.review import waiting
 from cortex.memory.review.rows import RowReader
-from cortex.memory.time_view import effective_now
+from cortex.memory.time_view import compute_effective_now
 from cortex.memory.updates.reading import Source
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -43,7 +43,7 @@ class ReviewFiles:
             return both[0]
 
         def read_one(tx: Tx) -> T:
-            return read(RowReader([Source(tx, filters)], effective_now(tx, ctx.now())))
+            return read(RowReader([Source(tx, filters)], compute_effective_now(tx, ctx.now())))
 
         await ctx.semantic_index.link_before_read(embeds=False)
         return await ctx.database.read(read_one)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.errors import Invalid, NotFound
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory import lookup
@@ -145,7 +145,11 @@ async def _find_stale(
             cases.append(case._replace(version=(case.version, [(one.address, one.diff) for one in outdated])))
         else:
             reasons += [anchor.reason for anchor in anchors if anchor.state == "unchecked"][:1]
-    return cases, states, [f"Cannot check the code of {counted(len(reasons), 'fact')}: {one}." for one in reasons[:1]]
+    return (
+        cases,
+        states,
+        [f"Cannot check the code of {format_count(len(reasons), 'fact')}: {one}." for one in reasons[:1]],
+    )
 
 
 def _read_fact(reader: RowReader, row: FactRow) -> Fact:
@@ -165,7 +169,7 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
     elif case.kind != "changed":
         facts = [describe("fact", first)]
     elif first.holds:
-        before = lookup.history(reader.sources[first.file].tx, first.id)[case.base - 1]
+        before = lookup.read_history(reader.sources[first.file].tx, first.id)[case.base - 1]
         facts = [describe("now", first), describe("before", first, before)]
     else:
         successor = reader.get(first.successor) if first.successor else None

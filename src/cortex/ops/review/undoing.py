@@ -7,9 +7,9 @@ from itertools import groupby
 
 from msgspec import structs
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.quoting import abridge
-from cortex.db.connect import value
+from cortex.db.connect import query_value
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import lookup
@@ -75,7 +75,7 @@ async def _undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
         if isinstance(result, CortexError):
             outcomes.append(describe_failure(name, result))
         else:
-            summary = " ".join([f"Undid the decision about {short(fact_id)}{quote}.", *result])
+            summary = " ".join([f"Undid the decision about {shorten_id(fact_id)}{quote}.", *result])
             outcomes.append(ItemOutcome(item=name, summary=summary))
     return ReviewOutcome(ok=not any(outcome.error for outcome in outcomes), outcomes=outcomes)
 
@@ -125,7 +125,7 @@ async def _undo_item(files: ReviewFiles, steps: list[tuple[int, ReviewStep]]) ->
 def _quote_fact(reader: RowReader, fact_id: str) -> str:
     """Quote the start of a fact's text, even if it is retracted."""
     query = "SELECT content FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
-    texts = (value(tx, query, (fact_id,)) for tx, _ in reader.sources)
+    texts = (query_value(tx, query, (fact_id,)) for tx, _ in reader.sources)
     return next((f" (“{abridge(text, _QUOTED_CHARS)}”)" for text in texts if isinstance(text, str)), "")
 
 
@@ -135,12 +135,12 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
         topic = f"{step.argument:012x}"
         state = await ctx.database.read(lambda tx: decisions.read_earlier_state(tx, step.fact_id, topic, step.name))
         return NewMark(DECISION, step.fact_id, step.project, topic, state)
-    fact = await ctx.database.read(lambda tx: lookup.current(tx, lookup.resolve(tx, step.fact_id, ctx.reach)))
+    fact = await ctx.database.read(lambda tx: lookup.get_current(tx, lookup.resolve(tx, step.fact_id, ctx.reach)))
     if step.kind == StepKind.RETRACTED:
         copy_id = await _store_again(ctx, fact)
         if step.argument:
             await files.ctx.call(PinFact(id=copy_id))
-        notes.append(f"{short(fact.id)} was restored as {short(copy_id)}.")
+        notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy_id)}.")
     elif step.kind == StepKind.REVISED:
         number, stamp = divmod(step.argument, 1 << STAMP_BITS)
         _refuse_changed(fact, stamp, await ctx.database.read(partial(read_stamp, fact_id=fact.id)))
@@ -162,7 +162,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
 def _refuse_changed(fact: Fact, recorded_stamp: int, stamp: int) -> None:
     if recorded_stamp != stamp % (1 << STAMP_BITS):
         raise Conflict(
-            f"cannot undo: fact {short(fact.id)} has changed since the decision", "`cortex history` shows how"
+            f"cannot undo: fact {shorten_id(fact.id)} has changed since the decision", "`cortex history` shows how"
         )
 
 
@@ -170,7 +170,7 @@ async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) 
     is_true, earlier = divmod(step.argument, 3)
     if read_truth(fact) != (1 if is_true else -1):
         raise Conflict(
-            f"cannot undo: the resolution of fact {short(fact.id)} has changed since the decision",
+            f"cannot undo: the resolution of fact {shorten_id(fact.id)} has changed since the decision",
             "use `cortex resolve`",
         )
     await files.ctx.call(ResolveFact(id=fact.id, truth=TRUTHS.get(earlier - 1, "open")))

@@ -20,8 +20,8 @@ async def find_cached(
 ) -> R | None:
     """Return a still valid cached result from this process or from the shared cache, if there is one."""
     cached: R | None = ctx.answers.get(cache_key, filters.projects, ctx.now())
-    cached = cached or await ctx.answers.renewed(cache_key, filters.projects, ctx.now, renew)
-    return cached or await ctx.answers.ask(cache_key, filters.projects, ctx.now(), kind)
+    cached = cached or await ctx.answers.revalidate(cache_key, filters.projects, ctx.now, renew)
+    return cached or await ctx.answers.get_shared(cache_key, filters.projects, ctx.now(), kind)
 
 
 def make_cache_key(
@@ -49,7 +49,7 @@ def find_calendar_expiry(phrase: TimePhrase | None, now: str, *dates: str | None
     """Return the time at which a request's dates may change meaning. Any of `dates` may have been typed as "today"."""
     if phrase is not None:
         return find_expiry(phrase, now)
-    return times.next_midnight(now) if any(dates) else times.LAST
+    return times.find_next_midnight(now) if any(dates) else times.LAST
 
 
 def make_warmup_request(ctx: Context, request: Struct, filters: lookup.Filters) -> Struct | None:

@@ -17,13 +17,13 @@ async def catch_up(ctx: Context, *, for_ms: int) -> None:
         try:
             indexes.append((await ctx.private.open()).semantic_index)
         except CortexError as error:
-            ctx.semantic_index.note(error)
+            ctx.semantic_index.record_error(error)
     # Handle new facts in both databases before the backlog of either.
     for place, index in enumerate(indexes):
-        await index.settle_if_possible(for_ms=max(1, round(1000 * (until - time.monotonic()) / (len(indexes) - place))))
+        await index.try_embed_pending(for_ms=max(1, round(1000 * (until - time.monotonic()) / (len(indexes) - place))))
     for index in reversed(indexes):
         try:
             if (left := until - time.monotonic()) > 0:
                 await index.link_backlog(seconds=left)
         except CortexError as error:
-            index.note(error)
+            index.record_error(error)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
@@ -48,15 +48,15 @@ async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
     A long-running process does this automatically. Vectors from a different embedder are recomputed. An interrupted run
     resumes where it stopped.
     """
-    reason = ctx.semantic_index.embedder.unavailable_reason()
+    reason = ctx.semantic_index.embedder.explain_unavailable()
     if reason is not None and not ctx.semantic_index.embedder.retry_after_seconds:
         raise Unavailable(reason)
-    await _run_with_pauses(ctx, lambda: ctx.semantic_index.adopt(anew=request.anew))
+    await _run_with_pauses(ctx, lambda: ctx.semantic_index.adopt(delete_all=request.anew))
     await _run_with_pauses(ctx, lambda: ctx.semantic_index.embed_pending(ctx.progress))
     await ctx.semantic_index.link_backlog()
 
     def read(tx: Tx) -> tuple[int, int]:
-        return integer(tx, "SELECT count(*) FROM vector"), ctx.semantic_index.waiting(tx)
+        return query_integer(tx, "SELECT count(*) FROM vector"), ctx.semantic_index.count_pending(tx)
 
     vectors, pending = await ctx.database.read(read)
     return Embedded(embedder=ctx.semantic_index.embedder.name or "", vectors=vectors, pending=pending)
@@ -73,7 +73,7 @@ async def _run_with_pauses(ctx: Context, step: Callable[[], Awaitable[int | None
         except Unavailable:
             if not embedder.retry_after_seconds:
                 raise
-        pending = await ctx.database.read(ctx.semantic_index.waiting)
+        pending = await ctx.database.read(ctx.semantic_index.count_pending)
         fruitless, pending_before = fruitless + 1 if pending == pending_before else 0, pending
         pause = embedder.retry_after_seconds
         if pause > PAUSE_SECONDS_MAX or fruitless >= FRUITLESS_PAUSES_MAX:

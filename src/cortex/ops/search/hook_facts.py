@@ -10,7 +10,7 @@ from cortex.errors import CortexError
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.prompts import meaning_match, selection, terms
 from cortex.memory.prompts.selection import HookFacts
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
@@ -84,13 +84,13 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         notes = [f"selected by full-text match only: {error}"]
 
     def read(tx: Tx) -> HookFacts:
-        now = effective_now(tx, ctx.now())
+        now = compute_effective_now(tx, ctx.now())
         if request.anchored:
             return selection.select_anchored(tx, filters, now)
         if prompt is None:
             return selection.select_for_start(tx, filters, now, request.max_tokens, request.former_projects)
         near = []
-        if searches is not None and ctx.semantic_index.made_by_another(tx) is None:
+        if searches is not None and ctx.semantic_index.find_foreign_embedder(tx) is None:
             score_min = meaning_match.ENGLISH_SCORE_MIN if _has_english_model(ctx) else meaning_match.SCORE_MIN
             prompt_filters = selection.narrow_for_prompt(filters)
             near = meaning_match.match_meaning(tx, *searches, prompt_filters, TimeView(as_of=now), score_min)
@@ -113,5 +113,5 @@ async def _embed_prompt(ctx: Context, prompt: str) -> tuple[VectorSearch, Vector
     if _has_english_model(ctx) and not terms.is_english(request):
         return None  # The English model rates all texts in other languages as similar.
     plan = await embed_query(ctx, request, "semantic")
-    index.left_pending()  # Another process may have stored facts without embedding them.
-    return plan.near, await index.nearest(meaning_match.NEUTRAL_PROMPT, alike=False)
+    index.on_pending_work()  # Another process may have stored facts without embedding them.
+    return plan.near, await index.prepare_search(meaning_match.NEUTRAL_PROMPT, alike=False)

@@ -9,7 +9,7 @@ from cortex.db.connect import Tx
 from cortex.memory import private_facts, replacements
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 from cortex.ops import fields
@@ -38,12 +38,12 @@ async def find_in_both_files(private: Context, fact: Fact, known_at: str | None)
     """Run `find_for_fact` on both databases. Return None if the shared facts are on a server."""
     return await read_both_files(
         private,
-        scope_of_fact(private, fact, known_at),
+        build_fact_scope(private, fact, known_at),
         lambda sources, now: find_for_fact(sources, fields.view(None, known_at, now), fact),
     )
 
 
-def scope_of_fact(ctx: Context, fact: Fact, known_at: str | None) -> Filters:
+def build_fact_scope(ctx: Context, fact: Fact, known_at: str | None) -> Filters:
     """Build filters that limit later facts to the projects that are recalled together with this fact."""
     names = (ctx.caller.project if fact.project == USER else fact.project, *(() if ctx.hides_user else (USER,)))
     return Filters(projects=names, reach=ctx.reach).without_false(known_at)
@@ -61,10 +61,10 @@ async def read_both_files(private: Context, filters: Filters, read: Callable[[li
 
     def run(own: Tx, other: Tx) -> T:
         shared_filters = filters
-        if private_facts.keeps_user(own):
+        if private_facts.has_private_user_project(own):
             names = filters.projects or [str(name) for (name,) in other.execute("SELECT name FROM project")]
             shared_filters = structs.replace(filters, projects=tuple(name for name in names if name != USER))
-        now = max(effective_now(tx, private.now()) for tx in (own, other))
+        now = max(compute_effective_now(tx, private.now()) for tx in (own, other))
         return read([Source(other, shared_filters), Source(own, filters)], now)
 
     return await private.database.read_with(shared, run)

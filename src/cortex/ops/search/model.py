@@ -61,7 +61,7 @@ async def pull(ctx: Context, request: PullModel) -> PulledModel:
     Hugging Face, is verified by hash, and is shared by all your databases.
     """
     model = model_files.MODELS[request.model or ctx.settings.embedder_local_model]
-    folder = model_files.model_folder(ctx.settings, model)
+    folder = model_files.locate_model(ctx.settings, model)
     stop = threading.Event()
     source = None if request.source is None else Path(request.source)
     try:
@@ -81,12 +81,12 @@ async def pull(ctx: Context, request: PullModel) -> PulledModel:
 
 def _describe_next_step(settings: Settings, model: LocalModel) -> str:
     """Describe the remaining steps before a downloaded model is used."""
-    if (reason := choose.why_too_big(settings, model)) is not None:
+    if (reason := choose.explain_too_big(settings, model)) is not None:
         return f"raise max_memory_mb to use it: {reason}"
     if model.reads_pairs:
         return "`cortex search --mode deep QUESTION` uses it"
     lines = [] if settings.embedder_kind == "local" else ['kind = "local"']
-    if model != model_files.chosen_model(settings):
+    if model != model_files.get_configured_model(settings):
         lines.append(f'local_model = "{model.choice}"')
     if not lines:
         return "run `cortex embed` to embed existing facts"
@@ -139,9 +139,9 @@ async def status(ctx: Context, request: ReadModelStatus) -> ModelStatus:
 
     Verifies the local model files. An HTTP embedder is tested by embedding one word.
     """
-    model, folder = model_files.chosen_model(ctx.settings), model_files.model_folder(ctx.settings)
+    model, folder = model_files.get_configured_model(ctx.settings), model_files.locate_model(ctx.settings)
     states = {
-        each: await asyncio.to_thread(model_files.state, model_files.model_folder(ctx.settings, each), each)
+        each: await asyncio.to_thread(model_files.read_state, model_files.locate_model(ctx.settings, each), each)
         for each in model_files.MODELS.values()
     }
     state = states[model]
@@ -152,7 +152,7 @@ async def status(ctx: Context, request: ReadModelStatus) -> ModelStatus:
         state=state,
         bytes=model.bytes if state == "whole" else 0,
         kind=ctx.settings.embedder_kind,
-        embedder=choose.embedder_name(ctx.settings),
+        embedder=choose.get_embedder_name(ctx.settings),
         ready=reason is None,
         reason=reason,
         models=[ModelSummary(model=each.choice, name=each.version, state=states[each]) for each in states],

@@ -12,10 +12,10 @@ from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, ch
 from cortex.memory.anchors.mentions import find_mentions
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, by_question, essentials
-from cortex.memory.runtime.answer_cache import CachedResult, holds_until, last_row
+from cortex.memory.runtime.answer_cache import CachedResult, compute_expiry, read_last_row
 from cortex.memory.search import cache_revalidate, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
-from cortex.memory.time_view import effective_now
+from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency
@@ -28,7 +28,7 @@ from cortex.ops.search.search_plan import (
     check_embedder,
     embed_query,
     read_phrase,
-    settle_period,
+    resolve_period,
     speakers_changed,
 )
 
@@ -89,7 +89,7 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
     budget = request.max_tokens or ctx.settings.recall_tokens
     has_query = bool(request.query and request.query.strip())
     await ctx.semantic_index.link_before_read(embeds=has_query and request.mode != "text")
-    embedder_problem = ctx.semantic_index.embedder.unavailable_reason() if has_query else None
+    embedder_problem = ctx.semantic_index.embedder.explain_unavailable() if has_query else None
     phrase = read_phrase(request.query or "", request.as_of, request.known_at, ctx.now())
     cache_key = make_cache_key(ctx, structs.replace(request, max_tokens=budget), filters, embedder_problem, phrase)
 
@@ -98,7 +98,7 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
         shown = CachedAnswer(query=request.query or "", facts=facts, always="preference")
         return (
             before
-            if cache_revalidate.facts_added_if_still_valid(tx, shown, filters, before.last or 0) is not None
+            if cache_revalidate.find_harmless_additions(tx, shown, filters, before.last or 0) is not None
             else None
         )
 
@@ -130,8 +130,8 @@ async def _check_anchors(ctx: Context, request: Recall, filters: lookup.Filters,
     query, anchored = (request.query or "").strip(), []
 
     def read(tx: Tx) -> list[Fact]:
-        return stored.find_unasked(
-            tx, filters, fields.view(request.as_of, request.known_at, effective_now(tx, ctx.now()))
+        return stored.find_unprompted(
+            tx, filters, fields.view(request.as_of, request.known_at, compute_effective_now(tx, ctx.now()))
         )
 
     if ctx.code.has_workspaces(ctx.settings):
@@ -149,9 +149,9 @@ def _read_briefing(
 ) -> tuple[CachedResult[briefings.Briefing], search.Mode]:
     """Build the briefing from this snapshot. Also return the search mode that was used."""
     wall, budget = ctx.now(), request.max_tokens or ctx.settings.recall_tokens
-    now = effective_now(tx, wall)
+    now = compute_effective_now(tx, wall)
     view = fields.view(request.as_of, request.known_at, now)
-    plan, period = settle_period(tx, check_embedder(tx, ctx, plan), filters, view)
+    plan, period = resolve_period(tx, check_embedder(tx, ctx, plan), filters, view)
     query = (request.query or "").strip()
     if query:
         # Do not boost recent facts if the query names a period.
@@ -167,11 +167,11 @@ def _read_briefing(
         briefing = structs.replace(briefing, period=period)
     else:
         briefing = essentials.brief_essentials(tx, filters, view, max_tokens=budget, now=now, anchors=anchors)
-    until = wall if speakers_changed(tx, plan, filters, query) else holds_until(tx, filters.projects, now, wall)
-    until = min(until, briefings.ages_until(briefing, now), search.recency_until(now))
+    until = wall if speakers_changed(tx, plan, filters, query) else compute_expiry(tx, filters.projects, now, wall)
+    until = min(until, briefings.find_expiry(briefing, now), search.find_recency_expiry(now))
     until = min(until, find_calendar_expiry(plan.phrase, wall, request.as_of, request.known_at))
     is_text_only = query and plan.near is None and period is None and not session_questions.asks_for_sessions(query)
     # A new fact may be anchored to a symbol in the query without sharing any word with the query.
     is_text_only = is_text_only and not (ctx.code.has_workspaces(ctx.settings) and find_mentions(query))
     versions = change_versions.read_versions(tx, filters.projects)
-    return CachedResult(briefing, versions, wall, until, last_row(tx) if is_text_only else None), plan.mode
+    return CachedResult(briefing, versions, wall, until, read_last_row(tx) if is_text_only else None), plan.mode

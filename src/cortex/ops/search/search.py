@@ -7,16 +7,16 @@ from typing import Annotated
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import change_versions, lookup
 from cortex.memory.anchors import stored
 from cortex.memory.background import backlog
-from cortex.memory.runtime.answer_cache import CachedResult, holds_until, last_row
+from cortex.memory.runtime.answer_cache import CachedResult, compute_expiry, read_last_row
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
-from cortex.memory.time_view import Period, TimeView, effective_now
+from cortex.memory.time_view import Period, TimeView, compute_effective_now
 from cortex.memory.updates.reading import Source
 from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts
@@ -30,7 +30,7 @@ from cortex.ops.search.search_plan import (
     check_embedder,
     embed_query,
     read_phrase,
-    settle_period,
+    resolve_period,
     speakers_changed,
 )
 
@@ -66,7 +66,7 @@ class SearchResult(Struct, frozen=True, kw_only=True):
     def describe_pending(self) -> str:
         """Describe `pending` for the user."""
         more = " or more" if self.pending >= limits.PENDING_COUNTED_MAX else ""
-        return f"not embedded yet, so found only by full-text search: {counted(self.pending, 'fact')}{more}"
+        return f"not embedded yet, so found only by full-text search: {format_count(self.pending, 'fact')}{more}"
 
 
 class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
@@ -135,8 +135,8 @@ async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
     filters = fields.filters(
         ctx, fields.search_projects(ctx, request.project, every=request.all_projects), request.types, request.tags
     ).without_false(request.known_at)
-    filters = session_questions.set_apart(filters).dated(request.since, request.until)
-    embedder_problem = ctx.semantic_index.embedder.unavailable_reason()
+    filters = session_questions.exclude_sessions(filters).with_dates(request.since, request.until)
+    embedder_problem = ctx.semantic_index.embedder.explain_unavailable()
     phrase = read_phrase(request.query, request.as_of, request.known_at, ctx.now())
     cache_key = make_cache_key(ctx, request, filters, embedder_problem, phrase)
 
@@ -152,7 +152,7 @@ async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
     entry = await ctx.database.read(lambda tx: _run_search(tx, ctx, request, filters, plan))
     result = entry.answer
     if result.pending:
-        ctx.semantic_index.left_pending()  # Another process may have stored them.
+        ctx.semantic_index.on_pending_work()  # Another process may have stored them.
     # Do not cache a fallback result, because the failure may be temporary, unless the embedder was already known to be
     # unavailable.
     if request.use_cache and (
@@ -170,26 +170,28 @@ def _run_search(
 ) -> CachedResult[SearchResult]:
     """Search this snapshot. Return the result with the data that tells the cache how long it stays valid."""
     wall = ctx.now()
-    now = effective_now(tx, wall)
+    now = compute_effective_now(tx, wall)
     view = fields.view(request.as_of, request.known_at, now)
     result, ranking = _rank_hits(tx, ctx, request, filters, view, plan, now)
     outdated = speakers_changed(tx, plan, filters, request.query)
-    until = wall if outdated else holds_until(tx, filters.projects, now, wall)
+    until = wall if outdated else compute_expiry(tx, filters.projects, now, wall)
     dates = request.as_of, request.known_at, request.since, request.until
     until = min(until, find_calendar_expiry(plan.phrase, wall, *dates))
     exact = not result.pending or backlog.count_pending_in(tx, filters.projects, ctx.reach)[1]
     if not exact:
         # An estimated pending count changes with writes to any project, so cache it only briefly.
-        until = min(until, times.later(wall, seconds=PENDING_COUNT_CACHE_SECONDS))
+        until = min(until, times.add_seconds(wall, seconds=PENDING_COUNT_CACHE_SECONDS))
     if "recency" in request.boost:
-        until = min(until, search.recency_until(now))
+        until = min(until, search.find_recency_expiry(now))
     lists = cache_rerank.keep_rankings(tx, ranking, filters.projects, pending=bool(result.pending)) if exact else None
     # Every new fact shifts the scores slightly, so a result that depends on exact scores cannot be revalidated.
     steady = (
         request.min_score is None and request.mode != "deep" and not session_questions.asks_for_sessions(request.query)
     )
     last = (
-        last_row(tx) if steady and plan.phrase is None and ranking.close and (lists or result.mode == "text") else None
+        read_last_row(tx)
+        if steady and plan.phrase is None and ranking.close and (lists or result.mode == "text")
+        else None
     )
     return CachedResult(
         result, change_versions.read_versions(tx, filters.projects), wall, until, last, lists and (plan, lists)
@@ -211,7 +213,7 @@ def _revalidate(
 ) -> CachedResult[SearchResult] | None:
     """Update a cached result after facts were added. Return None if a new search is needed."""
     result = before.answer
-    added = cache_revalidate.facts_added_if_still_valid(
+    added = cache_revalidate.find_harmless_additions(
         tx, _summarize_for_cache(request, result), filters, before.last or 0
     )
     if added is None or before.basis is None:
@@ -219,7 +221,7 @@ def _revalidate(
     plan, lists = before.basis
     if check_embedder(tx, ctx, plan) is not plan:
         return None
-    now = effective_now(tx, ctx.now())
+    now = compute_effective_now(tx, ctx.now())
     view = fields.view(request.as_of, request.known_at, now)
     reranked = cache_rerank.rerank(tx, lists, result.hits, added, _build_query(request, plan, now), filters, view)
     pending, exact = backlog.count_pending_in(tx, filters.projects, ctx.reach)
@@ -237,7 +239,7 @@ def _rank_hits(
     initial_plan: SearchPlan,
     now: str,
 ) -> tuple[SearchResult, search.Ranking]:
-    plan, period = settle_period(tx, check_embedder(tx, ctx, initial_plan), filters, view)
+    plan, period = resolve_period(tx, check_embedder(tx, ctx, initial_plan), filters, view)
     hits, parsed, ranking = session_questions.search_with_sessions(tx, _build_query(request, plan, now), filters, view)
     similar = near_duplicates.find_similar(tx, [hit.fact for hit in hits], view)
     later = later_facts.find_later([Source(tx, filters)], view, [hit.fact for hit in hits])

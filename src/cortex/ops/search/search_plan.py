@@ -88,21 +88,23 @@ async def embed_query(
     if mode == "text":
         return plan
     speaker_info = None
-    if dialogues is not None and mode != "semantic" and ctx.database.try_read_now(speakers.file_has_turns) is not False:
+    if dialogues is not None and mode != "semantic" and ctx.database.try_read_now(speakers.has_any_turns) is not False:
         speaker_info = await ctx.database.read(lambda tx: _find_speakers(tx, dialogues, query))
     # Removing a speaker's name may leave little of the query, so all cosines are low and no threshold applies.
     uses_floor = mode != "semantic" and not (speaker_info and speaker_info.named)
     try:
-        near = await ctx.semantic_index.nearest(speaker_info.subject if speaker_info else query, alike=uses_floor)
+        near = await ctx.semantic_index.prepare_search(
+            speaker_info.subject if speaker_info else query, alike=uses_floor
+        )
     except CortexError as error:
         if mode == "semantic":
             raise
         note = f"used full-text search only: {error}"
-        notes = [note] if mode == "deep" else await ctx.semantic_index.notes(note) if tell else []
+        notes = [note] if mode == "deep" else await ctx.semantic_index.filter_fallback_note(note) if tell else []
         return structs.replace(plan, notes=notes)
     if ctx.caller.alone:
         # There may be no other process to embed pending facts.
-        await ctx.semantic_index.settle_if_possible(ctx.progress, for_ms=EMBED_BEFORE_SEARCH_MS)
+        await ctx.semantic_index.try_embed_pending(ctx.progress, for_ms=EMBED_BEFORE_SEARCH_MS)
     understood = ctx.semantic_index.embedder.knows_words(query)
     floor = FLOORS.get(ctx.semantic_index.embedder.name or "") if uses_floor else None
     plan = structs.replace(plan, mode=mode, near=near, speakers=speaker_info, floor=floor, understood=understood)
@@ -122,12 +124,12 @@ def _find_speakers(tx: Tx, filters: Filters, query: str) -> Speakers:
 
 def speakers_changed(tx: Tx, plan: SearchPlan, filters: Filters, query: str) -> bool:
     """Check whether the speakers have changed since the plan was made. If so, the result must not be cached."""
-    if not plan.windows or plan.mode in {"text", "semantic"} or not speakers.file_has_turns(tx):
+    if not plan.windows or plan.mode in {"text", "semantic"} or not speakers.has_any_turns(tx):
         return False
     return _find_speakers(tx, filters, query).known != (plan.speakers.known if plan.speakers else frozenset())
 
 
-def settle_period(tx: Tx, plan: SearchPlan, filters: Filters, view: TimeView) -> tuple[SearchPlan, Period | None]:
+def resolve_period(tx: Tx, plan: SearchPlan, filters: Filters, view: TimeView) -> tuple[SearchPlan, Period | None]:
     """Choose one interpretation of the plan's time phrase. Return the updated plan and that period."""
     phrase = period_ranking.choose_reading(tx, plan.phrase, filters, view)
     if phrase is None:
@@ -140,7 +142,7 @@ def check_embedder(tx: Tx, ctx: Context, plan: SearchPlan) -> SearchPlan:
 
     Raises Unavailable in semantic mode, which has no fallback.
     """
-    other = ctx.semantic_index.made_by_another(tx) if plan.near is not None else None
+    other = ctx.semantic_index.find_foreign_embedder(tx) if plan.near is not None else None
     if other is None:
         return plan
     message, hint = (

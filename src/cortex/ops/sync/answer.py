@@ -7,7 +7,7 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.base.system import machine
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import SyncMessage
@@ -64,8 +64,8 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
 
 def _read_names(tx: Tx, ctx: Context) -> tuple[str, str]:
     """Return the names of this node and of the caller's API key."""
-    key_name = value(tx, "SELECT name FROM api_key WHERE id = ?", (ctx.caller.grant.key,))
-    return str(value(tx, "SELECT node FROM member") or machine.machine_name()), str(key_name or "owner")
+    key_name = query_value(tx, "SELECT name FROM api_key WHERE id = ?", (ctx.caller.grant.key,))
+    return str(query_value(tx, "SELECT node FROM member") or machine.get_machine_name()), str(key_name or "owner")
 
 
 async def _record_sync(
@@ -85,7 +85,7 @@ async def _record_sync(
             if origin not in offered and sizes.get(origin, 0) > hub_sizes.get(origin, 0)
         }
         new = structs.replace(old, sizes=sizes, refusals=waiting | refusals)
-        is_recent = times.later(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now
+        is_recent = times.add_seconds(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now
         return None if new == old and is_recent else structs.replace(new, node=message.node, synced_at=now)
 
     def write(tx: Tx) -> None:

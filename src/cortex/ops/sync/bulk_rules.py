@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from cortex.base import times
-from cortex.base.plurals import counted
-from cortex.db.connect import Tx, value
+from cortex.base.plurals import format_count
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.messages import LogRange, WireLeaf
 from cortex.memory.episodes.model import PATTERN
 
@@ -44,7 +44,7 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
     # Refuse earlier revisions of such a fact too. They arrive without their text, which would also erase the fact.
     for position in part.gone:
         subject = part.leaves[position].subject if first_new <= position < len(part.leaves) else ""
-        if subject in erased and value(tx, _HAS_TEXT, (json.dumps([subject]), PATTERN)):
+        if subject in erased and query_value(tx, _HAS_TEXT, (json.dumps([subject]), PATTERN)):
             causes[position] = erased[subject]
     return causes
 
@@ -57,18 +57,18 @@ def _count_continued(tx: Tx, part: LogRange, position: int) -> int:
         row = tx.execute(_ENTRY, (part.origin, part.start - 1)).fetchone()
     if row is None or (row[0], row[1]) != (leaf.kind, FULL_BATCH_FACTS) or not times.is_stored(row[2]):
         return 0
-    return FULL_BATCH_FACTS if leaf.ts <= times.later(row[2], seconds=BATCH_GAP_SECONDS) else 0
+    return FULL_BATCH_FACTS if leaf.ts <= times.add_seconds(row[2], seconds=BATCH_GAP_SECONDS) else 0
 
 
 def _judge_batch(tx: Tx, key_name: str, leaves: Iterable[WireLeaf], earlier: int) -> str | None:
     leaves = list(leaves)
     erased = [leaf.subject for leaf in leaves if leaf.kind == "erase"]
     # Ignore patterns, which are erased along with a single episode, and facts that this hub never had.
-    if earlier + len(erased) > 1 and value(tx, _HAS_TEXT, (json.dumps(erased), PATTERN)):
-        return f"erasing {counted(earlier + len(erased), 'fact')} at once needs 'admin'"
+    if earlier + len(erased) > 1 and query_value(tx, _HAS_TEXT, (json.dumps(erased), PATTERN)):
+        return f"erasing {format_count(earlier + len(erased), 'fact')} at once needs 'admin'"
     retracted = [leaf.subject for leaf in leaves if leaf.kind == "retract" and leaf.digest is None]
     # Allow retractions by an import, and of the device's own facts, which may date from before it had a hub.
     is_bulk = earlier + len(retracted) > 1 and all(leaf.kind != "import" for leaf in leaves)
-    if is_bulk and value(tx, _IS_FROM_OTHERS, (json.dumps(retracted), key_name)):
-        return f"retracting {counted(earlier + len(retracted), 'fact')} at once needs 'admin'"
+    if is_bulk and query_value(tx, _IS_FROM_OTHERS, (json.dumps(retracted), key_name)):
+        return f"retracting {format_count(earlier + len(retracted), 'fact')} at once needs 'admin'"
     return None

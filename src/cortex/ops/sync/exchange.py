@@ -8,13 +8,13 @@ from functools import partial
 import msgspec
 
 from cortex.base import metrics
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.ledger.exchange import heads, messages
 from cortex.ledger.exchange.heads import Comparison
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
-from cortex.memory.erasure import Sample, unscrubbed
+from cortex.memory.erasure import Sample, list_unscrubbed
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
@@ -88,7 +88,7 @@ class ExchangeSide:
         self.refused |= {origin: cause[:_CAUSE_CHARS_MAX] for origin, cause in causes.items()}
         self.skipped |= causes.keys()
 
-    async def receive(self, message: SyncMessage, progress: Progress = silent) -> Comparison:
+    async def receive(self, message: SyncMessage, progress: Progress = ignore_progress) -> Comparison:
         """Store a message's entries and scrub what they erase. Return how the two sides compare afterwards."""
         database = self._ctx.database
         self.skipped |= message.refused.keys()
@@ -99,7 +99,7 @@ class ExchangeSide:
 
         def inspect(tx: Tx) -> tuple[Comparison, list[str], bool]:
             lag = heads.compare_heads(tx, message.have, self.skipped)
-            return lag, unscrubbed(tx), not lag.to_receive and erasures.has_orphans(tx)
+            return lag, list_unscrubbed(tx), not lag.to_receive and erasures.has_orphans(tx)
 
         lag, leftovers, has_orphans = await database.read(inspect)
         await self._record_forks([*forks, *message.forks, *lag.forks], lag.healed)
@@ -130,7 +130,7 @@ class ExchangeSide:
                 at=at,
                 have=heads.read_heads(tx),
                 logs=outgoing.read_ranges(tx, starts),
-                reasons=self._missing.next_ids(tx) if self._missing else [],
+                reasons=self._missing.take_next_ids(tx) if self._missing else [],
                 reason_texts=reasons.read_reasons(tx, theirs.reasons) if self._missing and theirs else {},
                 forks=self.result.forked,
                 refused=self.refused,
@@ -169,7 +169,7 @@ class ExchangeSide:
             self.result.received += taken.entries
             metrics.SYNC_ENTRIES.labels("received").inc(taken.entries)
             progress(self.result.received, 0, "receiving")
-        ctx.semantic_index.committed()
+        ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx, samples)
         return forks

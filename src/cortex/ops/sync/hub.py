@@ -10,9 +10,9 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.system import files, http_post
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.ledger.exchange import heads
 from cortex.ops import fields
@@ -51,7 +51,7 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
 
     def check(self) -> None:
         """Raise Invalid for an invalid URL, or for a CA without https."""
-        if http_post.host_of(self.url) is None or "?" in self.url or "#" in self.url:
+        if http_post.parse_host(self.url) is None or "?" in self.url or "#" in self.url:
             raise Invalid("invalid hub URL", "use a URL such as https://hub.example.org:8484")
         if self.ca is not None and not self.url.lower().startswith("https:"):
             raise Invalid("a CA cannot be used with a URL without TLS", "use a URL that starts with https://")
@@ -77,7 +77,7 @@ async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
 
 
 async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> HubStatus:
-    if await ctx.database.read(lambda tx: value(tx, "SELECT cluster FROM member")) is not None:
+    if await ctx.database.read(lambda tx: query_value(tx, "SELECT cluster FROM member")) is not None:
         raise Conflict("a cluster member cannot have a hub", "on the other machine, set this node as the hub instead")
     ca = None if request.ca is None else await asyncio.to_thread(_read_ca, request.ca)
     address = HubAddress(url=request.url.rstrip("/"), key=_choose_key(ctx, request), ca=ca)
@@ -154,7 +154,9 @@ def _choose_key(ctx: Context, request: SetHub) -> str:
 def _read_ca(name: str) -> str:
     """Read only the certificates from a PEM file, which may contain a private key too."""
     try:
-        pem = b"\n".join(_CERTIFICATE.findall(files.read_start(fields.path_of(name), hub_file.CA_BYTES_MAX))).decode()
+        pem = b"\n".join(
+            _CERTIFICATE.findall(files.read_start(fields.parse_path(name), hub_file.CA_BYTES_MAX))
+        ).decode()
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
     except (OSError, ValueError) as error:
         raise Invalid(f"cannot read a certificate from the CA file ({error})", "pass a PEM file") from None
@@ -167,7 +169,7 @@ def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
         f"{address.url}/v1/hub/info",
         b"{}",
         kind=http_post.JSON,
-        most=INFO_BYTES_MAX,
+        max_bytes=INFO_BYTES_MAX,
         seconds=PROBE_SECONDS,
         headers={"Authorization": f"Bearer {address.key}"},
         trust=None if address.ca is None else ssl.create_default_context(cadata=address.ca),
@@ -177,7 +179,7 @@ def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
             raise Invalid(f"the hub's certificate is not trusted ({reply.why})", "pass its CA with --ca FILE")
         return Unavailable(f"{HUB} cannot be reached ({reply.why or 'no answer in time'})")
     if reply.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
-        refusal = http.error_of(reply.body, HUB)
+        refusal = http.decode_error(reply.body, HUB)
         raise type(refusal)(f"{HUB} refused the request: " + refusal.message.replace("hub.info", "sync"), refusal.hint)
     if reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR or reply.status == HTTPStatus.TOO_MANY_REQUESTS:
         return Unavailable(f"{HUB} responded with status {reply.status}")
@@ -191,13 +193,13 @@ def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
 
 def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> list[str]:
     notes = ["run `cortex hub sync` to sync now"]
-    if not address.url.lower().startswith("https:") and not http_post.is_here(address.url):
+    if not address.url.lower().startswith("https:") and not http_post.is_loopback_url(address.url):
         notes.append("the API key and the facts are sent unencrypted: use https")
     if info is not None and info.agent is not None:
         notes.append(f"the hub accepts only changes by {info.agent}: set CORTEX_AGENT={info.agent} on this device")
     if info is not None and hub_file.identify_database(ctx.settings) in info.route:
         notes.append("that server uses this one as its hub, so votes are counted here")
-    elif (log := votes_log.state(tx)) is not None and log.votes and (info is None or info.votes_log != log.origin):
+    elif (log := votes_log.read_state(tx)) is not None and log.votes and (info is None or info.votes_log != log.origin):
         notes.append(f"new votes are counted by the hub; those cast here so far ({log.votes:,}) stay here")
     return notes
 
@@ -242,10 +244,12 @@ async def unset_hub(ctx: Context, request: UnsetHub) -> HubStatus:
 
     Deletes the saved API key and the verdicts copied from the hub. The facts stay.
     """
-    waiting = await ctx.database.read(lambda tx: integer(tx, "SELECT count(*) FROM hub_ballot WHERE error IS NULL"))
+    waiting = await ctx.database.read(
+        lambda tx: query_integer(tx, "SELECT count(*) FROM hub_ballot WHERE error IS NULL")
+    )
     if waiting and not request.force:
         raise Conflict(
-            f"{counted(waiting, 'vote')} not yet sent to the hub would be lost",
+            f"{format_count(waiting, 'vote')} not yet sent to the hub would be lost",
             "run `cortex hub sync` first, or pass --force",
         )
     await asyncio.to_thread(hub_file.remove_address, ctx.settings)
@@ -302,7 +306,7 @@ async def sync_hub(ctx: Context, request: SyncHub) -> HubSynced:
         raise NotFound("no hub is set", "set one with `cortex hub set URL --key KEY`")
     if isinstance(result, CortexError):
         raise result
-    pending = 0 if ctx.settings.embedder_kind == "none" else await ctx.database.read(ctx.semantic_index.waiting)
+    pending = 0 if ctx.settings.embedder_kind == "none" else await ctx.database.read(ctx.semantic_index.count_pending)
     return HubSynced(ok=not (result.forked or result.votes_refused), pending=pending, **structs.asdict(result))
 
 
@@ -399,7 +403,7 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
     is_unlimited = ctx.caller.grant.allows("admin") and ctx.caller.grant.agent is None
 
     def read(tx: Tx) -> HubInfo:
-        own, log = hub_file.identify_database(ctx.settings), votes_log.state(tx)
+        own, log = hub_file.identify_database(ctx.settings), votes_log.read_state(tx)
         info = HubInfo(
             route=[own],
             have=heads.read_heads(tx),

@@ -53,5 +53,5 @@ def remove_address(settings: Settings) -> None:
 
 def identify_database(settings: Settings) -> str:
     """Return an id for this database file on this machine. A copy gets a different id."""
-    place = (machine.machine_name(), folder_identity.identify_folder(settings.db))
+    place = (machine.get_machine_name(), folder_identity.identify_folder(settings.db))
     return hashlib.sha256(json.dumps(place).encode()).hexdigest()[:16]

@@ -5,8 +5,8 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex.base.plurals import counted
-from cortex.db.connect import Tx, integer, value
+from cortex.base.plurals import format_count
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Unavailable
 from cortex.ledger.exchange import heads
 from cortex.ops.context import Context
@@ -66,12 +66,12 @@ def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None)
         have = info.have
     forks = {fork.origin for fork in heads.list_forks(tx) if fork.node == HUB}
     lag = heads.compare_heads(tx, have or {}, forks)
-    waiting = integer(tx, "SELECT count(*) FROM hub_ballot WHERE error IS NULL")
+    waiting = query_integer(tx, "SELECT count(*) FROM hub_ballot WHERE error IS NULL")
     refused: Any = tx.execute(
         "SELECT vote_id, fact, agent, error FROM hub_ballot WHERE error IS NOT NULL ORDER BY id DESC LIMIT ?",
         (REFUSED_VOTES_MAX,),
     ).fetchall()
-    last_error = value(tx, "SELECT error FROM sync_log WHERE node = ? ORDER BY id DESC LIMIT 1", (HUB,))
+    last_error = query_value(tx, "SELECT error FROM sync_log WHERE node = ? ORDER BY id DESC LIMIT 1", (HUB,))
     return HubStatus(
         url=address.url,
         in_step=have is not None and not (lag.to_send or lag.to_receive or waiting or forks or lag.forks),
@@ -91,9 +91,9 @@ def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None)
 def describe_lag(status: HubStatus) -> str:
     """Summarize what is left to sync."""
     parts = (
-        (status.to_send, f"{counted(status.to_send, 'entry', 'entries')} to send"),
-        (status.to_receive, f"{counted(status.to_receive, 'entry', 'entries')} to receive"),
-        (status.votes_waiting, f"{counted(status.votes_waiting, 'vote')} waiting"),
-        (len(status.forked), f"SPLIT_VIEW in {counted(len(status.forked), 'log')}"),
+        (status.to_send, f"{format_count(status.to_send, 'entry', 'entries')} to send"),
+        (status.to_receive, f"{format_count(status.to_receive, 'entry', 'entries')} to receive"),
+        (status.votes_waiting, f"{format_count(status.votes_waiting, 'vote')} waiting"),
+        (len(status.forked), f"SPLIT_VIEW in {format_count(len(status.forked), 'log')}"),
     )
     return ", ".join(text for count, text in parts if count) or ("in sync" if status.in_step else "nothing to send")

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from cortex.base import limits, times
 from cortex.base.sensitive import personal
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Corrupt, Forbidden, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
@@ -56,7 +56,7 @@ def claim_origins(tx: Tx, origins: Iterable[str], key_name: str) -> None:
 
 def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterator[tuple[int, str]]:
     grant = ctx.caller.grant
-    size = integer(tx, "SELECT ifnull(max(size), 0) FROM ledger_log WHERE origin = ?", (part.origin,))
+    size = query_integer(tx, "SELECT ifnull(max(size), 0) FROM ledger_log WHERE origin = ?", (part.origin,))
     first_new = max(0, size - part.start)
     if size and part.leaves[first_new:] and not _may_extend(tx, key_name, part):
         yield len(part.leaves) - 1, "these entries are not signed by their origin, which belongs to another API key"
@@ -73,7 +73,7 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
             except Forbidden as error:
                 yield position, f"{error.message} (entry {part.start + position})"
         if leaf.kind == "rename" and not grant.allows("admin") and not _is_own_rename(tx, ctx, key_name, leaf):
-            is_ahead = leaf.ts > times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
+            is_ahead = leaf.ts > times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
             why = "with a date in the future" if is_ahead else "a project that others use"
             yield position, f"renaming {str(leaf.subject)[:60]!r}, {why}, needs 'admin'"
         if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
@@ -85,7 +85,7 @@ def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> 
 
     Personal data cannot, because a skipped text stays in the history. Neither can a merge of two projects.
     """
-    bound = times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
+    bound = times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
     for position, leaf in enumerate(part.leaves):
         if devices.fingerprint_entry(part, position) not in refused:
             continue
@@ -102,14 +102,14 @@ def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:
 
     Otherwise any key could fork another node's log by appending to it. The intake verifies the signed root.
     """
-    if value(tx, "SELECT key_name FROM sync_origin WHERE origin = ?", (part.origin,)) == key_name:
+    if query_value(tx, "SELECT key_name FROM sync_origin WHERE origin = ?", (part.origin,)) == key_name:
         return True
-    return _is_signed(part, str(value(tx, "SELECT vkey FROM ledger_log WHERE origin = ?", (part.origin,))))
+    return _is_signed(part, str(query_value(tx, "SELECT vkey FROM ledger_log WHERE origin = ?", (part.origin,))))
 
 
 def _is_signed_by_this_node(ctx: Context, part: LogRange) -> bool:
     try:
-        return ctx.node_key.exists() and _is_signed(part, ctx.node_key.signer(part.origin).vkey)
+        return ctx.node_key.exists() and _is_signed(part, ctx.node_key.load_signer(part.origin).vkey)
     except Invalid:
         return False  # The intake reports an invalid origin.
 
@@ -123,13 +123,13 @@ def _is_signed(part: LogRange, vkey: str) -> bool:
 
 def _is_own_rename(tx: Tx, ctx: Context, key_name: str, leaf: WireLeaf) -> bool:
     """Check that a rename moves only facts sent with this API key. A future-dated one would move later facts too."""
-    if leaf.ts > times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
+    if leaf.ts > times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
         return False
     others = (
         "SELECT 1 FROM ledger_log AS l CROSS JOIN transactions AS t ON t.log = l.id WHERE t.project = ?"
         " AND l.origin NOT IN (SELECT origin FROM sync_origin WHERE key_name = ?) LIMIT 1"
     )
-    return value(tx, others, (leaf.subject, key_name)) is None
+    return query_value(tx, others, (leaf.subject, key_name)) is None
 
 
 def _has_personal_data(text: WireText | None) -> bool:

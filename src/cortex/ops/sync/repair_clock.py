@@ -7,7 +7,7 @@ from typing import Annotated
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import ClockAhead
 from cortex.ledger import chain, verified_state
 from cortex.ledger.exchange import heads
@@ -47,7 +47,7 @@ async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
 
     for name, reply in (await ctx.sync.ask_peers(SyncMessage(node="", at=ctx.now(), probe=Probe()))).items():
         if isinstance(reply, SyncMessage):
-            gap_seconds = abs(times.micros(reply.at) - times.micros(ctx.now())) / 1_000_000
+            gap_seconds = abs(times.to_micros(reply.at) - times.to_micros(ctx.now())) / 1_000_000
             if gap_seconds > limits.CLOCK_STEP_SECONDS:
                 raise ClockAhead(f"the clocks disagree: {ctx.now()} here, {reply.at} on {name}", "correct them first")
     await ctx.sync.sync_now(ctx.progress)  # The repair needs the other nodes' edits.
@@ -66,15 +66,15 @@ async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
     await _forget_verified(ctx, cuts)
     facts = await ctx.database.write(repair)
     await _forget_verified(ctx, cuts)
-    ctx.semantic_index.committed()
+    ctx.semantic_index.on_commit()
     await ctx.sync.sync_now(ctx.progress)
     return RepairedClock(repaired=facts is not None, facts=facts or 0)
 
 
 def _count_shared(tx: Tx, ctx: Context) -> dict[str, int]:
     """Count the entries of each origin that others may have. With devices, members or witnesses, that is all."""
-    if ctx.settings.witnesses or hub_state.list_devices(tx) or value(tx, "SELECT cluster FROM member"):
-        return {log.origin: log.size for log in chain.logs(tx)}
+    if ctx.settings.witnesses or hub_state.list_devices(tx) or query_value(tx, "SELECT cluster FROM member"):
+        return {log.origin: log.size for log in chain.list_logs(tx)}
     info = hub_state.read_info(tx)
     return {} if info is None else {origin: heads.parse_size(head) for origin, head in info.have.items()}
 

@@ -5,14 +5,14 @@ from typing import Any, ClassVar
 
 from msgspec import structs
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.encoding import fact_digest
+from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.exchange.messages import LogRange
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import lookup, projects
 from cortex.memory.changes import facts, merge_projects
-from cortex.memory.model import RevisionContent, said_by
+from cortex.memory.model import RevisionContent, get_fact_fields
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.node_state import devices
@@ -23,7 +23,7 @@ ACTOR = "hub"
 BATCH_FACTS = 500
 
 _REVISIONS = (
-    f"SELECT r.rev, r.retired_at, p.name, {lookup.SAID}, r.salt FROM revision AS r JOIN project AS p"
+    f"SELECT r.rev, r.retired_at, p.name, {lookup.FIELD_COLUMNS}, r.salt FROM revision AS r JOIN project AS p"
     " ON p.id = r.project_id WHERE r.fact_id = ? ORDER BY r.number DESC"
 )
 
@@ -87,7 +87,7 @@ class SkipsUndone(Command[None], frozen=True, kw_only=True, tag="skips_undone"):
 def _sort_as_recorded(tx: Tx, entries: list[SkippableEntry]) -> list[SkippableEntry]:
     """Sort entries oldest first, because the last recorded of a key's values with equal `valid_from` is current."""
     query = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
-    return sorted(entries, key=lambda entry: str(value(tx, query, (entry.subject,))))
+    return sorted(entries, key=lambda entry: str(query_value(tx, query, (entry.subject,))))
 
 
 def _undo_rename(tx: Tx, log: LogAppender, entry: SkippableEntry) -> None:
@@ -117,7 +117,7 @@ def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> No
     tx.execute("UPDATE revision SET retired_at = NULL WHERE rev = ?", (head,))  # the merge rule sets it again
     facts.revise(tx, log, content, None)
     if is_retracted:  # Record a resolution, so that this is not listed as a conflict.
-        digest = fact_digest(content.salt, said_by(content))
+        digest = compute_fact_digest(content.salt, get_fact_fields(content))
         log.add("retract", subject=fact_id, project=content.project, parent=head, digest=digest)
 
 
@@ -128,7 +128,7 @@ def _to_content(fact_id: str, row: Any) -> RevisionContent:
 
 def _find_arrived(tx: Tx, device: str) -> list[SkippableEntry]:
     query = "SELECT 1 FROM ledger_log WHERE origin = ? AND size > ?"
-    return [one for one in devices.read_record(tx, device).skipped if value(tx, query, (one.origin, one.idx))]
+    return [one for one in devices.read_record(tx, device).skipped if query_value(tx, query, (one.origin, one.idx))]
 
 
 def _mark_done(tx: Tx, device: str, done: set[SkippableEntry]) -> None:

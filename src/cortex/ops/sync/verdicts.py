@@ -5,9 +5,9 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import change_versions, lookup
-from cortex.memory.unvouched import unvouched_sql
+from cortex.memory.unvouched import build_unvouched_sql
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
@@ -89,13 +89,16 @@ async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
 
 def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     reweighed_then, position, hashed = cursor.split("-")
-    reweighed, size = integer(tx, _LAST_REWEIGHING), integer(tx, "SELECT ifnull(max(id), 0) FROM vote_ledger")
+    reweighed, size = (
+        query_integer(tx, _LAST_REWEIGHING),
+        query_integer(tx, "SELECT ifnull(max(id), 0) FROM vote_ledger"),
+    )
     reset = int(position) > size or _read_hash(tx, int(position)) != hashed
     start = 0 if reset or int(reweighed_then) != reweighed else int(position)
     end = min(size, start + PAGE_EVENTS)
     rows: Any = tx.execute(_TALLIES, (start, end))
     tallies: list[Any] = [[*row[:-1], row[-1] and HubObjection(*msgspec.json.decode(row[-1]))] for row in rows]
-    unvouched = tx.execute(f"SELECT g.name FROM vote_agent AS g WHERE {unvouched_sql('g.name')}")
+    unvouched = tx.execute(f"SELECT g.name FROM vote_agent AS g WHERE {build_unvouched_sql('g.name')}")
     return HubVerdicts(
         verdicts=[HubVerdict(*tally) for tally in tallies],
         unvouched=[str(name) for (name,) in unvouched],
@@ -106,7 +109,7 @@ def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
 
 
 def _read_hash(tx: Tx, position: int) -> str:
-    return str(value(tx, "SELECT lower(hex(hash)) FROM vote_ledger WHERE id = ?", (position,)) or "")
+    return str(query_value(tx, "SELECT lower(hex(hash)) FROM vote_ledger WHERE id = ?", (position,)) or "")
 
 
 def store_page(tx: Tx, page: HubVerdicts, after: str | None) -> None:
@@ -124,7 +127,7 @@ def store_page(tx: Tx, page: HubVerdicts, after: str | None) -> None:
             " WHERE NOT EXISTS (SELECT 1 FROM fact WHERE id = ?1 AND erased_at IS NOT NULL)",
             (*msgspec.structs.astuple(verdict)[:-1], objection),
         )
-        if objection and not value(tx, "SELECT 1 FROM fact WHERE id = ?", (verdict.fact,)):
+        if objection and not query_value(tx, "SELECT 1 FROM fact WHERE id = ?", (verdict.fact,)):
             hub_state.write_value(tx, _SKIPPED + verdict.fact, _FIRST_CURSOR if page.reset or after is None else after)
     tx.execute("DELETE FROM hub_unvouched")
     tx.executemany("INSERT OR IGNORE INTO hub_unvouched VALUES (?)", [(name,) for name in page.unvouched])

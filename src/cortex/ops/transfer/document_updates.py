@@ -8,7 +8,7 @@ from itertools import accumulate
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.request_base import Deadline
 from cortex.errors import CortexError
 from cortex.importers import document_names
@@ -18,7 +18,7 @@ from cortex.importers.notes.markdown import SkippedSection
 from cortex.memory import lookup
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import Fact, RevisionContent
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
@@ -77,7 +77,9 @@ class DocumentUpdate:
         gone = list(self._unseen.values())
         ending = gone if task.request.end_missing or not gone else await asyncio.to_thread(self._find_replaced, gone)
         if remaining := len(gone) - len(ending):
-            task.notice(f"still current, but no longer in the file: {counted(remaining, 'section')}; see --end-missing")
+            task.notice(
+                f"still current, but no longer in the file: {format_count(remaining, 'section')}; see --end-missing"
+            )
         task.ended = await end_facts(task.ctx, [*self._ending, *ending], dry_run=task.request.dry_run)
 
     def _compare_meta(self, fact: Fact, item: Item) -> None:
@@ -117,7 +119,7 @@ class DocumentUpdate:
 def _is_front_matter(fact: Fact) -> bool:
     """Detect front matter that earlier versions stored as text, which they did unless it was YAML on line 1."""
     lines = fact.content.split("\n")
-    return str(fact.key).endswith("#") and bool(front_matter.take(lines).properties) and not any(lines)
+    return str(fact.key).endswith("#") and bool(front_matter.extract(lines).properties) and not any(lines)
 
 
 def _extract_body(fact: Fact | Item) -> str:
@@ -143,7 +145,7 @@ async def end_facts(ctx: Context, facts: Sequence[Fact], *, dry_run: bool, missi
     """
     if not facts or dry_run:
         return len(facts)
-    now = await ctx.database.read(lambda tx: effective_now(tx, ctx.now()))
+    now = await ctx.database.read(lambda tx: compute_effective_now(tx, ctx.now()))
     for start in range(0, len(facts), limits.IMPORT_BATCH_FACTS):
         batch = facts[start : start + limits.IMPORT_BATCH_FACTS]
         if missing:
@@ -172,6 +174,6 @@ async def _end_missing(ctx: Context, facts: Sequence[Fact], now: str) -> None:
 
 async def _read_sections(ctx: Context, name: str, project: str) -> list[Fact]:
     facts = await ctx.database.read(
-        lambda tx: lookup.facts_keyed_below(tx, project, f"{name}#", TimeView(effective_now(tx, ctx.now())))
+        lambda tx: lookup.list_by_key_prefix(tx, project, f"{name}#", TimeView(compute_effective_now(tx, ctx.now())))
     )
-    return [fact for fact in facts if document_names.document(fact.key, fact.source) == name]
+    return [fact for fact in facts if document_names.find_document(fact.key, fact.source) == name]

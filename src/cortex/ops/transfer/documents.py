@@ -10,7 +10,7 @@ from msgspec import Meta, Struct
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.importers import document_names
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
@@ -56,7 +56,7 @@ async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocume
     project = fields.project_name(ctx, request.project)
 
     def read(tx: Tx) -> ImportedDocuments:
-        visible, bindings = TimeView(effective_now(tx, ctx.now())).condition()
+        visible, bindings = TimeView(compute_effective_now(tx, ctx.now())).to_sql()
         # The index on fact keys is enough to exclude keys that are not sections.
         rows: Any = tx.execute(
             "SELECT r.key, r.source, r.recorded_at FROM revision AS r"
@@ -64,7 +64,7 @@ async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocume
             f" AND instr(r.key, '#') > 1 AND {visible} ORDER BY r.key",
             {**bindings, "project": project, "past": f"{request.cursor}$" if request.cursor else ""},
         )
-        sections = ((document_names.document(key, source), recorded_at) for key, source, recorded_at in rows)
+        sections = ((document_names.find_document(key, source), recorded_at) for key, source, recorded_at in rows)
         documents: list[ImportedDocument] = []
         for name, group in itertools.groupby(filter(itemgetter(0), sections), key=itemgetter(0)):
             if len(documents) == request.limit:

@@ -119,7 +119,7 @@ def _write_target(tx: Tx, filters: lookup.Filters, target: Path, request: Export
     if request.format == "markdown":
         return export_markdown.write_folder(tx, filters, target, ctx)
     count = 0
-    with files.new_file(target) as file:
+    with files.create_file(target) as file:
         for count in _write_facts(tx, filters, request, file.write):
             if count % EXPORT_PROGRESS_FACTS == 0:
                 ctx.progress(count, 0, target.name)
@@ -133,7 +133,7 @@ def _write_facts(
     as_csv = request.choose_format() == "csv"
     # Excel needs the byte order mark to read UTF-8. An empty write starts the stream even if there are no facts.
     write(files.BOM + _join_cells(exported_facts.CSV_COLUMNS) if as_csv else b"")
-    condition, bindings = filters.condition()
+    condition, bindings = filters.to_sql()
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
     retired = RetiredRevisions(tx, filters) if request.nests_retired() else None
     mark = partial(exporting.mark_for_export, decisions=exporting.read_all_decisions(tx))
@@ -142,7 +142,7 @@ def _write_facts(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
     )
     for count, (row_id, fact_id) in enumerate(rows, start=1):
-        revisions = lookup.history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
+        revisions = lookup.read_history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
         for revision in sorted(map(mark, revisions), key=lambda one: one.retired_at is None):
             write(_encode_row(revision) if as_csv else _encode_line(revision, retired))
         yield count

@@ -15,7 +15,7 @@ from cortex.ledger.carried_decisions import FactDecisions
 from cortex.memory import lookup
 from cortex.memory.model import Fact
 from cortex.memory.review import exporting
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 
 EXPORT_FILE_FACTS = 1_000
@@ -28,15 +28,15 @@ _RESERVED = re.compile(r"con|prn|aux|nul|com\d|lpt\d|agents|claude|gemini|cortex
 
 def write_folder(tx: Tx, filters: lookup.Filters, target: Path, ctx: Context) -> int:
     """Create the folder `target` atomically. Return the number of facts written."""
-    condition, bindings = filters.condition()
+    condition, bindings = filters.to_sql()
     rows = tx.execute(f"SELECT DISTINCT p.name {lookup.FROM} WHERE {condition} ORDER BY 1", bindings).fetchall()
-    export_id, now, count = ctx.new_id(), effective_now(tx, ctx.now()), 0
+    export_id, now, count = ctx.new_id(), compute_effective_now(tx, ctx.now()), 0
     decisions = exporting.read_all_decisions(tx)
-    with files.new_folder(target) as folder:
+    with files.create_folder(target) as folder:
         for project in (str(name) for (name,) in rows):
             for suffix, title, facts in _plan_files(tx, structs.replace(filters, projects=(project,)), now, decisions):
                 text = exported.format_file(exported.ExportHeader(project, export_id), project + title, facts)
-                files.write_whole(folder / f"{_choose_file_stem(project)}{suffix}.md", text.encode())
+                files.write_atomically(folder / f"{_choose_file_stem(project)}{suffix}.md", text.encode())
                 count += len(facts)
                 ctx.progress(count, 0, target.name)
     return count
@@ -50,11 +50,13 @@ def _plan_files(
     History files must sort first, because the last imported of a key's values with the same start time becomes current.
     """
     current: set[str] = set()
-    for number, facts in enumerate(_split_into_files(lookup.all_facts(tx, filters, TimeView(now)), decisions), start=1):
+    for number, facts in enumerate(
+        _split_into_files(lookup.iter_facts(tx, filters, TimeView(now)), decisions), start=1
+    ):
         current.update(fact.id for fact in facts)
         facts.sort(key=lambda fact: (fact.type, fact.thread or "", fact.seq or 0))
         yield "" if number == 1 else f".part-{number:03}", "", facts
-    others = (fact for fact in lookup.all_facts(tx, filters, TimeView(None)) if fact.id not in current)
+    others = (fact for fact in lookup.iter_facts(tx, filters, TimeView(None)) if fact.id not in current)
     for number, facts in enumerate(_split_into_files(others, decisions), start=1):
         yield f".history-{number:03}", ": no longer true, or not yet", facts
 

@@ -29,7 +29,7 @@ class RetiredRevisions:
         self._lines_left: Counter[str] = Counter()
         self._retracted: defaultdict[str, deque[str]] = defaultdict(deque)
         self._revised: set[str] = set()
-        condition, bindings = filters.condition()
+        condition, bindings = filters.to_sql()
         rows = tx.execute(
             "SELECT r.fact_id, (SELECT name FROM project WHERE id = r.project_id), count(*), count(r.retired_at)"
             f" {lookup.FROM} WHERE {condition} GROUP BY r.fact_id ORDER BY r.fact_id",
@@ -53,7 +53,7 @@ class RetiredRevisions:
         room = _LINE_BYTES_MAX - len(msgspec.json.encode(fact))
         taken: deque[msgspec.Raw] = deque()
         for fact_id in fact_ids:
-            history = [one for one in lookup.history(self._tx, fact_id) if one.retired_at is not None]
+            history = [one for one in lookup.read_history(self._tx, fact_id) if one.retired_at is not None]
             for revision in history[::-1][: IMPORT_REVISIONS_MAX - 1]:
                 encoded = msgspec.json.encode({name: getattr(revision, name) for name in _FIELDS})
                 if len(encoded) > room:

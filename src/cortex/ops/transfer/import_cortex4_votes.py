@@ -16,8 +16,8 @@ from cortex.base import ids, limits
 from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import NotFound, Retracted, Sensitive
-from cortex.importers.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, reason_of
-from cortex.importers.items import Skip, place_name
+from cortex.importers.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, format_reason
+from cortex.importers.items import Skip, sanitize_label
 from cortex.memory import vote_target
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import refuse_secrets
@@ -25,7 +25,7 @@ from cortex.ops.agents import signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.node_state.api_key_records import list_key_agents
-from cortex.ops.votes.vote_checker import keep_reason
+from cortex.ops.votes.vote_checker import store_reason
 from cortex.votes import events
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
@@ -166,7 +166,7 @@ async def _register(ctx: Context, state: VotesImport, agents: Sequence[OldAgent]
             name: str | None
             if row is None:
                 name = _choose_free_name(ctx, tx, log, state, agent.name, {one.name for one in named.values()})
-                key = ctx.keyring.server_key(log.origin, name)
+                key = ctx.keyring.ensure_server_key(log.origin, name)
                 registrations.append(_sign_registration(log, key, event_id, at))
             else:
                 name = _read_registered_name(*row)
@@ -208,7 +208,7 @@ def _choose_free_name(
     def is_taken(name: str) -> bool:
         known = tx.execute("SELECT 1 FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,)).fetchone() is not None
         # Also reserve the importer's name and names with a local signing key, which may vote later.
-        own = files.stat_or_none(agent_keys.agent_path(ctx.keyring.home, log.origin, name)) is not None
+        own = files.stat_or_none(agent_keys.get_agent_path(ctx.keyring.home, log.origin, name)) is not None
         return known or own or name.lower() in others
 
     if refuse_secrets.holds_secret(preferred):
@@ -226,7 +226,7 @@ def _choose_free_name(
 
 def _note_agents(state: VotesImport, named: list[_NamedAgent]) -> None:
     for entry in named:
-        old = place_name(entry.agent.old_name)
+        old = sanitize_label(entry.agent.old_name)
         if entry.name is None:
             state.skips.append(Skip(f"agent {old}", "its registration id is already used by another event"))
             continue
@@ -274,7 +274,7 @@ def _describe_secret(old: OldVote, state: VotesImport) -> str | None:
 
 
 def _make_skip(old: OldVote, reason: str) -> Skip:
-    return Skip(f"{old.table}, {old.agent} on fact {place_name(str(old.fact))}", reason)
+    return Skip(f"{old.table}, {old.agent} on fact {sanitize_label(str(old.fact))}", reason)
 
 
 async def _cast_votes(ctx: Context, state: VotesImport, votes: Sequence[_PendingVote]) -> None:
@@ -298,7 +298,7 @@ async def _cast_votes(ctx: Context, state: VotesImport, votes: Sequence[_Pending
 
         def answer(tx: Tx, applied: list[Applied]) -> tuple[int, list[Skip]]:
             for vote, signed in ballots:
-                keep_reason(tx, signed.event.id, vote.fact, vote.salt, reason_of(vote.old))
+                store_reason(tx, signed.event.id, vote.fact, vote.salt, format_reason(vote.old))
             return len(ballots), skips
 
         return Proposal(EventsOrdered(at=at, events=tuple(signed for _, signed in ballots)), answer)
@@ -311,7 +311,7 @@ async def _cast_votes(ctx: Context, state: VotesImport, votes: Sequence[_Pending
 
 def _find_server_key(ctx: Context, tx: Tx, log: Log, name: str) -> EventSigner | None:
     """Return the key with which the server signs for an agent, if that key is still valid."""
-    key = ctx.keyring.key_for(log.origin, name)
+    key = ctx.keyring.find_key(log.origin, name)
     if key is None or key.custody != "server":
         return None
     valid = tx.execute(
@@ -338,7 +338,7 @@ def _sign_vote(tx: Tx, log: Log, vote: _PendingVote, key: EventSigner | None, ev
         id=event_id,
         key=key.public,
         log=log.origin,
-        reason_digest=events.reason_digest(vote.salt, reason_of(vote.old)).hex(),
+        reason_digest=events.compute_reason_digest(vote.salt, format_reason(vote.old)).hex(),
         v=events.VERSION,
         vote=vote.old.vote,
     )

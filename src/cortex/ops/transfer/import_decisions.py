@@ -8,7 +8,7 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.base.system import random_bytes
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import import_marks, lookup
 from cortex.memory.changes import restored_facts
@@ -37,7 +37,7 @@ class UserDecisions:
         """Return, for each part, the fact to store or the reason to skip it."""
         for project in {new.project for new in all_new}:
             self._read_retired(tx, project)
-        secret = import_marks.derive_secret(self._key) if value(tx, "SELECT 1 FROM forgotten_part") else None
+        secret = import_marks.derive_secret(self._key) if query_value(tx, "SELECT 1 FROM forgotten_part") else None
         results = []
         for new in all_new:
             result = self._find_decision(tx, new, now)
@@ -70,7 +70,7 @@ class UserDecisions:
     def _find_decision(self, tx: Tx, new: RevisionContent, now: str) -> RevisionContent | str | None:
         part = _to_file_part(new)
         fact_ids = dict.fromkeys(self._retired.get((new.project, _hash_part(part)), ()))
-        histories = [history for fact_id in fact_ids if (history := lookup.history(tx, fact_id))]
+        histories = [history for fact_id in fact_ids if (history := lookup.read_history(tx, fact_id))]
         if isinstance(new, RestoredFact):  # A restored fact is identified by its id, not by its text.
             endings = restored_facts.derive_endings(new.origin_id, new.project)
             own = [history[-1] for history in histories if history[-1].id.endswith(endings)]
@@ -150,14 +150,18 @@ def _is_ended_by_import(tx: Tx, history: list[Fact]) -> bool:
     ).fetchone()
     if import_marks.is_import_entry(tx, *place):
         return True
-    if last.retired_at is not None or last.valid_until is None or last.recorded_at >= str(value(tx, _MARKED_SINCE)):
+    if (
+        last.retired_at is not None
+        or last.valid_until is None
+        or last.recorded_at >= str(query_value(tx, _MARKED_SINCE))
+    ):
         return False
-    return last.valid_until <= last.recorded_at <= times.later(last.valid_until, seconds=_ENDED_NOW_SECONDS)
+    return last.valid_until <= last.recorded_at <= times.add_seconds(last.valid_until, seconds=_ENDED_NOW_SECONDS)
 
 
 def _repeat_revision(new: RevisionContent, revised: Fact) -> RestoredFact:
     """Apply the user's revision to a section that moved or came back, because the section's earlier fact ends."""
     values = fields.as_stored(revised)
     edited = {name: values[name] for name in ("content", "type", "tags", "confidence")}
-    last = structs.asdict(structs.replace(new, salt=random_bytes.random_block(), **edited))
+    last = structs.asdict(structs.replace(new, salt=random_bytes.take_random_block(), **edited))
     return RestoredFact(**last, origin_id=new.id, earlier=(new,), retracted=False, keep_ending=True)

@@ -6,11 +6,11 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.importers.items import Item, Skip, check_item
 from cortex.importers.notes import exported
-from cortex.importers.notes.exported import FIELD_GROUPS, ExportedFile, ExportedItem, checksums
+from cortex.importers.notes.exported import FIELD_GROUPS, ExportedFile, ExportedItem, compute_checksums
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import lookup
 from cortex.memory.changes import facts
@@ -32,7 +32,9 @@ async def import_edits(task: ImportTask) -> None:
     if task.request.end_missing and not task.report().lost:
         task.ended = await document_updates.end_facts(task.ctx, removed, dry_run=task.request.dry_run)
     elif removed:
-        task.notice(f"still current, but no longer in the file: {counted(len(removed), 'fact')}; see --end-missing")
+        task.notice(
+            f"still current, but no longer in the file: {format_count(len(removed), 'fact')}; see --end-missing"
+        )
 
 
 class _Merge:
@@ -55,7 +57,7 @@ class _Merge:
             for fact in (self._find_history(fact_id) or [])[-1:]
             if fact.retired_at is None and (fact.valid_until is None or fact.valid_until > self._now)
             if fact.id not in self._repeated and (fact.project != USER or may_end_user)
-            if checksums(fact)[0] == checksum or fact.revision in self._find_own_revisions(fact.id)
+            if compute_checksums(fact)[0] == checksum or fact.revision in self._find_own_revisions(fact.id)
         ]
         return changes, removed
 
@@ -68,7 +70,7 @@ class _Merge:
             imported = {"id": entry.id, **origin} if isinstance(origin, dict) else origin or {"id": entry.id}
             return self._add(check_item(structs.replace(entry, meta={**(entry.meta or {}), "imported": imported})))
         if not history or history[-1].retired_at is not None:
-            edited = checksums(entry) not in {entry.checksums, *map(checksums, history)}
+            edited = compute_checksums(entry) not in {entry.checksums, *map(compute_checksums, history)}
             reason = f"its fact was {'retracted' if history else 'forgotten'} since the export"
             self._task.skip(entry.where, reason, loss=edited)
             return None
@@ -107,7 +109,7 @@ class _Merge:
     def _find_edits(self, item: ExportedItem, history: list[Fact]) -> dict[str, Any] | None:
         """Return the fields that the file changes, or None if one of them was also changed in the database."""
         edits: dict[str, Any] = {}
-        written, stored = checksums(item), {fact.revision: checksums(fact) for fact in history}
+        written, stored = compute_checksums(item), {fact.revision: compute_checksums(fact) for fact in history}
         for group, names in enumerate(FIELD_GROUPS):
             values = {number: sums[group] for number, sums in stored.items()}
             current, base = values[history[-1].revision], item.checksums[group]
@@ -141,9 +143,9 @@ class _Merge:
             and self._task.ctx.reach.includes(row[0])
             and (self._task.request.project is None or row[0] == self._project)
         ):
-            return lookup.history(self._tx, fact_id)
+            return lookup.read_history(self._tx, fact_id)
         copy = self._copies.get(fact_id) or self._copies.get(origin_id)
-        return None if copy is None else lookup.history(self._tx, copy)
+        return None if copy is None else lookup.read_history(self._tx, copy)
 
     @cached_property
     def _copies(self) -> dict[str, str]:

@@ -121,7 +121,7 @@ class _BatchWriter:
         last = False
         while not last:
             now = task.ctx.now()
-            batch = await asyncio.to_thread(next_batch, entries)
+            batch = await asyncio.to_thread(take_batch, entries)
             new = await self._accept(batch, now)
             last = _is_last_batch(batch)
             run = structs.replace(
@@ -145,7 +145,7 @@ class _BatchWriter:
     async def _replay(self, entries: Iterator[Entry]) -> None:
         """Skip the entries before the interruption, but count their losses again, because no report was shown."""
         done = itertools.islice(entries, self.run.position)
-        while batch := await asyncio.to_thread(next_batch, done):
+        while batch := await asyncio.to_thread(take_batch, done):
             if self.run.skipped:
                 await self._accept(batch, self._task.ctx.now())
         self._task.personal = 0
@@ -228,7 +228,7 @@ async def _find_voted_facts(task: ImportTask, voted_ids: frozenset[int | str]) -
     def look_up(tx: Tx, batch: list[Entry]) -> None:
         now = task.ctx.now()
         for item in (entry for entry in batch if isinstance(entry, Item)):
-            old_id = cortex4_facts.id_of(item)
+            old_id = cortex4_facts.get_original_id(item)
             if old_id is None or old_id not in voted_ids or old_id in local_ids:
                 continue
             with suppress(CortexError):  # it was reported as skipped
@@ -236,12 +236,12 @@ async def _find_voted_facts(task: ImportTask, voted_ids: frozenset[int | str]) -
                     local_ids[old_id] = fact_id
 
     entries = _read_entries(task) if voted_ids else iter(())
-    while batch := await asyncio.to_thread(next_batch, entries):
+    while batch := await asyncio.to_thread(take_batch, entries):
         await task.ctx.database.read(partial(look_up, batch=batch))
     return local_ids
 
 
-def next_batch(entries: Iterator[Entry]) -> list[Entry]:
+def take_batch(entries: Iterator[Entry]) -> list[Entry]:
     """Take up to IMPORT_BATCH_FACTS entries, stopping early once they reach IMPORT_BATCH_BYTES."""
     batch: list[Entry] = []
     size = 0

@@ -7,8 +7,8 @@ from typing import cast
 
 from msgspec import structs
 
-from cortex.base.system.invocation import current_folder
-from cortex.db.connect import Tx, value
+from cortex.base.system.invocation import get_current_folder
+from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
 from cortex.importers.sources.collect import SourceFile
 from cortex.memory import projects
@@ -49,7 +49,7 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     stopped.
     """
     project = fields.project_name(ctx, request.project)
-    naming = await asyncio.to_thread(document_naming.naming_context, current_folder(), project, shared=False)
+    naming = await asyncio.to_thread(document_naming.build_naming_context, get_current_folder(), project, shared=False)
     report = await import_sources(request, _LocalTarget(ctx, project, request), naming, ctx.called)
     return report if request.dry_run else structs.replace(report, pending=await embed_imported(ctx))
 
@@ -60,8 +60,8 @@ async def embed_imported(ctx: Context) -> int:
     If the embedder fails, the facts stay imported, and searches report that they are pending.
     """
     if ctx.caller.alone:
-        await ctx.semantic_index.settle_if_possible(ctx.progress)
-    return await ctx.database.read(lambda tx: ctx.semantic_index.waiting(tx, ctx.reach))
+        await ctx.semantic_index.try_embed_pending(ctx.progress)
+    return await ctx.database.read(lambda tx: ctx.semantic_index.count_pending(tx, ctx.reach))
 
 
 class _LocalTarget:
@@ -89,7 +89,7 @@ class _LocalTarget:
     async def find_names(self, names: Sequence[str]) -> set[str]:
         def read(tx: Tx) -> set[str]:
             number = projects.find_number(tx, self._project)
-            return {name for name in names if number is not None and value(tx, _IS_KNOWN, (number, name))}
+            return {name for name in names if number is not None and query_value(tx, _IS_KNOWN, (number, name))}
 
         return await self._ctx.database.read(read)
 

@@ -9,7 +9,7 @@ import msgspec
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.importers.items import Item
-from cortex.importers.notes.exported import ExportedItem, checksums
+from cortex.importers.notes.exported import ExportedItem, compute_checksums
 from cortex.ledger import carried_decisions
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.mark_entries import ENDING_DIGITS
@@ -49,7 +49,7 @@ class ImportedReviews:
     def collect(self, ctx: Context, item: Item, project: str) -> str | None:
         """Collect the decisions of an item bound for the database of `ctx`. Return a notice if they must be dropped."""
         if isinstance(item, ExportedItem):
-            fact_id, is_edited = item.id, checksums(item) != item.checksums
+            fact_id, is_edited = item.id, compute_checksums(item) != item.checksums
         elif item.origin is not None and not item.origin.retracted:
             fact_id, is_edited = item.origin.id, False
         else:

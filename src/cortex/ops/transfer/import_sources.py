@@ -109,7 +109,7 @@ async def _keep_known_names(
     extra_names: dict[str, list[str]] = {}
     for start in range(0, len(source_files.files), limits.IMPORT_FILES_MAX):
         batch = source_files.files[start : start + limits.IMPORT_FILES_MAX]
-        candidates = [[source.name, *source_files.former_names(source)] for source in batch]
+        candidates = [[source.name, *source_files.list_former_names(source)] for source in batch]
         ambiguous = [name for names in candidates if len(names) > 1 for name in names]
         known = await target.find_names(ambiguous) if ambiguous else set()
         for source, names in zip(batch, candidates, strict=True):

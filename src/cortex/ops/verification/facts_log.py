@@ -6,11 +6,11 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base import times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger import attribution, chain, verification, verified_state
-from cortex.ledger.findings import Findings, LogChecked, Verification, unforeseen
+from cortex.ledger.findings import Findings, LogChecked, Verification, report_unexpected_errors
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.witnesses import compare
 from cortex.ledger.witnesses.compare import WitnessNote
@@ -47,7 +47,9 @@ def verify(tx: Tx, task: VerificationTask, progress: Progress) -> Verification:
 
         def merge_state(newer: verified_state.VerifiedState) -> verified_state.VerifiedState:
             before = NOTHING if task.accept else newer
-            return structs.replace(newer, logs=[_pick_longer(log, before.log_state(log.origin)) for log in to_save])
+            return structs.replace(
+                newer, logs=[_pick_longer(log, before.find_log_state(log.origin)) for log in to_save]
+            )
 
         report = structs.replace(report, not_remembered=runner.update_remembered(task, merge_state))
     return report
@@ -82,18 +84,18 @@ def examine(
         if not incremental:
             runner.check_structure(tx, _TABLES, findings)
             passes.append("structure")
-        with unforeseen(findings, "the log", "TREE_STATE"):
-            states = chain.logs(tx)
+        with report_unexpected_errors(findings, "the log", "TREE_STATE"):
+            states = chain.list_logs(tx)
             checked, to_save = _check_logs(tx, states, verified, key, findings, incremental, progress)
             compare.compare(tx, states, notes, findings)
-        with unforeseen(findings, "the API key records", "KEY_RECORD"):
+        with report_unexpected_errors(findings, "the API key records", "KEY_RECORD"):
             known = attribution.ChainHead(*max((log.key_records for log in verified.logs), default=(0, "")))
             size, hashed = attribution.check(tx, findings, known, incremental=incremental)
             to_save = [structs.replace(log, key_records=(size, hashed)) for log in to_save]
         passes += ["integrity", "checkpoints"]
     if text and readable:
         since = {state.id: _count_checked_texts(verified, state) for state in states if incremental}
-        with unforeseen(findings, "the texts of facts"):
+        with report_unexpected_errors(findings, "the texts of facts"):
             revisions, erased = fact_texts.check(tx, findings, since=since, progress=progress)
         passes.append("text")
         to_save = [structs.replace(log, text_size=log.size) for log in to_save]
@@ -125,10 +127,10 @@ def _check_logs(
     checked: list[LogChecked] = []
     to_save: list[verified_state.VerifiedLog] = []
     for state in states:
-        own = runner.own_vkey(key, state.origin)
-        before = verified.log_state(state.origin)
-        log, after = verification.unread_log(state), None
-        with unforeseen(findings, "the log", origin=state.origin):
+        own = runner.find_own_vkey(key, state.origin)
+        before = verified.find_log_state(state.origin)
+        log, after = verification.summarize_unread_log(state), None
+        with report_unexpected_errors(findings, "the log", origin=state.origin):
             log, after = verification.check(
                 tx, state, findings, own_vkey=own, remembered=before, incremental=incremental, progress=progress
             )
@@ -150,14 +152,14 @@ def _check_logs(
         if before.origin not in origins:
             findings.add(
                 "ROLLBACK",
-                f"the log that had {counted(before.size, 'entry', 'entries')} at {before.verified_at} is missing",
+                f"the log that had {format_count(before.size, 'entry', 'entries')} at {before.verified_at} is missing",
                 origin=before.origin,
             )
     return checked, to_save
 
 
 def _count_checked_texts(verified: verified_state.VerifiedState, state: chain.LogState) -> int:
-    before = verified.log_state(state.origin)
+    before = verified.find_log_state(state.origin)
     return 0 if before is None else min(before.text_size, state.size)
 
 
@@ -167,7 +169,7 @@ def _check_order(tx: Tx, states: list[chain.LogState], checked: list[LogChecked]
     for state, log in zip(states, checked, strict=True):
         if state.active != (state is states[-1]):
             findings.add("TREE_STATE", "the active log is not the last one", origin=state.origin)
-        parent = value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
+        parent = query_value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
         expected = None if before is None else f"{before.origin} {before.size} {before.root}"
         if parent != expected:
             message = f"the log claims to continue {parent}, but the previous log is {expected}"
@@ -180,8 +182,8 @@ def _check_predecessor(tx: Tx, findings: Findings) -> None:
 
     Other nodes' logs are not checked. They arrive in any order, and may continue a fork that was later abandoned.
     """
-    state = chain.active_log(tx)
-    parent = state and value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
+    state = chain.find_active_log(tx)
+    parent = state and query_value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
     if state is None or parent is None:
         return
     origin, size, root = str(parent).split(" ")

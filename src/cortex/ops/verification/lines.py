@@ -5,7 +5,7 @@
 
 from collections.abc import Callable, Iterator
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.ledger.findings import Verification
 from cortex.ops.verification.run import VotesReport
 
@@ -13,16 +13,16 @@ from cortex.ops.verification.run import VotesReport
 _OPTIONAL_PASSES = {"signatures": "signatures", "policy": "weights", "text": "texts"}
 
 
-def count_entries(count: int) -> str:
-    return counted(count, "entry", "entries")
+def format_entry_count(count: int) -> str:
+    return format_count(count, "entry", "entries")
 
 
 def describe_extent(size: int, checked_from: int) -> str:
-    return count_entries(size) + (f", from entry {checked_from:,} on" if checked_from else "")
+    return format_entry_count(size) + (f", from entry {checked_from:,} on" if checked_from else "")
 
 
 def describe_failure(report: Verification | VotesReport) -> str:
-    return f"NOT valid: {counted(len(report.findings) + report.more_findings, 'finding')}"
+    return f"NOT valid: {format_count(len(report.findings) + report.more_findings, 'finding')}"
 
 
 def describe_unchecked(report: Verification | VotesReport, totals: str, escape: Callable[[str], str]) -> str:
@@ -38,11 +38,11 @@ def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) ->
         return "nothing was checked: this database has no votes log yet"
     skipped = ", ".join(word for name, word in _OPTIONAL_PASSES.items() if name not in report.passes)
     rest = f"; not checked: {skipped}" if skipped else ""
-    totals = f"{counted(report.votes, 'vote')}, {counted(report.merkle_roots, 'Merkle root')}{rest}"
+    totals = f"{format_count(report.votes, 'vote')}, {format_count(report.merkle_roots, 'Merkle root')}{rest}"
     if report.unchecked:
         return describe_unchecked(report, totals, escape)
     if report.checked_from:
-        new_entries = count_entries(report.size - report.checked_from)
+        new_entries = format_entry_count(report.size - report.checked_from)
         return f"no problems in the new entries ({new_entries} of {report.size:,}{rest})"
     return f"chain valid ({totals})"
 
@@ -58,4 +58,4 @@ def list_findings(report: Verification | VotesReport, escape: Callable[[str], st
         where = "" if finding.entry is None else f" id={finding.entry}"
         yield f"FAIL {finding.code}{where} {escape(finding.what)}"
     if report.more_findings:
-        yield f"and {counted(report.more_findings, 'more finding')}"
+        yield f"and {format_count(report.more_findings, 'more finding')}"

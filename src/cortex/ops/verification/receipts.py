@@ -10,7 +10,7 @@ from typing import TypeVar
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound, TooLarge
-from cortex.ledger.findings import Findings, unforeseen
+from cortex.ledger.findings import Findings, report_unexpected_errors
 from cortex.ledger.verified_state import ReceiptsMark
 from cortex.ops.context import Context
 from cortex.ops.verification.votes_log import VoteTask, VoteVerification
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class ReceiptsHeld:
+class ReceiptsOutcome:
     """The result of comparing receipts. `unread` describes the files that could not be read.
 
     `marks` records how far each local receipt file was compared. It is None if the caller named the files.
@@ -57,7 +57,7 @@ class _UnreadError(Exception):
     """A local receipt file cannot be read. This is reported, and verification continues."""
 
 
-async def in_thread(task: VoteTask, run: Callable[[], T]) -> T:
+async def run_blocking(task: VoteTask, run: Callable[[], T]) -> T:
     """Run a slow function without blocking a shared event loop.
 
     A background task (`nice`) calls it directly. Such a task has its own loop in a daemon thread, whereas a pool thread
@@ -74,18 +74,18 @@ async def compare(
     saved_marks: Iterable[ReceiptsMark],
     *,
     wanted: bool,
-) -> ReceiptsHeld:
+) -> ReceiptsOutcome:
     """Compare the log with the receipt files in `paths`, or else with the local ones, resuming from their marks.
 
     An unreadable local file is only reported, but an unreadable file in `paths` is an error. With `wanted`, the result
     includes the receipts that do not match the log.
     """
-    outcome = ReceiptsHeld(ReceiptsChecked(wanted=wanted))
+    outcome = ReceiptsOutcome(ReceiptsChecked(wanted=wanted))
     origin = report.origin
     assert origin is not None, "only a log with an origin can be compared"
     verified = _VerifiedExtent(origin, report.size)
     try:
-        outcome.own = set(await in_thread(task, lambda: comparison.own_files(ctx.settings.home, origin)))
+        outcome.own = set(await run_blocking(task, lambda: comparison.list_local_files(ctx.settings.home, origin)))
     except CortexError as error:
         outcome.unread.append(f"receipts: {error.message}")
     if paths is not None:
@@ -124,7 +124,7 @@ class _ReceiptFile:
         ctx: Context,
         task: VoteTask,
         path: Path,
-        outcome: ReceiptsHeld,
+        outcome: ReceiptsOutcome,
         verified: _VerifiedExtent,
         *,
         is_explicit: bool,
@@ -149,13 +149,13 @@ class _ReceiptFile:
                 self._recheck_offsets.append(offsets[0])
             if reading.odd:
                 raise _UnreadError(reading.odd[0].message)
-            return await self._read(lambda: reading.mark(min(self._recheck_offsets, default=None)))
+            return await self._read(lambda: reading.make_mark(min(self._recheck_offsets, default=None)))
         finally:
             reading.close()
 
     async def _read(self, run: Callable[[], T]) -> T:
         try:
-            return await in_thread(self._task, run)
+            return await run_blocking(self._task, run)
         except CortexError as error:
             if self._is_explicit:
                 raise
@@ -169,7 +169,7 @@ class _ReceiptFile:
     async def _find_suspect_offsets(self, reading: ReceiptsReading) -> list[int]:
         offsets_by_ballot: dict[str, list[int]] = {}
         count = 0
-        while part := await self._read(reading.part):
+        while part := await self._read(reading.read_chunk):
             doubts = await self._ctx.database.read(partial(self._flag_suspects, part))
             for placed, doubted in zip(part, doubts, strict=True):
                 receipt = placed.receipt
@@ -191,10 +191,10 @@ class _ReceiptFile:
             raise TooLarge(f"{message} (RECEIPTS_MAX)", "move the file elsewhere, and keep it as evidence")
 
     def _flag_suspects(self, part: list[PlacedReceipt], tx: Tx) -> list[bool]:
-        log = logs.state(tx)
+        log = logs.read_state(tx)
         if log is not None:  # otherwise the log has just vanished, which the next run reports
-            with unforeseen(self._outcome.findings, "the receipts", origin=log.origin):
-                return self._evidence.doubtful(tx, log, (placed.receipt for placed in part))
+            with report_unexpected_errors(self._outcome.findings, "the receipts", origin=log.origin):
+                return self._evidence.flag_suspects(tx, log, (placed.receipt for placed in part))
         return [False] * len(part)
 
     async def _recheck(self, reading: ReceiptsReading, offsets: list[int]) -> int:
@@ -202,7 +202,7 @@ class _ReceiptFile:
         before = self._outcome.checked.ahead
         suspects = SuspectReceipts(self._path)
         reading.reread_at(offsets)
-        while part := await self._read(reading.part):
+        while part := await self._read(reading.read_chunk):
             await self._ctx.database.read(partial(self._collect_claims, part, suspects))
         claimed = list(suspects.claims)
         for start in range(0, len(claimed), limits.RECEIPTS_PART):
@@ -211,11 +211,11 @@ class _ReceiptFile:
         return self._outcome.checked.ahead - before
 
     def _collect_claims(self, part: list[PlacedReceipt], doubtful: SuspectReceipts, tx: Tx) -> None:
-        log = logs.state(tx)
+        log = logs.read_state(tx)
         if log is not None:
-            self._evidence.weigh(tx, log, (placed.receipt for placed in part), doubtful)
+            self._evidence.collect_claims(tx, log, (placed.receipt for placed in part), doubtful)
 
     def _compare(self, doubtful: SuspectReceipts, places: list[ReceiptPlace], tx: Tx) -> None:
-        log = logs.state(tx)
+        log = logs.read_state(tx)
         if log is not None:
-            self._evidence.receipts(tx, log, doubtful, places)
+            self._evidence.compare_claims(tx, log, doubtful, places)

@@ -10,18 +10,18 @@ from typing import Annotated, Any, TypeVar
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, metrics, times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError
 from cortex.ledger import chain
-from cortex.ledger.findings import Finding, Findings, Verification, unforeseen
+from cortex.ledger.findings import Finding, Findings, Verification, report_unexpected_errors
 from cortex.ledger.verified_state import ReceiptsMark
 from cortex.ledger.witnesses.compare import WitnessNote
 from cortex.ops.context import Context
 from cortex.ops.verification import facts_log, receipts, run_history, runner, votes_log, witness_notes
 from cortex.ops.verification.facts_log import VerificationTask
-from cortex.ops.verification.receipts import ReceiptsHeld
+from cortex.ops.verification.receipts import ReceiptsOutcome
 from cortex.ops.verification.run_history import VerificationRun
 from cortex.ops.verification.runner import LedgerTask
 from cortex.ops.verification.votes_log import PassTimer, VotesExamined, VoteTask, VoteVerification
@@ -72,7 +72,7 @@ async def _run_task(
         return await ctx.database.read(lambda tx: verify(tx, task, ctx.progress))
     background_task = structs.replace(task, nice=limits.WATCH_NICENESS)
     # The module that defines a task runs it when it is started as a program.
-    return await runner.in_worker(type(task).__module__, background_task, result_type, ctx.progress)
+    return await runner.run_in_worker(type(task).__module__, background_task, result_type, ctx.progress)
 
 
 async def verify_transactions(ctx: Context, task: VerificationTask) -> Verification:
@@ -111,7 +111,7 @@ async def _read_size_and_notes(ctx: Context, task: VerificationTask) -> tuple[in
 
 def _read_size_and_origins(tx: Tx) -> tuple[int, list[str]]:
     """Return the total size that the transactions logs claim, and their origins, newest first."""
-    size = integer(tx, "SELECT CAST(total(size) AS INTEGER) FROM ledger_log")
+    size = query_integer(tx, "SELECT CAST(total(size) AS INTEGER) FROM ledger_log")
     # Other nodes compare their logs with their own witnesses. An origin ends with 16 digits of incarnation.
     rows = tx.execute(
         "SELECT CAST(origin AS BLOB) FROM ledger_log WHERE (SELECT seen FROM member) IS NULL OR origin GLOB"
@@ -130,7 +130,7 @@ def _decode_origin(origin: object) -> str | None:
 
 
 def _sanitize_lines(lines: Iterable[str]) -> list[str]:
-    return [runner.storable(line) for line in lines]
+    return [runner.escape_surrogates(line) for line in lines]
 
 
 async def verify_votes(
@@ -142,7 +142,7 @@ async def verify_votes(
     database as it is.
     """
     started_at = ctx.now()
-    size = await ctx.database.read(lambda tx: integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger"))
+    size = await ctx.database.read(lambda tx: query_integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger"))
     examined = await _run_task(ctx, task, size, votes_log.verify, VotesExamined)
     report, to_save = VotesReport(**structs.asdict(examined.report), outside=[], unchecked=[]), examined.remember
     if report.origin is not None:
@@ -155,7 +155,7 @@ async def verify_votes(
             to_save = structs.replace(to_save, receipts=outcome.marks)
     save_error = None
     if report.ok and to_save is not None:
-        save_error = await receipts.in_thread(task, partial(votes_log.remember, task, to_save))
+        save_error = await receipts.run_blocking(task, partial(votes_log.save_verified, task, to_save))
     run = _build_run(ctx, logs.LOG, task, report, started_at, size=report.size, votes=report.votes)
     record_error = await _record_and_alert(ctx, run, report.origin, report.unchecked)
     return structs.replace(report, not_remembered=_join_messages(report.not_remembered, save_error, record_error))
@@ -196,13 +196,13 @@ async def _record_and_alert(
     valid = run.ok and origin is not None and not unread
     result = "valid" if valid else "unchecked" if run.ok or not run.passes else "tampered"
     metrics.VERIFICATION_RUNS.labels(run.log, result).inc()
-    metrics.LAST_VERIFICATION.labels(run.log).set(times.micros(run.finished_at) / 1e6)
+    metrics.LAST_VERIFICATION.labels(run.log).set(times.to_micros(run.finished_at) / 1e6)
     run = structs.replace(run, findings=[*run.findings, *unread])
     ctx.alerts.report_findings("verification", run.log, origin, (finding.code for finding in run.findings))
     if origin is None and run.ok:
         return None
     alarm_error = None
-    if not run.ok and run_history.is_whole(run.log, run.passes):
+    if not run.ok and run_history.is_complete(run.log, run.passes):
         alarm_error = await asyncio.to_thread(run_history.remember_alarm, ctx.settings.home, ctx.database.path, run)
     try:
         await ctx.database.write(lambda tx: run_history.record_run(tx, run))
@@ -214,7 +214,7 @@ async def _record_and_alert(
 
 async def record_unfinished(ctx: Context, log: str, why: str, *, incremental: bool) -> None:
     """Record and report a verification that ended without a result, since tampering may have caused that."""
-    at, what = ctx.now(), runner.storable(why)
+    at, what = ctx.now(), runner.escape_surrogates(why)
     finding = Finding(code="UNFINISHED", origin=None, entry=None, what=what)
     run = VerificationRun(
         log=log, started_at=at, finished_at=at, incremental=incremental, size=0, votes=0, ok=False, passes=[],
@@ -231,7 +231,7 @@ async def _compare_with_evidence(
     saved_marks: list[ReceiptsMark],
     *,
     set_aside: bool,
-) -> tuple[VotesReport, ReceiptsHeld]:
+) -> tuple[VotesReport, ReceiptsOutcome]:
     """Add the comparison with witnesses and receipts to the report, and return it with the receipts' outcome.
 
     The evidence is read before the log is.
@@ -239,7 +239,7 @@ async def _compare_with_evidence(
     origin = report.origin
     assert origin is not None, "only a log with an origin can be compared"
     command = "cortex vote-ledger checkpoint"
-    notes = await receipts.in_thread(task, lambda: witness_notes.read(ctx.settings, [origin], command))
+    notes = await receipts.run_blocking(task, lambda: witness_notes.read(ctx.settings, [origin], command))
     witness_findings, lines, unread = Findings(), notes.told, notes.unread
     await ctx.database.read(lambda tx: _compare_witness_notes(tx, witness_findings, notes.held))
     outcome = await receipts.compare(ctx, task, report, paths, saved_marks, wanted=set_aside)
@@ -247,7 +247,7 @@ async def _compare_with_evidence(
     unread += outcome.unread
     findings, more = [*report.findings, *witness_findings.list], report.more_findings + witness_findings.more
     if set_aside and not findings:
-        lines += await receipts.in_thread(task, lambda: _set_receipts_aside(outcome.checked.unfit))
+        lines += await receipts.run_blocking(task, lambda: _set_receipts_aside(outcome.checked.unfit))
     else:
         has_mismatches = set_aside and bool(outcome.checked.unfit)
         findings, more = [*findings, *outcome.findings.list], more + outcome.findings.more
@@ -265,10 +265,10 @@ async def _compare_with_evidence(
 
 
 def _compare_witness_notes(tx: Tx, findings: Findings, notes: list[WitnessNote]) -> None:
-    log = logs.state(tx)
+    log = logs.read_state(tx)
     if log is not None:  # otherwise the log has just vanished, which the next run reports
-        with unforeseen(findings, "the witnesses' checkpoints", origin=log.origin):
-            OutsideEvidence(findings, set(), ReceiptsChecked()).notes(tx, log, notes)
+        with report_unexpected_errors(findings, "the witnesses' checkpoints", origin=log.origin):
+            OutsideEvidence(findings, set(), ReceiptsChecked()).compare_notes(tx, log, notes)
 
 
 def _set_receipts_aside(unfit: dict[Path, dict[str, AgentReceipt]]) -> list[str]:
@@ -280,7 +280,7 @@ def _set_receipts_aside(unfit: dict[Path, dict[str, AgentReceipt]]) -> list[str]
         count = put_aside(path, aside, suspects)
         if count:
             lines.append(
-                f"receipts: moved {counted(count, 'vote')} that this log lacks from {path.name} to {aside}; submit "
+                f"receipts: moved {format_count(count, 'vote')} that this log lacks from {path.name} to {aside}; submit "
                 f"them again with `cortex vote-ledger resubmit --receipts {shlex.quote(str(aside))}`"
             )
     return lines

@@ -89,7 +89,7 @@ class AlarmsGiven(Struct, frozen=True, kw_only=True):
     whole_at: str = ""
 
 
-def finished_runs(tx: Tx, log: str, *, full: bool) -> Iterator[EndedRun]:
+def iter_complete_runs(tx: Tx, log: str, *, full: bool) -> Iterator[EndedRun]:
     """Yield a log's runs that skipped no pass, newest first. With `full`, omit incremental runs."""
     rows: Any = tx.execute(
         "SELECT CAST(finished_at AS BLOB), ok, CAST(passes AS BLOB), CAST(findings AS BLOB) FROM vote_integrity_checks"
@@ -98,16 +98,16 @@ def finished_runs(tx: Tx, log: str, *, full: bool) -> Iterator[EndedRun]:
     )
     for at, ok, passes, findings in rows:
         decoded = _decode_json(findings, list[Finding])
-        if is_whole(log, _decode_json(passes, list[str]) or []) and _is_consistent(ok, decoded):
+        if is_complete(log, _decode_json(passes, list[str]) or []) and _is_consistent(ok, decoded):
             yield EndedRun(at=_decode_text(at), ok=bool(ok), unchecked=UNCHECKED in {each.code for each in decoded})
 
 
-def is_whole(log: str, passes: list[str]) -> bool:
+def is_complete(log: str, passes: list[str]) -> bool:
     """Check whether a run made every pass. A run that a schema finding stopped counts as complete."""
     return set(passes) == {"schema"} or set(passes) >= PASSES[log]
 
 
-def last_runs(tx: Tx) -> list[LastRun]:
+def list_last_runs(tx: Tx) -> list[LastRun]:
     """Return the last run of each log by any process, plus the last forged run of an unknown log, if any."""
     try:
         runs = [
@@ -180,10 +180,10 @@ def remember_alarm(home: Path, database: Path, run: VerificationRun) -> str | No
     The scheduler does not trust the runs in the database, so without this it would repeat the alarm at every check.
     """
     path, now = _get_alarm_path(home, database, run.log), times.now()
-    whole_at = alarms_given(home, database, run.log).whole_at if run.incremental else now
+    whole_at = load_alarm_times(home, database, run.log).whole_at if run.incremental else now
     try:
         private_files.make_folder(path.parent)
-        files.replace_whole(path, msgspec.json.encode(AlarmsGiven(some_at=now, whole_at=whole_at)))
+        files.replace_atomically(path, msgspec.json.encode(AlarmsGiven(some_at=now, whole_at=whole_at)))
     except OSError as error:
         return f"cannot save the alarm in {path.parent}: {error.strerror}"
     except CortexError as error:
@@ -191,7 +191,7 @@ def remember_alarm(home: Path, database: Path, run: VerificationRun) -> str | No
     return None
 
 
-def alarms_given(home: Path, database: Path, log: str) -> AlarmsGiven:
+def load_alarm_times(home: Path, database: Path, log: str) -> AlarmsGiven:
     try:
         return msgspec.json.decode(
             files.read_start(_get_alarm_path(home, database, log), limits.REMEMBERED_FILE_BYTES_MAX), type=AlarmsGiven
@@ -201,4 +201,4 @@ def alarms_given(home: Path, database: Path, log: str) -> AlarmsGiven:
 
 
 def _get_alarm_path(home: Path, database: Path, log: str) -> Path:
-    return verified_state.state_path(home, database).with_suffix(f".alarm-{log}")
+    return verified_state.get_state_path(home, database).with_suffix(f".alarm-{log}")

@@ -17,10 +17,10 @@ from cortex.base.progress import Progress
 from cortex.base.system.python_command import build_python_command
 from cortex.db import index_check, migrate, schema_check
 from cortex.db.connect import Tx, connect
-from cortex.db.sqlite_errors import caller_error
+from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import BY_KIND, CortexError, Internal, Invalid, Unavailable
 from cortex.ledger import verified_state
-from cortex.ledger.findings import Findings, unforeseen
+from cortex.ledger.findings import Findings, report_unexpected_errors
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedState
 
@@ -56,15 +56,15 @@ def load_remembered(task: LedgerTask) -> VerifiedState:
 
 
 def update_remembered(task: LedgerTask, change: Callable[[VerifiedState], VerifiedState]) -> str | None:
-    return verified_state.update(Path(task.home), Path(task.database), change, mend=task.accept)
+    return verified_state.update(Path(task.home), Path(task.database), change, replace_damaged=task.accept)
 
 
 def check_schema(tx: Tx, findings: Findings) -> bool:
     """Compare the schema with the migrations. Return False if the tables cannot be trusted for other passes."""
-    with unforeseen(findings, "the schema", "SCHEMA"):
-        differences = schema_check.differences(tx, migrate.load_migrations())
-        if migrate.version(tx) != len(migrate.load_migrations()):
-            differences.append(f"the database reports the unexpected schema version {migrate.version(tx)}")
+    with report_unexpected_errors(findings, "the schema", "SCHEMA"):
+        differences = schema_check.find_differences(tx, migrate.load_migrations())
+        if migrate.read_version(tx) != len(migrate.load_migrations()):
+            differences.append(f"the database reports the unexpected schema version {migrate.read_version(tx)}")
         for difference in differences:
             findings.add("SCHEMA", difference)
         # The other passes give meaningless results on altered tables or views.
@@ -74,12 +74,12 @@ def check_schema(tx: Tx, findings: Findings) -> bool:
 
 def check_structure(tx: Tx, tables: Iterable[str], findings: Findings) -> None:
     """Compare tables with their indexes, since the other passes find rows only through those indexes."""
-    with unforeseen(findings, "the database pages", "SCHEMA"):
+    with report_unexpected_errors(findings, "the database pages", "SCHEMA"):
         for damage in index_check.find_damage(tx, tables):
             findings.add("SCHEMA", damage)
 
 
-def own_vkey(key: NodeKey, origin: str) -> str | None:
+def find_own_vkey(key: NodeKey, origin: str) -> str | None:
     """Return the node's key for a log, or None if it has no key or the origin is invalid (reported elsewhere)."""
     try:
         return key.vkey(origin) if key.exists() else None
@@ -87,7 +87,7 @@ def own_vkey(key: NodeKey, origin: str) -> str | None:
         return None
 
 
-async def in_worker(module: str, task: LedgerTask, result: type[R], progress: Progress) -> R:
+async def run_in_worker(module: str, task: LedgerTask, result: type[R], progress: Progress) -> R:
     process = await asyncio.create_subprocess_exec(
         *build_python_command("-m", module), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
         limit=_LINE_BYTES_MAX,
@@ -104,7 +104,7 @@ async def in_worker(module: str, task: LedgerTask, result: type[R], progress: Pr
             elif "result" in message:
                 return msgspec.convert(message["result"], result)
             else:
-                raise error_of(message["error"])
+                raise decode_error(message["error"])
         if -await process.wait() in _EXTERNAL_SIGNALS:
             raise Unavailable("the verification process was stopped by a signal", "try again", WORKER_RETRY_MS)
         raise Internal("the verification process exited without a result", "check its error output, then try again")
@@ -127,16 +127,18 @@ class _WorkerError(Struct, frozen=True):
     retry_after_ms: int | None = None
 
 
-def error_line(error: CortexError) -> _WorkerError:
-    return _WorkerError(error.kind, storable(error.message), storable(error.hint), error.retry_after_ms)
+def encode_error(error: CortexError) -> _WorkerError:
+    return _WorkerError(
+        error.kind, escape_surrogates(error.message), escape_surrogates(error.hint), error.retry_after_ms
+    )
 
 
-def error_of(payload: object) -> CortexError:
+def decode_error(payload: object) -> CortexError:
     error = msgspec.convert(payload, _WorkerError, from_attributes=True)
     return BY_KIND[error.kind](error.message, error.hint, error.retry_after_ms)
 
 
-def storable(text: str) -> str:
+def escape_surrogates(text: str) -> str:
     """Make text safe for JSON. A path may contain bytes that are not valid UTF-8."""
     return text.encode("utf-8", "backslashreplace").decode()
 
@@ -156,6 +158,6 @@ def run_worker(task_type: type[T], run: Callable[[Tx, T, Progress], Struct]) -> 
         connection.execute("BEGIN")
         send({"result": run(connection, task, lambda *at: send({"progress": at}))})
     except (CortexError, apsw.Error, UnicodeError) as error:
-        known = caller_error(error, task.database)
+        known = to_caller_error(error, task.database)
         assert isinstance(known, CortexError)
-        send({"error": error_line(known)})
+        send({"error": encode_error(known)})

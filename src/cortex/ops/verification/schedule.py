@@ -58,14 +58,14 @@ class _Backoff:
     most_seconds: float
     _until: dict[object, tuple[float, float]] = field(default_factory=dict)
 
-    def over(self, what: object) -> bool:
+    def is_ready(self, what: object) -> bool:
         return time.monotonic() >= self._until.get(what, (0.0, 0.0))[0]
 
-    def failed(self, what: object) -> None:
+    def record_failure(self, what: object) -> None:
         pause = min(self.most_seconds, 2 * self._until.get(what, (0.0, WATCH_LOOK_SECONDS / 2))[1])
         self._until[what] = (time.monotonic() + pause, pause)
 
-    def done(self, what: object) -> None:
+    def record_success(self, what: object) -> None:
         self._until.pop(what, None)
 
 
@@ -119,15 +119,15 @@ class VerificationScheduler:
                 runner.run(self._verify_due())
         finally:
             # Submit to the witnesses even if verification failed, so that they see the current logs.
-            for target in witnesses.configured_witnesses(self._context.settings):
-                if not self._ending.is_set() and self._backoff.over(target):
+            for target in witnesses.list_witnesses(self._context.settings):
+                if not self._ending.is_set() and self._backoff.is_ready(target):
                     self._update_witness(runner, target)
 
     async def _verify_due(self) -> None:
         self._running = asyncio.current_task()
         try:
             for due in await self._list_due():
-                if self._backoff.over(due.log):
+                if self._backoff.is_ready(due.log):
                     await self._verify(due)
         finally:
             self._running = None
@@ -146,7 +146,7 @@ class VerificationScheduler:
             return [due for log in _LOGS for due in _schedule_immediately(ctx, log)]
 
     async def _verify(self, due: DueVerification) -> None:
-        lock_path = verified_state.state_path(self._context.settings.home, self._context.database.path).with_suffix(
+        lock_path = verified_state.get_state_path(self._context.settings.home, self._context.database.path).with_suffix(
             ".watch"
         )
         try:
@@ -156,9 +156,9 @@ class VerificationScheduler:
                 if is_claimed and due in await self._list_due():
                     retry_reason = await self._run(due)
             # A run whose result was not saved, or that could not read some evidence, remains due.
-            (self._backoff.done if retry_reason is None else self._backoff.failed)(due.log)
+            (self._backoff.record_success if retry_reason is None else self._backoff.record_failure)(due.log)
         except _EXPECTED_ERRORS as error:
-            self._backoff.failed(due.log)
+            self._backoff.record_failure(due.log)
             self._log_error(error)
             if not _is_transient(error) and not self._ending.is_set():
                 await run.record_unfinished(self._context, due.log, _describe_error(error), incremental=due.incremental)
@@ -184,13 +184,13 @@ class VerificationScheduler:
             return runner.run(database.write(run))
 
         try:
-            missing = [each for each in read(witnesses.last_checkpoints) if witnesses.is_missing_at(target, each)]
+            missing = [each for each in read(witnesses.list_last_checkpoints) if witnesses.is_missing_at(target, each)]
             outcomes = [self._submit(target, each, read, write) for each in missing]
             succeeded = all(outcomes)
         except _EXPECTED_ERRORS as error:
             succeeded = False
             self._log_error(error)
-        (self._backoff.done if succeeded else self._backoff.failed)(target)
+        (self._backoff.record_success if succeeded else self._backoff.record_failure)(target)
 
     def _log_error(self, error: Exception) -> None:
         if not self._ending.is_set():
@@ -253,7 +253,7 @@ def _schedule_by_interval(
         [*verified.logs] if log == "transactions" else [verified.votes] if verified.votes is not None else []
     )
     # The verified state still lists a log that was completely removed from the database.
-    if not verified_logs and not (chain.logs(tx) if log == "transactions" else logs.state(tx)):
+    if not verified_logs and not (chain.list_logs(tx) if log == "transactions" else logs.read_state(tx)):
         return []
     alarms, every, full = _load_alarms(ctx, log), settings.verify_every_seconds, settings.verify_full_seconds
     full_times = _RunTimes(good=min((each.whole_at for each in verified_logs), default=""), alarmed=alarms.whole_at)
@@ -267,7 +267,7 @@ def _schedule_by_interval(
 
 
 def _load_alarms(ctx: Context, log: LogName) -> run_history.AlarmsGiven:
-    return run_history.alarms_given(ctx.settings.home, ctx.database.path, log)
+    return run_history.load_alarm_times(ctx.settings.home, ctx.database.path, log)
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,7 +286,9 @@ def _is_due(tx: Tx, ctx: Context, log: LogName, seconds: int, marks: _RunTimes, 
     # The saved times use this machine's clock. Do not repeat a recent alarm, whatever the database says.
     if not seconds or not _has_elapsed(marks.alarmed, times.now(), seconds):
         return False
-    last = next((run for run in run_history.finished_runs(tx, log, full=full) if unread or not run.unchecked), None)
+    last = next(
+        (run for run in run_history.iter_complete_runs(tx, log, full=full) if unread or not run.unchecked), None
+    )
     if last is None or not last.ok or _has_elapsed(last.at, ctx.now(), seconds):
         return True
     # A run in the database can be forged. Every real valid run also saved its time outside the database.
@@ -295,7 +297,7 @@ def _is_due(tx: Tx, ctx: Context, log: LogName, seconds: int, marks: _RunTimes, 
 
 def _has_elapsed(at: str, now: str, seconds: int) -> bool:
     """Check whether `at` is at least `seconds` ago. An invalid time or a future one (clock set back) counts too."""
-    return not times.is_stored(at) or not 0 <= times.micros(now) - times.micros(at) < seconds * 1_000_000
+    return not times.is_stored(at) or not 0 <= times.to_micros(now) - times.to_micros(at) < seconds * 1_000_000
 
 
 @contextmanager

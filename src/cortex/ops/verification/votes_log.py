@@ -7,13 +7,13 @@ from typing import Annotated
 from msgspec import Meta, Struct, structs
 
 from cortex.base import times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.ledger import verified_state
-from cortex.ledger.findings import UNFORESEEN, Finding, Findings, unforeseen
+from cortex.ledger.findings import UNFORESEEN, Finding, Findings, report_unexpected_errors
 from cortex.ledger.node_key import NodeKey
-from cortex.ledger.verification import describe_remembered, key_used
+from cortex.ledger.verification import describe_checkpoint_key, describe_remembered
 from cortex.ledger.verified_state import VerifiedVotesLog
 from cortex.memory.checks import voted_texts
 from cortex.memory.checks.voted_texts import VotedTextsChecked
@@ -113,12 +113,12 @@ class PassTimer:
 
 
 def verify(tx: Tx, task: VoteTask, progress: Progress) -> VotesExamined:
-    copy_file = replay_copy.copy_path(Path(task.home), Path(task.database))
+    copy_file = replay_copy.get_copy_path(Path(task.home), Path(task.database))
     report, after = examine(tx, task, runner.load_remembered(task).votes, copy_file, progress)
     return VotesExamined(report=report, remember=after if report.ok else None)
 
 
-def remember(task: VoteTask, votes: VerifiedVotesLog) -> str | None:
+def save_verified(task: VoteTask, votes: VerifiedVotesLog) -> str | None:
     """Save a valid result outside the database. Return the reason on failure, or None."""
 
     def merge_state(newer: verified_state.VerifiedState) -> verified_state.VerifiedState:
@@ -146,8 +146,8 @@ def examine(
     findings, passes = Findings(), PassTimer()
     log, before = None, None
     if runner.check_schema(tx, findings):
-        with unforeseen(findings, "the state row", "TREE_STATE"):
-            log = logs.state(tx)
+        with report_unexpected_errors(findings, "the state row", "TREE_STATE"):
+            log = logs.read_state(tx)
             before = remembered if remembered is not None and log and remembered.origin == log.origin else None
             _check_missing_log(tx, log, None if before else remembered, findings)
     if log is None:
@@ -157,7 +157,7 @@ def examine(
         runner.check_structure(tx, TABLES, findings)
         passes.finish("structure")
     checked, after, reusable = VotesChecked(log.size, b"", log.votes, 0, 0, 0), None, None
-    with unforeseen(findings, "the log", origin=log.origin):
+    with report_unexpected_errors(findings, "the log", origin=log.origin):
         checked, after = entries.check(
             tx, log, findings, remembered=before, incremental=task.incremental, progress=progress
         )
@@ -167,7 +167,7 @@ def examine(
     texts = VotedTextsChecked()
     if task.text:
         since = 0 if reusable is None or not task.incremental else min(reusable.text_size, reusable.size)
-        with unforeseen(findings, "the texts", origin=log.origin):
+        with report_unexpected_errors(findings, "the texts", origin=log.origin):
             texts = voted_texts.check(tx, log.origin, findings, since=since, progress=progress)
         passes.finish("text")
     report = structs.replace(
@@ -179,7 +179,7 @@ def examine(
         root=checked.root.hex(),
         checked_from=checked.checked_from,
         signatures=signed,
-        checkpoint_key=key_used(_find_own_vkey(task, log), log.vkey),
+        checkpoint_key=describe_checkpoint_key(_find_own_vkey(task, log), log.vkey),
         texts=texts.texts,
         texts_absent=texts.absent,
         reasons=texts.held,
@@ -227,19 +227,19 @@ def _build_report(findings: Findings, passes: list[str], origin: str | None) -> 
 
 
 def _find_own_vkey(task: VoteTask, log: Log) -> str | None:
-    return runner.own_vkey(NodeKey(Path(task.key)), log.origin)
+    return runner.find_own_vkey(NodeKey(Path(task.key)), log.origin)
 
 
 def _check_missing_log(tx: Tx, log: Log | None, remembered: VerifiedVotesLog | None, findings: Findings) -> None:
     """Report a verified log that no longer exists, and any rows that remain without a state row."""
     if remembered is not None:
         message = (
-            f"the votes log that had {counted(remembered.size, 'entry', 'entries')} at {remembered.verified_at} is "
+            f"the votes log that had {format_count(remembered.size, 'entry', 'entries')} at {remembered.verified_at} is "
             "missing"
         )
         findings.add("ROLLBACK", message, origin=remembered.origin)
     for table in _LOG_TABLES if log is None else ():
-        if value(tx, f"SELECT 1 FROM {table} LIMIT 1") is not None:
+        if query_value(tx, f"SELECT 1 FROM {table} LIMIT 1") is not None:
             findings.add("TREE_STATE", f"{table} has rows, but the state row of the votes log is missing")
 
 
@@ -260,13 +260,13 @@ def _check_events(
     with replay_copy.open_copy(copy_file, tx, origin, size, checked.root, resume=reusable is not None) as copy:
         signature_result = signatures.SignaturesChecked()
         if task.signatures:
-            with unforeseen(findings, "the signatures", origin=origin):
+            with report_unexpected_errors(findings, "the signatures", origin=origin):
                 keys = _load_keys(tx, copy, origin, start)
                 signature_result = signatures.check(tx, origin, findings, start=start, keys=keys, progress=progress)
             passes.finish("signatures")
         if not task.policy:
             return signature_result.count, None
-        with unforeseen(findings, "the rules", origin=origin):
+        with report_unexpected_errors(findings, "the rules", origin=origin):
             replay.check(
                 tx,
                 origin,
@@ -285,10 +285,10 @@ def _load_keys(tx: Tx, copy: ReplayCopy, origin: str, start: int) -> KeyHistory:
     """Return the keys as of entry `start`. A damaged replay copy is rebuilt, and is not a finding."""
     if copy.resumed:
         try:
-            return key_validity.keys_at(tx, copy.tx, origin, start)
+            return key_validity.load_keys_at(tx, copy.tx, origin, start)
         except UNFORESEEN:
-            copy.start_anew()
-    return key_validity.keys_at(tx, None, origin, start)
+            copy.reset()
+    return key_validity.load_keys_at(tx, None, origin, start)
 
 
 if __name__ == "__main__":

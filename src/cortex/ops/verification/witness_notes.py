@@ -23,7 +23,7 @@ class WitnessNotes:
 def read(settings: Settings, origins: Sequence[str], command: str) -> WitnessNotes:
     """Read the configured witnesses' notes. For HTTP witnesses, suggest `command`, which contacts them."""
     result = WitnessNotes()
-    for target in witnesses.configured_witnesses(settings) if origins else ():
+    for target in witnesses.list_witnesses(settings) if origins else ():
         if target.kind == "http":
             result.told.append(f"witness {target.place}: not contacted; run `{command}` to compare with it")
             continue
@@ -38,8 +38,8 @@ def read(settings: Settings, origins: Sequence[str], command: str) -> WitnessNot
 
 
 def _read_notes(target: WitnessTarget, origins: Sequence[str]) -> list[WitnessNote]:
-    notes = ((origin, client.last_note(target, origin)) for origin in origins)
-    witness = runner.storable(str(target))
+    notes = ((origin, client.read_last_note(target, origin)) for origin in origins)
+    witness = runner.escape_surrogates(str(target))
     return [WitnessNote(witness, origin, note) for origin, note in notes if note is not None]
 
 

@@ -9,7 +9,7 @@ from typing import Annotated, Literal, Protocol, TypeVar
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.system.files import read_start
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
@@ -70,12 +70,12 @@ class InTransaction(Protocol):
     def __call__(self, run: Callable[[Tx], T], /) -> T: ...
 
 
-def configured_witnesses(settings: Settings) -> list[WitnessTarget]:
+def list_witnesses(settings: Settings) -> list[WitnessTarget]:
     return [client.parse_target(text) for text in settings.witnesses]
 
 
-def last_checkpoints(tx: Tx) -> list[StoredCheckpoint]:
-    state, checkpoints = chain.active_log(tx), []
+def list_last_checkpoints(tx: Tx) -> list[StoredCheckpoint]:
+    state, checkpoints = chain.find_active_log(tx), []
     if state is not None and state.checkpoints:
         note = _read_note(chain.open_log(tx, state.id), state.sealed_size)
         checkpoints.append(StoredCheckpoint("transactions", state.id, state.sealed_size, note))
@@ -88,7 +88,7 @@ def _read_note(log: StoredLog, size: int) -> str:
     note: str | None = log.read_checkpoint_column(size, "note")
     if note is None:
         raise Conflict(
-            f"the checkpoint of {counted(size, 'entry', 'entries')} no longer exists", "create a new checkpoint"
+            f"the checkpoint of {format_count(size, 'entry', 'entries')} no longer exists", "create a new checkpoint"
         )
     return note
 
@@ -97,7 +97,7 @@ def is_missing_at(target: WitnessTarget, stored: StoredCheckpoint) -> bool:
     """Check whether a witness lacks a checkpoint, without making a network request."""
     head, signatures = checkpoint.parse(stored.note)
     if target.kind != "http":
-        last = client.last_note(target, head.origin)
+        last = client.read_last_note(target, head.origin)
         return last is None or checkpoint.parse(last)[0].size < head.size
     assert target.vkey is not None, "an HTTP witness has a key"
     key = cosignature.parse_witness_vkey(target.vkey)
@@ -132,7 +132,7 @@ async def attest_head(
 
 
 async def ask_witnesses(ctx: Context, stored: StoredCheckpoint, *, wanted: bool | None) -> list[WitnessResult]:
-    targets = configured_witnesses(ctx.settings) if wanted is not False else []
+    targets = list_witnesses(ctx.settings) if wanted is not False else []
     if wanted and not targets:
         raise Invalid("no witnesses are configured", "set `witnesses`, see docs/ledger.md")
     loop = asyncio.get_running_loop()
@@ -166,14 +166,14 @@ async def timestamp_checkpoint(ctx: Context, stored: StoredCheckpoint) -> Stampe
     return StampedNote(bytes=len(token), at=checked.at, by=checked.by, told=None)
 
 
-def exit_code(results: list[WitnessResult]) -> int:
+def compute_exit_code(results: list[WitnessResult]) -> int:
     """Return 1 if a witness has seen a different history, 3 if one failed, and otherwise 0."""
     outcomes = {each.outcome for each in results}
     return 1 if "seen" in outcomes else 3 if "failed" in outcomes else 0
 
 
 def _prove_consistency(tx: Tx, stored: StoredCheckpoint, old: int) -> list[bytes]:
-    return merkle.consistency_proof(old, stored.size, stored.open_log(tx).read_node)
+    return merkle.build_consistency_proof(old, stored.size, stored.open_log(tx).read_node)
 
 
 def _add_lines(tx: Tx, stored: StoredCheckpoint, lines: tuple[str, ...]) -> None:

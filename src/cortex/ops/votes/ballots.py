@@ -17,17 +17,17 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.sync_handle import Syncing
-from cortex.ops.votes.tally import Tally, as_fields
+from cortex.ops.votes.tally import Tally, to_tally_fields
 from cortex.ops.votes.vote_checker import (
     DecidedVote,
     NewVote,
     VoteChecker,
-    ballot_of,
-    keep_reason,
-    kept_reason,
-    key_from_file,
-    keys_for,
+    decode_ballot,
+    load_key_file,
+    load_signing_keys,
     name_item_in_errors,
+    read_reason,
+    store_reason,
 )
 from cortex.votes import log as logs
 from cortex.votes import standing
@@ -186,10 +186,10 @@ async def _cast(
         try:
             return await _add_registration_notes(ctx, *await _append_votes(ctx, votes, key_file, needs_trust), [])
         except NotFound:
-            if await ctx.database.read(logs.state) is not None:
+            if await ctx.database.read(logs.read_state) is not None:
                 raise
             ctx.keyring.forget()  # a backup from before the log existed was restored
-    async with registration_notes.votes_log_ready(ctx) as first_use_notes:
+    async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
         counted, registered = await _append_votes(ctx, votes, key_file, needs_trust)
     return await _add_registration_notes(ctx, counted, registered, first_use_notes)
 
@@ -198,8 +198,8 @@ async def _append_votes(
     ctx: Context, votes: Sequence[NewVote], key_file: str | None, needs_trust: bool
 ) -> tuple[list[CountedVote], list[Signed]]:
     """Append the votes to the log. Return them, and the events that registered new agents as untrusted."""
-    key = None if key_file is None else await asyncio.to_thread(key_from_file, key_file, votes[0].agent)
-    ballots = [ballot_of(vote) for vote in votes]
+    key = None if key_file is None else await asyncio.to_thread(load_key_file, key_file, votes[0].agent)
+    ballots = [decode_ballot(vote) for vote in votes]
     at, ids_and_salts = (
         ctx.now(),
         [(vote.vote_id or ctx.new_id(), ctx.new_salt() if vote.reason else b"") for vote in votes],
@@ -208,7 +208,7 @@ async def _append_votes(
     stand_ins = await persons.find_stand_ins(ctx, names, ballots, key)
     names = [stand_ins.get(name, name) if ballot is None else name for name, ballot in zip(names, ballots, strict=True)]
     local_voters = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
-    signing_keys = await keys_for(ctx, local_voters, key)
+    signing_keys = await load_signing_keys(ctx, local_voters, key)
     promotion = None
     if (
         (needs_trust or persons.is_by_hand(ctx))
@@ -229,7 +229,7 @@ async def _append_votes(
         for number, item in enumerate(zip(votes, names, ballots, ids_and_salts, strict=True)):
             with name_item_in_errors(number, len(votes)):
                 vote, name, ballot, fresh = item
-                decided.append(checker.vote(vote, name, ballot, *fresh))
+                decided.append(checker.prepare_vote(vote, name, ballot, *fresh))
         trust, notes = ([], []) if promotion is None else promotion.decide(tx, log, at)
         notes += [
             f"{person} is a person, so this vote is counted under the name {name}" for person, name in stand_ins.items()
@@ -257,8 +257,8 @@ async def _append_votes(
         log = await ctx.database.read(logs.require_log)
         for name in dict.fromkeys(local_voters):
             await key_rotation.recover(ctx, log, name)
-        signing_keys = await keys_for(ctx, local_voters, key)
-        with key_rotation.no_other_key(local_voters):
+        signing_keys = await load_signing_keys(ctx, local_voters, key)
+        with key_rotation.suggest_new_key(local_voters):
             counted = await _commit(ctx, decide, decided_votes)
     return [await _add_promise(ctx, *vote) for vote in zip(counted, decided_votes, leaves, strict=True)], registered
 
@@ -293,7 +293,9 @@ async def _add_registration_notes(
     """Add the first-use notes to the first vote, and each registration note to that agent's first vote."""
     if not first_use_notes and not registered:
         return counted
-    notes_by_agent = await ctx.database.read(lambda tx: registration_notes.registration_notes(ctx, tx, registered))
+    notes_by_agent = await ctx.database.read(
+        lambda tx: registration_notes.build_registration_notes(ctx, tx, registered)
+    )
     responses = []
     for vote in counted:
         notes = [
@@ -312,16 +314,16 @@ def _build_responses(tx: Tx, log: Log, decided: list[DecidedVote], applied: list
         event = vote.signed.event
         assert isinstance(event, Ballot)
         if vote.reason is not None and vote.salt is not None and not entry.repeated:
-            keep_reason(tx, event.id, event.fact, vote.salt, vote.reason)
+            store_reason(tx, event.id, event.fact, vote.salt, vote.reason)
         responses.append(_build_response(tx, log, vote, event, entry))
     return responses
 
 
 def _build_response(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, entry: Applied) -> CountedVote:
-    tally = standing.standing_of_text(tx, log, vote.on.fact, vote.on.digest)
+    tally = standing.read_standing(tx, log, vote.on.fact, vote.on.digest)
     replaced = False
     if entry.repeated or entry.level is None or entry.weight_e6 is None:
-        current = standing.vote_of_agent(tx, log, event.fact, bytes.fromhex(event.fact_digest), event.agent)
+        current = standing.find_agent_vote(tx, log, event.fact, bytes.fromhex(event.fact_digest), event.agent)
         if current is None:
             raise Corrupt(f"the vote {event.id} is in the log but missing from the tally", logs.EDITED)
         level, weighed, replaced = (
@@ -332,10 +334,10 @@ def _build_response(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, entry: A
     else:
         level, weighed = (
             entry.level,
-            standing.vote_contribution(log, event.vote, entry.weight_e6, entry.level, tally.sums),
+            standing.compute_contribution(log, event.vote, entry.weight_e6, entry.level, tally.sums),
         )
     return CountedVote(
-        **as_fields(vote.on, tally),
+        **to_tally_fields(vote.on, tally),
         agent=event.agent,
         level=level,
         vote=event.vote,
@@ -375,7 +377,7 @@ async def _add_promise(ctx: Context, counted: CountedVote, decided: DecidedVote,
     if decided.custody == "server":
         return counted
     signed_promise = promise.sign(
-        counted.origin, counted.entry, bytes.fromhex(counted.hash), ctx.node_key.signer(counted.origin)
+        counted.origin, counted.entry, bytes.fromhex(counted.hash), ctx.node_key.load_signer(counted.origin)
     )
     counted = msgspec.structs.replace(counted, promise=signed_promise)
     if decided.signer is None:
@@ -383,12 +385,12 @@ async def _add_promise(ctx: Context, counted: CountedVote, decided: DecidedVote,
     salt, reason = decided.salt, decided.reason
     if counted.repeated:
         # Use the stored salt and reason of the original vote. This request generated a different salt.
-        salt, reason = await ctx.database.read(lambda tx: kept_reason(tx, counted.vote_id))
-    receipt = AgentReceipt.of_leaf(leaf, promise=signed_promise).explained(reason, salt)
-    path = agent_keys.receipts_path(ctx.settings.home, counted.origin, counted.agent)
+        salt, reason = await ctx.database.read(lambda tx: read_reason(tx, counted.vote_id))
+    receipt = AgentReceipt.from_leaf(leaf, promise=signed_promise).with_reason(reason, salt)
+    path = agent_keys.get_receipts_path(ctx.settings.home, counted.origin, counted.agent)
     try:
-        await asyncio.to_thread(keep_receipt, path, receipt, again=counted.repeated)
-        if reason is not None and (await ctx.database.read(lambda tx: kept_reason(tx, counted.vote_id)))[1] is None:
+        await asyncio.to_thread(save_receipt, path, receipt, again=counted.repeated)
+        if reason is not None and (await ctx.database.read(lambda tx: read_reason(tx, counted.vote_id)))[1] is None:
             await asyncio.to_thread(receipt_file.drop_reasons, path, counted.fact)  # the fact was forgotten just now
     except CortexError as error:
         # The vote is already in the log, so a failure to save the receipt is only a note.
@@ -397,7 +399,7 @@ async def _add_promise(ctx: Context, counted: CountedVote, decided: DecidedVote,
     return counted
 
 
-def keep_receipt(path: Path, receipt: AgentReceipt, *, again: bool) -> None:
+def save_receipt(path: Path, receipt: AgentReceipt, *, again: bool) -> None:
     """Append a receipt to the agent's file. For a repeated vote (`again`), do so only if the file lacks it."""
     if not again or reader.lacks_ballot(path, receipt.id, receipt.idx, receipt.leaf):
         receipt_file.append(path, receipt)

@@ -38,10 +38,10 @@ async def list_waiting_clients(ctx: Context) -> list[str]:
     Anyone can vote under a client's name, so a client counts only if its own signing key is on this machine.
     """
     names = [machine.name_agent_here(client) for client in KNOWN_CLIENTS]
-    log, waiting = await ctx.database.read(lambda tx: (logs.state(tx), _select_waiting(tx, names)))
+    log, waiting = await ctx.database.read(lambda tx: (logs.read_state(tx), _select_waiting(tx, names)))
     if log is None:
         return []
-    keys = [await asyncio.to_thread(ctx.keyring.key_for, log.origin, name) for name in waiting]
+    keys = [await asyncio.to_thread(ctx.keyring.find_key, log.origin, name) for name in waiting]
     return [key.name for key in keys if key is not None and key.custody == "agent"]
 
 
@@ -53,7 +53,7 @@ async def vouch_for_clients(ctx: Context, names: Sequence[str]) -> list[str]:
     """
     if not await ctx.database.read(lambda tx: _select_waiting(tx, names)):
         return []
-    log, admin = await key_rotation.current_admin_key(ctx)
+    log, admin = await key_rotation.load_admin_key(ctx)
     at, event_ids = ctx.now(), {name: ctx.new_id() for name in names}
 
     def decide(tx: Tx) -> Proposal[list[str]]:

@@ -10,19 +10,19 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.base.system import machine
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound
 from cortex.ledger import attribution
 from cortex.memory import captured, kept_sessions, lookup
 from cortex.memory.activity import shown
-from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.client_names import identify_client
 from cortex.memory.model import CONFIRMS_NOTE, Fact, StoredFact, is_resolved_false
 from cortex.memory.recall import ranks
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import wording
-from cortex.memory.updates.reading import WORDINGS_MAX, date_order, list_wording_ids
+from cortex.memory.updates.reading import WORDINGS_MAX, get_date_key, list_wording_ids
 from cortex.memory.updates.wording import Wording
 from cortex.ops.agents import persons
 from cortex.ops.agents.persons import is_client_agent
@@ -66,15 +66,15 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
     author, has_api_key = await ctx.database.read(lambda tx: _find_author(tx, target))
     is_by_agent = await _is_agent(ctx, author, target)
     # A person's fact with a source may come from a file that the agent's client loads by itself.
-    if name_client(author) == name_client(agent) or (target.source is not None and not is_by_agent):
+    if identify_client(author) == identify_client(agent) or (target.source is not None and not is_by_agent):
         return stored
     decided = await _list_clients_that_voted(ctx, same, target)
-    if name_client(agent) in decided:
+    if identify_client(agent) in decided:
         return stored
     counted = await _vote(ctx, target, "stored the same fact without having been shown it")
-    note = f"{CONFIRMS_NOTE} {'it' if target.id == stored.id else f'[{short(target.id)}]'} independently: +1."
+    note = f"{CONFIRMS_NOTE} {'it' if target.id == stored.id else f'[{shorten_id(target.id)}]'} independently: +1."
     # Only the first wording is certainly its author's own. A later one may merely repeat what its author read.
-    if is_by_agent and target is same[0] and name_client(author) not in decided:
+    if is_by_agent and target is same[0] and identify_client(author) not in decided:
         try:
             if await _may_sign_for(ctx, author, has_api_key=has_api_key):
                 why = f"wrote this fact, and {agent} stored the same independently"
@@ -95,13 +95,13 @@ async def _find_unseen_wordings(ctx: Context, stored: StoredFact) -> list[Fact]:
     if wordings is None or not await asyncio.to_thread(_is_independent, ctx, wordings):
         return []
     same += await _select_same(ctx, stored, wordings - {fact.id for fact in same})
-    return sorted(same, key=date_order)
+    return sorted(same, key=get_date_key)
 
 
 async def _list_clients_that_voted(ctx: Context, same: Sequence[Fact], target: Fact) -> set[str]:
     """Return the clients, on any machine, that voted on the target, or voted -1 or 0 on another wording."""
     return {
-        name_client(voter)
+        identify_client(voter)
         for fact in same
         for voter, vote in (await read_held_votes(ctx, fact.id)).items()
         if vote <= 0 or fact is target
@@ -147,7 +147,7 @@ async def _select_same(ctx: Context, stored: StoredFact, fact_ids: Collection[st
     for fact in others:
         cosine = None
         if has_cosines:
-            cosine = float(await embedder.query(stored.content) @ await embedder.query(fact.content))
+            cosine = float(await embedder.embed_query(stored.content) @ await embedder.embed_query(fact.content))
         if _is_same(new, Wording(fact.content), cosine, are_preferences=stored.type == fact.type == "preference"):
             same.append(fact)
     return same
@@ -165,16 +165,16 @@ def _is_narrower(new: Wording, old: Wording) -> bool:
 
 def _read_comparable(tx: Tx, stored: StoredFact, fact_ids: Collection[str], now: str) -> list[Fact]:
     """Return the current facts among `fact_ids` whose project, fact key and validity are compatible with `stored`."""
-    now = effective_now(tx, now)
+    now = compute_effective_now(tx, now)
     if len(stored.content) > wording.COMPARED_CHARS or stored.valid_from > now:
         return []
-    visible, bindings = TimeView(as_of=now).condition()
+    visible, bindings = TimeView(as_of=now).to_sql()
     read = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE r.fact_id = :id AND p.name = :project AND {visible}"
     bindings["project"] = stored.project
     rows = [row for each in set(fact_ids) - {stored.id} for row in tx.execute(read, {**bindings, "id": each})]
     return [
         fact
-        for fact in map(lookup.fact_of_row, rows)
+        for fact in map(lookup.decode_fact, rows)
         if _is_statement(fact)
         and len(fact.content) <= wording.COMPARED_CHARS
         and fact.valid_until == stored.valid_until
@@ -194,7 +194,9 @@ async def _list_wordings(ctx: Context, stored: StoredFact, same: Sequence[Fact])
 
 def _is_independent(ctx: Context, wordings: set[str]) -> bool:
     settings, agent = ctx.settings, ctx.caller.actor
-    return shown.can_tell(settings, agent, ctx.caller.grant.key) and not shown.list_shown(settings, agent, wordings)
+    return shown.has_complete_record(settings, agent, ctx.caller.grant.key) and not shown.list_shown(
+        settings, agent, wordings
+    )
 
 
 def _find_author(tx: Tx, fact: Fact) -> tuple[str, bool]:
@@ -207,7 +209,7 @@ def _find_author(tx: Tx, fact: Fact) -> tuple[str, bool]:
 
 async def _is_persons_name(ctx: Context, name: str) -> bool:
     """Check whether a person has voted under this name, or it is the login name that a person would vote under."""
-    is_login = name.lower() == machine.user_name().lower()
+    is_login = name.lower() == machine.get_user_name().lower()
     return is_login or await ctx.database.read(lambda tx: persons.is_person_name(tx, name))
 
 
@@ -224,7 +226,7 @@ async def _may_sign_for(ctx: Context, author: str, *, has_api_key: bool) -> bool
     """Check whether Cortex holds the author's signing key, or created it when installing the author's client."""
 
     def read(tx: Tx) -> tuple[str | None, str | None, bool]:
-        log = logs.state(tx)
+        log = logs.read_state(tx)
         has_own_key = tx.execute(_HAS_OWN_KEY, (author,)).fetchone() is not None
         return None if log is None else log.origin, persons.read_level(tx, author), has_own_key
 
@@ -237,4 +239,4 @@ async def _may_sign_for(ctx: Context, author: str, *, has_api_key: bool) -> bool
         return False
     if not has_own_key:
         return True
-    return is_installed_here and await asyncio.to_thread(ctx.keyring.key_for, origin, author) is not None
+    return is_installed_here and await asyncio.to_thread(ctx.keyring.find_key, origin, author) is not None

@@ -8,7 +8,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.base.system import files
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError
 from cortex.ledger import checkpoint
 from cortex.ledger import export as bundles
@@ -77,12 +77,12 @@ async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
     Python file that checks it without Cortex.
     """
     assert request.path is not None, "the request sets a default path"
-    target, at = fields.path_of(request.path), ctx.now()
-    form = request.format or bundles.format_of(target)
+    target, at = fields.parse_path(request.path), ctx.now()
+    form = request.format or bundles.detect_format(target)
     files.refuse_existing(target)
 
     def begin(tx: Tx) -> int:
-        note = checkpoint_signing.shown_checkpoint(tx, logs.require_log(tx), ctx.node_key)
+        note = checkpoint_signing.seal_for_export(tx, logs.require_log(tx), ctx.node_key)
         recorded_path = ctx.called.get(str(target), str(target.absolute()))
         return _begin_export(tx, checkpoint.parse(note)[0], (at, ctx.caller.actor, recorded_path, form))
 
@@ -104,8 +104,8 @@ async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
             checkpoints=len(bundle.notes),
             origin=log.origin,
             root=head.root.hex(),
-            digest=bundles.digest(target, form).hex(),
-            trust=export.trust_lines(tx, log),
+            digest=bundles.compute_digest(target, form).hex(),
+            trust=export.build_trust_lines(tx, log),
             verifier=str(offline_verifier.PATH),
         )
 
@@ -189,7 +189,7 @@ async def list_exports(ctx: Context, request: ListVoteExports) -> VoteExports:
         )
         names = ("id", "at", "actor", "path", "format", "entries", "root", "digest")
         records: list[Any] = [dict(zip(names, row, strict=True)) for row in rows]
-        count = integer(tx, "SELECT count(*) FROM vote_audit_exports")
+        count = query_integer(tx, "SELECT count(*) FROM vote_audit_exports")
         return VoteExports(exports=[AuditExport(**row) for row in records], more=count - len(records))
 
     return await ctx.database.read(run)

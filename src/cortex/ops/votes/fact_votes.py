@@ -11,8 +11,8 @@ from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.votes.last_resolution import AdminResolution, last_resolution
-from cortex.ops.votes.tally import Tally, tally
+from cortex.ops.votes.last_resolution import AdminResolution, find_last_resolution
+from cortex.ops.votes.tally import Tally, read_tally_fields
 from cortex.votes import log as logs
 from cortex.votes import standing
 
@@ -69,15 +69,15 @@ async def read(ctx: Context, request: ReadVotes) -> FactVotes:
     def run(tx: Tx) -> FactVotes:
         target = vote_target.find_target(tx, request.id, ctx.reach, retracted=True)
         log = logs.get_log(tx)
-        votes = [] if log is None else standing.current_votes(tx, log, target.fact, target.digest, request.limit)
+        votes = [] if log is None else standing.list_current_votes(tx, log, target.fact, target.digest, request.limit)
         counts: Any = tx.execute(
             "SELECT count(*) FILTER (WHERE digest = ?2), count(*) FILTER (WHERE digest <> ?2) FROM vote_current"
             " WHERE fact = ?1",
             (target.fact, target.digest),
         ).fetchone()
         return FactVotes(
-            **tally(tx, log, target),
-            resolution=None if log is None else last_resolution(tx, target.fact, target.digest),
+            **read_tally_fields(tx, log, target),
+            resolution=None if log is None else find_last_resolution(tx, target.fact, target.digest),
             votes=[to_shown_vote(tx, vote) for vote in votes],
             more=counts[0] - len(votes),
             earlier=counts[1],

@@ -17,7 +17,7 @@ from cortex.ops import fields, write_json
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.votes.vote_checker import kept_reason
+from cortex.ops.votes.vote_checker import read_reason
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
 from cortex.votes.keys import agent_keys
@@ -188,7 +188,7 @@ async def prove(ctx: Context, request: ProveVote) -> ProofOfVote:
         note = last[0] if last is not None and idx < last[1] else checkpoint_signing.seal(tx, log, ctx.node_key)
         vote_proof = ProofOfVote(
             format=proof.FORMAT,
-            leaf=logs.leaf_at(tx, log.origin, idx).decode(),
+            leaf=logs.read_leaf_bytes(tx, log.origin, idx).decode(),
             proof=proof.prove_inclusion(stored, idx, note),
             disclosure=_build_disclosure(tx, event_id) if request.text else None,
         )
@@ -204,7 +204,7 @@ async def prove(ctx: Context, request: ProveVote) -> ProofOfVote:
 def _find_vote(tx: Tx, name: str, reach: ProjectAccess) -> tuple[int, str, str]:
     """Return the entry index, id and agent of a vote on a fact that the caller may access."""
     numbered = name.isascii() and name.isdigit() and len(name) <= ENTRY_DIGITS_MAX
-    within, bindings = reach.condition("p.name")
+    within, bindings = reach.to_sql("p.name")
     access_filter = (
         f"AND fact_id IN (SELECT f.id FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE {within})"
     )
@@ -220,24 +220,24 @@ def _find_vote(tx: Tx, name: str, reach: ProjectAccess) -> tuple[int, str, str]:
 
 
 def _build_disclosure(tx: Tx, event_id: str) -> dict[str, Any] | None:
-    salt, reason = kept_reason(tx, event_id)
+    salt, reason = read_reason(tx, event_id)
     return None if salt is None else {"salt": salt.hex(), "fields": {"reason": reason}}
 
 
 def _add_proof_to_receipts(ctx: Context, vote_proof: ProofOfVote, agent: str) -> None:
     """Add the proof to the agent's receipts if they lack it, and its receipts or its key are on this machine."""
-    receipt = AgentReceipt.of_leaf(vote_proof.leaf.encode(), proof=vote_proof.proof)
+    receipt = AgentReceipt.from_leaf(vote_proof.leaf.encode(), proof=vote_proof.proof)
     origin = str(receipt.ballot["log"])
-    receipts_path = agent_keys.receipts_path(ctx.settings.home, origin, agent)
-    key_path = agent_keys.agent_path(ctx.settings.home, origin, agent)
+    receipts_path = agent_keys.get_receipts_path(ctx.settings.home, origin, agent)
+    key_path = agent_keys.get_agent_path(ctx.settings.home, origin, agent)
     try:
         if files.stat_or_none(receipts_path) is None and files.stat_or_none(key_path) is None:
             return
-        stored = receipt_file.latest(receipts_path, receipt.id).get(receipt.id)
+        stored = receipt_file.read_latest(receipts_path, receipt.id).get(receipt.id)
         if stored is None or stored.leaf != vote_proof.leaf or stored.proof is None:
             disclosure = vote_proof.disclosure
             if disclosure is not None:
-                receipt = receipt.explained(disclosure["fields"]["reason"], bytes.fromhex(disclosure["salt"]))
+                receipt = receipt.with_reason(disclosure["fields"]["reason"], bytes.fromhex(disclosure["salt"]))
             receipt_file.append(receipts_path, receipt)
     except CortexError:
         pass  # The proof is still valid, and `vote-ledger verify` reports the damaged file.

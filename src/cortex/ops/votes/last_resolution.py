@@ -29,12 +29,12 @@ NUMBERS: dict[Truth, Literal[-1, 0, 1]] = {"true": 1, "false": -1, "open": 0}
 TRUTHS: dict[int | None, Truth] = {number: truth for truth, number in NUMBERS.items()}
 
 
-def resolution_text(number: int | None) -> str:
+def describe_resolution(number: int | None) -> str:
     truth = TRUTHS.get(number)
     return "settled" if truth is None else WORDS[truth]
 
 
-def last_resolution(tx: Tx, fact: str, digest: bytes) -> AdminResolution | None:
+def find_last_resolution(tx: Tx, fact: str, digest: bytes) -> AdminResolution | None:
     row: Any = tx.execute(
         "SELECT l.id - 1, l.timestamp, json_extract(l.event, '$.truth'), json_extract(l.event, '$.key'), r.reason"
         " FROM vote_ledger AS l LEFT JOIN vote_reason AS r ON r.event_id = l.event_id"

@@ -5,7 +5,7 @@ from typing import Annotated
 from msgspec import Meta, Struct, structs
 
 from cortex.base import ids, times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import ClockAhead, CortexError, Invalid
 from cortex.ledger import merkle
@@ -52,7 +52,7 @@ class VoteLogHead(Struct, frozen=True, kw_only=True):
     @property
     def exit_code(self) -> int:
         """1 if a witness has seen a different history, 3 if a witness failed, and otherwise 0."""
-        return witnesses.exit_code(self.witnesses)
+        return witnesses.compute_exit_code(self.witnesses)
 
 
 class InitVoteLog(Request[VoteLogHead], frozen=True, kw_only=True):
@@ -81,7 +81,9 @@ async def init(ctx: Context, request: InitVoteLog) -> VoteLogHead:
     created = await signing.ensure_log(ctx)
     restored, by = await _resume(ctx, confirmed=request.confirm_clock)
     head, _ = await _seal(ctx, restored=restored)
-    return structs.replace(head, by=by, notes=registration_notes.first_use_notes(ctx, head.origin) if created else [])
+    return structs.replace(
+        head, by=by, notes=registration_notes.build_first_use_notes(ctx, head.origin) if created else []
+    )
 
 
 async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
@@ -91,8 +93,8 @@ async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
     """
     if not await ctx.database.read(lambda tx: _needs_resuming(tx, ctx)):
         return False, None
-    log, admin = await key_rotation.current_admin_key(ctx)
-    by = signing.note_of_old_key(ctx.settings, log, admin)
+    log, admin = await key_rotation.load_admin_key(ctx)
+    by = signing.describe_old_key(ctx.settings, log, admin)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[bool]:
@@ -114,13 +116,13 @@ def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
     The mark prevents two copies from assigning the same index to different votes. Return a message about the outcome,
     or None if there is no log.
     """
-    log = logs.state(tx)
+    log = logs.read_state(tx)
     if log is None:
         return None
     checkpoint_signing.mark_restored(tx, restored=True)
     hint = "run `cortex vote-ledger resubmit` to add votes that local agents have receipts for but the backup lacks"
     try:
-        admin = signing.admin_at_hand(settings, log)
+        admin = signing.find_usable_admin_key(settings, log)
     except CortexError as error:
         return f"the votes log accepts no votes until you run `cortex vote-ledger init`: {error.message}"
     if admin is None:
@@ -130,14 +132,14 @@ def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
         policies.check_jump(log, at, "confirm it with `cortex vote-ledger init --confirm-clock`")
     except ClockAhead as error:
         return f"the votes log accepts no votes yet: {error}"
-    by = signing.note_of_old_key(settings, log, admin) or "its admin key"
+    by = signing.describe_old_key(settings, log, admin) or "its admin key"
     try:
-        signing.put_back(settings, log, admin)
+        signing.reinstate_old_key(settings, log, admin)
     except CortexError as error:
         return f"the votes log accepts no votes until you run `cortex vote-ledger init`: {error.message}"
-    build_restored_event(log, admin, key.vkey(log.origin), at, ids.uuid7(times.micros(at))).apply(tx, log)
+    build_restored_event(log, admin, key.vkey(log.origin), at, ids.uuid7(times.to_micros(at))).apply(tx, log)
     checkpoint_signing.mark_restored(tx, restored=False)
-    return f"the votes log was resumed at {counted(size, 'entry', 'entries')} with {by}; {hint}"
+    return f"the votes log was resumed at {format_count(size, 'entry', 'entries')} with {by}; {hint}"
 
 
 def build_restored_event(log: Log, admin: EventSigner, vkey: str, at: str, event_id: str) -> EventsOrdered:
@@ -157,7 +159,7 @@ def build_restored_event(log: Log, admin: EventSigner, vkey: str, at: str, event
 
 def _needs_resuming(tx: Tx, ctx: Context) -> bool:
     log = logs.require_log(tx)
-    return checkpoint_signing.checkpoint_state(tx).restored or ctx.node_key.vkey(log.origin) != log.vkey
+    return checkpoint_signing.read_checkpoint_state(tx).restored or ctx.node_key.vkey(log.origin) != log.vkey
 
 
 def _clear_restored_mark(tx: Tx, applied: list[Applied]) -> bool:
@@ -203,11 +205,11 @@ async def _seal(ctx: Context, *, restored: bool = False) -> tuple[VoteLogHead, S
         head = VoteLogHead(
             origin=log.origin,
             vkey=log.vkey,
-            genesis=merkle.leaf_hash(logs.leaf_at(tx, log.origin, 0)).hex(),
+            genesis=merkle.hash_leaf(logs.read_leaf_bytes(tx, log.origin, 0)).hex(),
             size=log.size,
             root=log.root.hex(),
             note=note,
-            trust=export.trust_lines(tx, log),
+            trust=export.build_trust_lines(tx, log),
             restored=restored,
         )
         return head, StoredCheckpoint("votes", 0, log.size, note)
@@ -262,7 +264,7 @@ async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
         text=request.text,
         reuse=not request.full,
     )
-    receipts = [fields.path_of(name) for name in request.receipts] if request.receipts else None
+    receipts = [fields.parse_path(name) for name in request.receipts] if request.receipts else None
     return await run.verify_votes(ctx, task, receipts)
 
 

@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Any
 
 from cortex.base import limits
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unavailable
 from cortex.ops.agents import signing
 from cortex.ops.agents.persons import is_person, plan_promotion
@@ -54,14 +54,14 @@ async def restore_person_vote(ctx: Context, fact_id: str, earlier: int) -> None:
     """Replace the person's +1 by their earlier vote. Raises Conflict if they have changed the vote since."""
     current = (await _read_previous(ctx, [fact_id])).get(fact_id, 0)
     if current == -1 or (current == 0 and ballots.find_hub_loop(ctx) is None):
-        raise Conflict(f"cannot undo: your vote on fact {short(fact_id)} changed since", "`cortex votes` shows it")
+        raise Conflict(f"cannot undo: your vote on fact {shorten_id(fact_id)} changed since", "`cortex votes` shows it")
     await cast_person_votes(ctx, {fact_id: earlier})
 
 
 async def check_passphrase(ctx: Context) -> None:
     """Raise Locked or Forbidden if the next vote needs the admin key, and its passphrase is missing or wrong."""
-    log = await ctx.database.read(logs.state)
-    if log is not None and signing.admin_file(ctx.settings, log.origin).state == "locked":
+    log = await ctx.database.read(logs.read_state)
+    if log is not None and signing.get_admin_key_file(ctx.settings, log.origin).state == "locked":
         await confirm_evident_time(ctx)
         await plan_promotion(ctx, required=True)
 

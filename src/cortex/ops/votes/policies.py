@@ -70,7 +70,7 @@ async def set_policy(ctx: Context, request: SetPolicy) -> PolicyView:
     current = await ctx.database.read(_read_policy)
     if _apply_changes(current, request) == current:
         return await ctx.database.read(_read_policy_view)
-    log, admin = await key_rotation.current_admin_key(ctx)
+    log, admin = await key_rotation.load_admin_key(ctx)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[PolicyView]:
@@ -88,7 +88,7 @@ async def set_policy(ctx: Context, request: SetPolicy) -> PolicyView:
 
     result = await ctx.journal.commit_events(decide)
     return msgspec.structs.replace(
-        result, notes=[*(registration_notes.first_use_notes(ctx, log.origin) if created else []), *result.notes]
+        result, notes=[*(registration_notes.build_first_use_notes(ctx, log.origin) if created else []), *result.notes]
     )
 
 
@@ -96,7 +96,7 @@ def check_jump(log: Log, at: str, hint: str = "confirm it first with `cortex vot
     """Raise ClockAhead after a long gap, so that an unrelated admin event does not confirm the clock by accident."""
     clock_check.check_sane(at)
     if logs.is_clock_jump(log, at):
-        raise logs.clock_jump_error(log, at, hint)
+        raise logs.make_clock_jump_error(log, at, hint)
 
 
 def check_policy(wanted: Policy) -> None:
@@ -215,7 +215,7 @@ async def confirm_clock(ctx: Context, request: ConfirmClock) -> ClockConfirmed:
     if request.preview:
         at = ctx.now()
         return await ctx.database.read(lambda tx: _describe_gap(logs.require_log(tx), at))
-    log, admin = await key_rotation.current_admin_key(ctx)
+    log, admin = await key_rotation.load_admin_key(ctx)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[ClockConfirmed]:

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, structs
 
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import vote_target
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_rotation, registration_notes
@@ -12,8 +12,8 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.votes.last_resolution import NUMBERS, Truth
-from cortex.ops.votes.tally import Tally, tally
-from cortex.ops.votes.vote_checker import Reason, keep_reason
+from cortex.ops.votes.tally import Tally, read_tally_fields
+from cortex.ops.votes.vote_checker import Reason, store_reason
 from cortex.votes import events
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
@@ -66,14 +66,14 @@ async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
     This needs the admin key. The fact's voters gain or lose reputation at once.
     """
     refuse_secrets.check_reason(request.reason, allow_secret=request.allow_secret)
-    async with registration_notes.votes_log_ready(ctx) as first_use_notes:
+    async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
         resolution = await _resolve(ctx, request)
     return structs.replace(resolution, notes=first_use_notes)
 
 
 async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
     # Unlocking the key is slow by design, so do it outside the transaction.
-    _, admin = await key_rotation.current_admin_key(ctx)
+    _, admin = await key_rotation.load_admin_key(ctx)
     at, event_id, salt = ctx.now(), ctx.new_id(), ctx.new_salt()
     truth = _WORDS[request.truth] if isinstance(request.truth, bool) else request.truth
 
@@ -81,7 +81,7 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
         log = logs.require_log(tx)
         target = vote_target.find_target(tx, request.id, ctx.reach)
         vote_target.check_revision(target, request.revision, None)
-        before = value(
+        before = query_value(
             tx, "SELECT resolved FROM vote_tally WHERE fact = ? AND digest = ?", (target.fact, target.digest)
         )
         event = FactResolved(
@@ -91,18 +91,18 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
             id=event_id,
             key=admin.public,
             log=log.origin,
-            reason_digest=None if request.reason is None else events.reason_digest(salt, request.reason).hex(),
+            reason_digest=None if request.reason is None else events.compute_reason_digest(salt, request.reason).hex(),
             truth=NUMBERS[truth],
             v=events.VERSION,
         )
 
         def build_response(tx: Tx, applied: list[Applied]) -> Resolution:
             if request.reason is not None:
-                keep_reason(tx, event_id, target.fact, salt, request.reason)
-            judged = 0 if (before or 0) == event.truth else integer(tx, _JUDGED, (target.fact, target.digest))
+                store_reason(tx, event_id, target.fact, salt, request.reason)
+            judged = 0 if (before or 0) == event.truth else query_integer(tx, _JUDGED, (target.fact, target.digest))
             entry = applied[0]
             return Resolution(
-                **tally(tx, log, target),
+                **read_tally_fields(tx, log, target),
                 entry=entry.idx,
                 hash=entry.hash.hex(),
                 at=entry.ts,

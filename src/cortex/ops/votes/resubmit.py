@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import limits
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import (
     Corrupt,
     CortexError,
@@ -87,16 +87,16 @@ async def resubmit(ctx: Context, request: ResubmitVotes) -> Resubmitted:
     Use this after restoring an old backup. Each ballot is submitted as its agent signed it, in the original order.
     """
     origin = (await ctx.database.read(logs.require_log)).origin
-    paths = [fields.path_of(name) for name in request.receipts] or await asyncio.to_thread(
-        comparison.own_files, ctx.settings.home, origin
+    paths = [fields.parse_path(name) for name in request.receipts] or await asyncio.to_thread(
+        comparison.list_local_files, ctx.settings.home, origin
     )
-    receipts = await asyncio.to_thread(ballots_in_order, paths)
+    receipts = await asyncio.to_thread(list_ballots_in_order, paths)
     missing = await ctx.database.read(lambda tx: _select_missing(tx, origin, receipts))
     tally = ResubmitTally()
     for done, receipt in enumerate(missing, 1):
         await _resubmit_ballot(ctx, receipt, tally)
         ctx.progress(done, len(missing), "ballots")
-    return tally.report(paths, len(receipts) - len(missing))
+    return tally.build_report(paths, len(receipts) - len(missing))
 
 
 class ResubmitTally:
@@ -114,10 +114,10 @@ class ResubmitTally:
             self.taken += 1
             self.without_reason += without_reason
 
-    def leave(self, receipt: AgentReceipt, error: CortexError, *, anew: bool = False) -> None:
+    def add_skipped(self, receipt: AgentReceipt, error: CortexError, *, replaced: bool = False) -> None:
         """Record a ballot that was not added. `replaced` means that the agent cast another vote under its id."""
         # Each list has its own limit, so that many outdated ballots cannot hide a refused one.
-        outdated = anew or isinstance(error, RevisionConflict | Retracted | Forgotten)
+        outdated = replaced or isinstance(error, RevisionConflict | Retracted | Forgotten)
         skipped = self.outdated if outdated else self.refused
         if len(skipped) >= limits.PAGE_MAX:
             self.more += 1
@@ -125,7 +125,7 @@ class ResubmitTally:
         names = {name: str(receipt.ballot.get(name))[: limits.NAME_CHARS_MAX] for name in ("agent", "fact")}
         skipped.append(LeftBallot(vote_id=receipt.id, kind=error.kind, told=str(error), **names))
 
-    def report(self, paths: list[Path], present: int) -> Resubmitted:
+    def build_report(self, paths: list[Path], present: int) -> Resubmitted:
         """Return the totals. `present` counts the ballots that were in the log and so were not resubmitted."""
         return Resubmitted(
             receipts=[str(path) for path in paths],
@@ -138,12 +138,12 @@ class ResubmitTally:
         )
 
 
-def ballots_in_order(paths: list[Path]) -> list[HeldReceipt]:
+def list_ballots_in_order(paths: list[Path]) -> list[HeldReceipt]:
     """Return every ballot once, in its original order in the log.
 
     The log accepts only one ballot per id. The newest should win, so older ballots with the same id come last.
     """
-    unique = {each.receipt.key: each for each in comparison.latest_receipts(paths)}.values()
+    unique = {each.receipt.key: each for each in comparison.read_latest_receipts(paths)}.values()
     newest = {each.receipt.id: each for each in sorted(unique, key=lambda each: str(each.receipt.ballot.get("at")))}
     return sorted(unique, key=lambda each: (each is not newest[each.receipt.id], each.receipt.idx))
 
@@ -156,16 +156,16 @@ def _select_missing(tx: Tx, origin: str, receipts: list[HeldReceipt]) -> list[He
     size = logs.require_log(tx).size
 
     def is_present(receipt: AgentReceipt) -> bool:
-        leaf_matches = receipt.idx < size and logs.leaf_at(tx, origin, receipt.idx) == receipt.leaf.encode()
+        leaf_matches = receipt.idx < size and logs.read_leaf_bytes(tx, origin, receipt.idx) == receipt.leaf.encode()
         return leaf_matches and receipt.is_of_its_leaf
 
     return [each for each in receipts if not is_present(each.receipt)]
 
 
-def reason_of(receipt: AgentReceipt) -> tuple[str | None, str | None]:
+def extract_reason(receipt: AgentReceipt) -> tuple[str | None, str | None]:
     if not isinstance(receipt.reason, str) or not isinstance(receipt.salt, str):
         return None, None
-    digest = events.reason_digest(bytes.fromhex(receipt.salt), receipt.reason).hex()
+    digest = events.compute_reason_digest(bytes.fromhex(receipt.salt), receipt.reason).hex()
     return (receipt.reason, receipt.salt) if digest == receipt.ballot.get("reason_digest") else (None, None)
 
 
@@ -173,7 +173,7 @@ async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTal
     ballot: Any = stored.receipt.ballot
     fact, vote = str(ballot.get("fact")), ballot.get("vote")
     try:
-        reason, salt = reason_of(stored.receipt)
+        reason, salt = extract_reason(stored.receipt)
         request = CastVote(
             id=fact,
             vote=vote,
@@ -189,19 +189,19 @@ async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTal
         raise  # these errors would affect every ballot
     except IdConflict as error:
         replaced = await ctx.database.read(lambda tx: _is_replaced(tx, stored.receipt))
-        tally.leave(stored.receipt, error, anew=replaced)
+        tally.add_skipped(stored.receipt, error, replaced=replaced)
         return
     except CortexError as error:
-        tally.leave(stored.receipt, error)
+        tally.add_skipped(stored.receipt, error)
         return
     assert isinstance(counted, CountedVote), "casting a vote returns a CountedVote"
     tally.count(counted, without_reason=ballot.get("reason_digest") is not None and reason is None)
-    leaf = await ctx.database.read(lambda tx: logs.leaf_at(tx, counted.origin, counted.entry))
+    leaf = await ctx.database.read(lambda tx: logs.read_leaf_bytes(tx, counted.origin, counted.entry))
     new_receipt = msgspec.structs.replace(
         stored.receipt, idx=counted.entry, leaf=leaf.decode(), promise=counted.promise, proof=None
     )
     await asyncio.to_thread(receipt_file.append, stored.path, new_receipt)
-    if new_receipt.explains(fact) and await ctx.database.read(lambda tx: _is_forgotten(tx, fact)):
+    if new_receipt.has_reason_for(fact) and await ctx.database.read(lambda tx: _is_forgotten(tx, fact)):
         # the fact was forgotten after the vote was counted
         await asyncio.to_thread(receipt_file.drop_reasons, stored.path, fact)
 
@@ -211,8 +211,8 @@ def _is_replaced(tx: Tx, receipt: AgentReceipt) -> bool:
     ballot = receipt.ballot
     bindings = (receipt.id, ballot.get("agent"), ballot.get("fact"))
     where = "event_id = ? AND kind = 'vote' AND agent_id = ? AND fact_id = ?"
-    return value(tx, f"SELECT 1 FROM vote_ledger WHERE {where}", bindings) is not None
+    return query_value(tx, f"SELECT 1 FROM vote_ledger WHERE {where}", bindings) is not None
 
 
 def _is_forgotten(tx: Tx, fact: str) -> bool:
-    return value(tx, "SELECT erased_at FROM fact WHERE id = ?", (fact,)) is not None
+    return query_value(tx, "SELECT erased_at FROM fact WHERE id = ?", (fact,)) is not None

@@ -15,7 +15,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.votes import policies
-from cortex.ops.votes.vote_checker import Reason, keep_reason
+from cortex.ops.votes.vote_checker import Reason, store_reason
 from cortex.votes import events, policy
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
@@ -116,7 +116,7 @@ def _decode_and_verify(request: SubmitEvent) -> Signed:
 def _check_reason(request: SubmitEvent, event: FactResolved) -> None:
     if request.reason is None or request.salt is None:
         return
-    if events.reason_digest(bytes.fromhex(request.salt), request.reason).hex() != event.reason_digest:
+    if events.compute_reason_digest(bytes.fromhex(request.salt), request.reason).hex() != event.reason_digest:
         raise Invalid("the reason does not match the event's signed reason_digest", "pass the original reason and salt")
 
 
@@ -151,7 +151,7 @@ def _build_response(tx: Tx, request: SubmitEvent, signed: Signed, entry: Applied
         and request.reason is not None
         and request.salt is not None
     ):
-        keep_reason(tx, event.id, event.fact, bytes.fromhex(request.salt), request.reason)
+        store_reason(tx, event.id, event.fact, bytes.fromhex(request.salt), request.reason)
     return SubmittedEvent(
         kind=signed.kind,
         event_id=event.id,

@@ -28,11 +28,11 @@ class Tally(Struct, frozen=True, kw_only=True):
     missing: Annotated[list[str], Meta(description="What is still needed for a verdict.")]
 
 
-def tally(tx: Tx, log: Log | None, target: VoteTarget) -> dict[str, Any]:
-    return as_fields(target, standing.standing_of_text(tx, log, target.fact, target.digest))
+def read_tally_fields(tx: Tx, log: Log | None, target: VoteTarget) -> dict[str, Any]:
+    return to_tally_fields(target, standing.read_standing(tx, log, target.fact, target.digest))
 
 
-def as_fields(target: VoteTarget, result: Standing) -> dict[str, Any]:
+def to_tally_fields(target: VoteTarget, result: Standing) -> dict[str, Any]:
     return {
         "fact": target.fact,
         "revision": target.revision,

@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base.project_patterns import match_globs
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Forbidden, IdConflict, Invalid, NotFound
 from cortex.memory import vote_target
 from cortex.memory.project_access import ProjectAccess
@@ -22,7 +22,7 @@ from cortex.votes import events, verdicts
 from cortex.votes import log as logs
 from cortex.votes.events import AgentRegistered, Ballot, Signed
 from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.log import Log
 
 _UUID_SHOWN = "0198f3a2-6c1e-7b44-9d0e-5f2a7c81b936"
@@ -103,13 +103,13 @@ class SigningKey:
     register: str | None
 
 
-def key_from_file(key_file: str, agent: str | None) -> EventSigner:
+def load_key_file(key_file: str, agent: str | None) -> EventSigner:
     """Load a key file, which must name its agent unless `agent` is set."""
-    path = fields.path_of(key_file)
-    return signer(agent_keys.import_key(path, agent), "agent", path)
+    path = fields.parse_path(key_file)
+    return make_signer(agent_keys.import_key(path, agent), "agent", path)
 
 
-def ballot_of(vote: NewVote) -> Signed | None:
+def decode_ballot(vote: NewVote) -> Signed | None:
     """Decode a signed ballot and verify its signature. The log decides later whether its key may sign."""
     if vote.ballot is None or vote.sig is None:
         return None
@@ -134,7 +134,7 @@ class VoteChecker:
         self.registered: list[Signed] = []
         self._new: dict[str, EventSigner] = {}
 
-    def vote(self, vote: NewVote, name: str, ballot: Signed | None, vote_id: str, salt: bytes) -> DecidedVote:
+    def prepare_vote(self, vote: NewVote, name: str, ballot: Signed | None, vote_id: str, salt: bytes) -> DecidedVote:
         """Check a vote by the agent `name`, and sign it unless it arrived signed."""
         if ballot is not None:
             return self._accept_signed_ballot(vote, ballot)
@@ -145,7 +145,7 @@ class VoteChecker:
         vote_target.check_revision(target, vote.revision, None)
         key = self._get_signer(name)
         self._check_key(key.public, name, target)
-        digest = None if vote.reason is None else events.reason_digest(salt, vote.reason).hex()
+        digest = None if vote.reason is None else events.compute_reason_digest(salt, vote.reason).hex()
         event = Ballot(
             agent=name,
             at=self._at,
@@ -178,7 +178,9 @@ class VoteChecker:
         salt = None if vote.salt is None else bytes.fromhex(vote.salt)
         if not repeated:
             self._check_ballot(ballot, target, vote.revision)
-        reason_digest = None if vote.reason is None or salt is None else events.reason_digest(salt, vote.reason).hex()
+        reason_digest = (
+            None if vote.reason is None or salt is None else events.compute_reason_digest(salt, vote.reason).hex()
+        )
         if reason_digest not in {None, ballot.reason_digest}:
             raise Invalid(
                 "the reason does not match the ballot's signed reason_digest", "pass the original reason and salt"
@@ -208,7 +210,7 @@ class VoteChecker:
         number, kind, fact, agent, cast, key, author, digest, reason, at, signature = row
         target = vote_target.find_target(self._tx, vote.id, self._reach, retracted=True)
         same = (kind, fact, agent, cast) == ("vote", target.fact, name, vote.vote)
-        stored_reason = kept_reason(self._tx, vote.vote_id)[1]
+        stored_reason = read_reason(self._tx, vote.vote_id)[1]
         if not same or not _is_same_reason(vote.reason, stored_reason, recorded=reason is not None):
             raise IdConflict(
                 f"the vote_id {vote.vote_id} is already used by another event (entry {number - 1})", "use a new id"
@@ -234,7 +236,7 @@ class VoteChecker:
 
     def _read_custody(self, public: str) -> str:
         return str(
-            value(self._tx, "SELECT custody FROM vote_key WHERE public = ?", (bytes.fromhex(public),)) or "agent"
+            query_value(self._tx, "SELECT custody FROM vote_key WHERE public = ?", (bytes.fromhex(public),)) or "agent"
         )
 
     def _check_key(self, public: str, name: str, target: VoteTarget) -> None:
@@ -258,7 +260,7 @@ def is_in_log(tx: Tx, event_id: str) -> bool:
 
 
 def check_ballot_order(tx: Tx, ballot: Ballot) -> None:
-    later = value(
+    later = query_value(
         tx,
         "SELECT l.at FROM vote_current AS c JOIN vote_ledger AS l ON l.id = c.leaf + 1"
         " WHERE c.fact = ? AND c.digest = ? AND c.agent = ?",
@@ -294,7 +296,9 @@ def _build_registration(key: SigningKey, origin: str, at: str) -> AgentRegistere
     )
 
 
-async def keys_for(ctx: Context, names: Sequence[str], explicit_key: EventSigner | None) -> dict[str, SigningKey]:
+async def load_signing_keys(
+    ctx: Context, names: Sequence[str], explicit_key: EventSigner | None
+) -> dict[str, SigningKey]:
     """Return the local signing key of each agent. An unregistered agent gets a new key, which the server holds.
 
     Keys are loaded and created before the transaction, which may run twice and must not wait. An agent whose key is on
@@ -318,7 +322,7 @@ async def keys_for(ctx: Context, names: Sequence[str], explicit_key: EventSigner
 
 async def _collect_keys(ctx: Context, names: Sequence[str]) -> dict[str, SigningKey]:
     ring = ctx.keyring
-    cached = {name: ring.cached_key(name) for name in names}
+    cached = {name: ring.get_cached_key(name) for name in names}
     keys = {name: SigningKey(key, None) for name, key in cached.items() if key is not None}
     uncached = [name for name in cached if name not in keys]
     if uncached:
@@ -329,7 +333,7 @@ async def _collect_keys(ctx: Context, names: Sequence[str]) -> dict[str, Signing
         for name in uncached:
             if name in registered:
                 await derived_keys.restore_derived_key(ctx, log.origin, name)
-            own = await asyncio.to_thread(ring.key_for, log.origin, name)
+            own = await asyncio.to_thread(ring.find_key, log.origin, name)
             if name in registered and own is not None:
                 keys[name] = SigningKey(own, None)
             elif name not in registered:
@@ -339,7 +343,7 @@ async def _collect_keys(ctx: Context, names: Sequence[str]) -> dict[str, Signing
                     raise NotFound(
                         f"unknown agent {name}; the existing agent is spelled {same}", f"vote with `--agent {same}`"
                     )
-                new_key = own if own is not None else await asyncio.to_thread(ring.server_key, log.origin, name)
+                new_key = own if own is not None else await asyncio.to_thread(ring.ensure_server_key, log.origin, name)
                 keys[name] = SigningKey(new_key, ctx.new_id())
     return keys
 
@@ -359,7 +363,7 @@ def _is_agent(tx: Tx, name: str) -> bool:
     return tx.execute("SELECT 1 FROM vote_agent WHERE name = ?", (name,)).fetchone() is not None
 
 
-def keep_reason(tx: Tx, event_id: str, fact: str, salt: bytes, reason: str) -> None:
+def store_reason(tx: Tx, event_id: str, fact: str, salt: bytes, reason: str) -> None:
     """Store the text of a reason. The log itself has only a salted digest of it.
 
     In a cluster, the fact may have been forgotten since the vote was checked, or a peer may have sent the reason.
@@ -371,6 +375,6 @@ def keep_reason(tx: Tx, event_id: str, fact: str, salt: bytes, reason: str) -> N
     )
 
 
-def kept_reason(tx: Tx, event_id: str) -> tuple[bytes, str] | tuple[None, None]:
+def read_reason(tx: Tx, event_id: str) -> tuple[bytes, str] | tuple[None, None]:
     row: Any = tx.execute("SELECT salt, reason FROM vote_reason WHERE event_id = ?", (event_id,)).fetchone()
     return (None, None) if row is None else row

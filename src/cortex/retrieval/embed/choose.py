@@ -25,27 +25,27 @@ ModelSource = Callable[[Settings, Path, LocalModel], "Embedder"]
 _open_model: ModelSource = lambda _settings, folder, model: load_model(folder, model)  # noqa: E731
 
 
-def embedder_name(settings: Settings) -> str | None:
-    return {"local": model_files.chosen_model(settings).version, "http": settings.embedder_model}.get(
+def get_embedder_name(settings: Settings) -> str | None:
+    return {"local": model_files.get_configured_model(settings).version, "http": settings.embedder_model}.get(
         settings.embedder_kind
     )
 
 
-def why_unavailable(settings: Settings) -> str | None:
+def explain_unavailable(settings: Settings) -> str | None:
     """Return the reason that the embedder is unavailable, or None. This loads nothing and sends no request."""
     if settings.embedder_kind == "none":
         return "embedding is turned off (embedder.kind is none)"
     if settings.embedder_kind == "http":
         missing = [key for key in ("url", "model") if getattr(settings, f"embedder_{key}") is None]
         return f"embedder.kind is http, but embedder.{missing[0]} is not set" if missing else None
-    return explain_unusable(settings, model_files.chosen_model(settings))
+    return explain_unusable(settings, model_files.get_configured_model(settings))
 
 
 def explain_unusable(settings: Settings, model: LocalModel) -> str | None:
     """Return the reason that a local model cannot be loaded (too large or missing), or None. This is a quick check."""
-    if (why := why_too_big(settings, model)) is not None:
+    if (why := explain_too_big(settings, model)) is not None:
         return why
-    if not model_files.is_installed(model_files.model_folder(settings, model), model):
+    if not model_files.is_installed(model_files.locate_model(settings, model), model):
         return f"the model {model.name} is missing or incomplete: {model.pull_hint}"
     return None
 
@@ -54,7 +54,7 @@ def open_embedder(settings: Settings) -> "Embedder":
     """Load the configured embedder. Raises Unavailable if there is none, and NotFound or Corrupt for a bad model."""
     if settings.embedder_kind == "local":
         return _open_local(settings)
-    if (why := why_unavailable(settings)) is not None:
+    if (why := explain_unavailable(settings)) is not None:
         raise Unavailable(why, "see docs/model.md")
     require_own_process()  # the resident process does not use the network
     http = importlib.import_module("cortex.retrieval.embed.http")
@@ -74,14 +74,14 @@ def open_reranker(settings: Settings) -> "Reranker":
     require_own_process()  # a second model would stay in the resident process
     with _explain_load_errors():
         reranker = importlib.import_module("cortex.retrieval.embed.reranker")
-        return cast("Reranker", reranker.Reranker(model_files.model_folder(settings, RERANKER)))
+        return cast("Reranker", reranker.Reranker(model_files.locate_model(settings, RERANKER)))
 
 
-def why_too_big(settings: Settings, model: LocalModel) -> str | None:
+def explain_too_big(settings: Settings, model: LocalModel) -> str | None:
     """Return the reason that a model does not fit a small device, or None. The reranker must fit with the embedder."""
     needed, limit_mb = _RUNTIME_MEMORY_MB + model.memory_mb, settings.max_memory_mb
     if model.reads_pairs and settings.embedder_kind == "local":
-        needed += model_files.chosen_model(settings).memory_mb
+        needed += model_files.get_configured_model(settings).memory_mb
     if settings.edge_mode == "off" or limit_mb == 0 or limit_mb >= needed:
         return None
     return (
@@ -90,10 +90,10 @@ def why_too_big(settings: Settings, model: LocalModel) -> str | None:
 
 
 def _open_local(settings: Settings) -> "Embedder":
-    model = model_files.chosen_model(settings)
-    if (why := why_too_big(settings, model)) is not None:
+    model = model_files.get_configured_model(settings)
+    if (why := explain_too_big(settings, model)) is not None:
         raise Unavailable(why, "see docs/edge.md")
-    return _open_model(settings, model_files.model_folder(settings), model)
+    return _open_model(settings, model_files.locate_model(settings), model)
 
 
 def load_model(folder: Path, model: LocalModel) -> "Embedder":
@@ -140,7 +140,7 @@ def _explain_load_errors() -> Iterator[None]:
 
 def try_embedder(settings: Settings) -> str | None:
     """Load the embedder and embed a test text. Return the reason if that fails, or None."""
-    if (why := why_unavailable(settings)) is not None:
+    if (why := explain_unavailable(settings)) is not None:
         return why
     try:
         importlib.import_module("cortex.retrieval.embed.embedder").embed_texts(open_embedder(settings), [_TRIAL])

@@ -20,7 +20,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.base import limits
-from cortex.base.progress import Progress, silent
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import files
 from cortex.base.system.child_process import start_process
 from cortex.base.system.python_command import build_python_command
@@ -98,7 +98,7 @@ def pull(
     given: Path | None = None,
     seconds: float = limits.MODEL_PULL_SECONDS,
     stop: threading.Event | None = None,
-    progress: Progress = silent,
+    progress: Progress = ignore_progress,
     source: Source | None = None,
 ) -> str:
     """Install the model in the folder `target` unless it is intact there, and return where it came from.
@@ -106,7 +106,7 @@ def pull(
     Raises Unavailable if there is no network, space or time, and Corrupt for a wrong download. Raises NotFound or
     Invalid if the path `given` is missing or is not a model.
     """
-    if given is None and model_files.state(target, model) == "whole":
+    if given is None and model_files.read_state(target, model) == "whole":
         return "there already"
     source = source or _make_hub_source(model)
     limit = PullDeadline(time.monotonic() + seconds, stop or threading.Event())
@@ -128,7 +128,7 @@ def _fetch(source: Source, model: LocalModel, work: Path, limit: PullDeadline, p
     folder.mkdir()
     try:
         _run(source, model, folder, limit, progress)
-        return model_install.found_in(folder, model)
+        return model_install.from_folder(folder, model)
     except CortexError as error:
         kind = Corrupt if isinstance(error, Corrupt) else Unavailable
         hint = f"or download the file another way and run `{model.pull_command} --from FILE` (docs/model.md)"

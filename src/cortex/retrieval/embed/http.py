@@ -120,7 +120,7 @@ class EndpointEmbedder:
             self._url,
             body,
             kind=http_post.JSON,
-            most=ENDPOINT_BYTES_MAX,
+            max_bytes=ENDPOINT_BYTES_MAX,
             seconds=max(0.0, deadline - time.monotonic()),
             headers=self._headers,
         )
@@ -164,7 +164,7 @@ def _is_temporary(status: int) -> bool:
 
 def _require_host(url: str) -> str:
     """Return the host of a URL for display. Raises Invalid for an unusable URL."""
-    host = http_post.host_of(url)
+    host = http_post.parse_host(url)
     if host is None:
         raise Invalid("the embedder's URL is invalid", "use an http:// or https:// URL without a password")
     return host

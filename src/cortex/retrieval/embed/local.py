@@ -35,7 +35,7 @@ _REFUSALS = (refusals.Fail, refusals.InvalidGraph, refusals.NotImplemented, refu
 
 
 # A batch uses two threads, and a query uses one. Either way, each text is embedded separately.
-THREADS = min(2, machine.cores())
+THREADS = min(2, machine.count_cores())
 _SHARED_TEXTS_MIN = 4
 
 

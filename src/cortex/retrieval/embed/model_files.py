@@ -134,17 +134,17 @@ def find_embedder(name: str | None) -> LocalModel | None:
     return next((model for model in (ENGLISH, MULTILINGUAL) if model.version == name), None)
 
 
-def chosen_model(settings: Settings) -> LocalModel:
+def get_configured_model(settings: Settings) -> LocalModel:
     return MODELS[settings.embedder_local_model]
 
 
-def graph_file(model: LocalModel = ENGLISH) -> Path:
+def locate_graph(model: LocalModel = ENGLISH) -> Path:
     return Path(__file__).with_name(model.graph.name)
 
 
-def model_folder(settings: Settings, model: LocalModel | None = None) -> Path:
+def locate_model(settings: Settings, model: LocalModel | None = None) -> Path:
     """Return the folder of a model, by default the configured one. It may not exist yet."""
-    return settings.embedder_folder / (model or chosen_model(settings)).version
+    return settings.embedder_folder / (model or get_configured_model(settings)).version
 
 
 def is_installed(folder: Path, model: LocalModel = ENGLISH) -> bool:
@@ -177,7 +177,7 @@ def check_file(path: Path, pinned: PinnedFile, hint: str = "") -> None:
         raise Corrupt(f"{path} was altered: its SHA-256 is {digest}", hint)
 
 
-def state(folder: Path, model: LocalModel = ENGLISH) -> State:
+def read_state(folder: Path, model: LocalModel = ENGLISH) -> State:
     try:
         check(folder, model)
     except NotFound:

@@ -28,13 +28,13 @@ def from_path(path: Path, model: LocalModel) -> DownloadedModel:
     if status is None:
         raise NotFound(f"{path} does not exist", _describe_accepted(model))
     if stat.S_ISDIR(status.st_mode):
-        return found_in(path, model)
+        return from_folder(path, model)
     if not stat.S_ISREG(status.st_mode):
         raise Invalid(f"{path} is not a file", _describe_accepted(model))
     return _verify_files(path, path.with_name(model.tokenizer.name), model, converted=path.name == model.weights.name)
 
 
-def found_in(folder: Path, model: LocalModel) -> DownloadedModel:
+def from_folder(folder: Path, model: LocalModel) -> DownloadedModel:
     for pinned in (model.weights, model.published):
         if files.stat_or_none(folder / pinned.name) is not None:
             return _verify_files(
@@ -58,7 +58,7 @@ def install(downloaded: DownloadedModel, work: Path, target: Path, model: LocalM
             f"converting the model gave an unexpected hash on this machine ({digest})", "report this as a bug in Cortex"
         )
     shutil.copyfile(downloaded.tokenizer, work / model.tokenizer.name)
-    shutil.copyfile(model_files.graph_file(model), work / model.graph.name)
+    shutil.copyfile(model_files.locate_graph(model), work / model.graph.name)
     model_files.check(work, model)
     target.mkdir(parents=True, exist_ok=True)
     for file in model.files:

@@ -72,7 +72,7 @@ class _Entry(Struct):
     data_offsets: tuple[int, int]
 
 
-def layout(model: LocalModel = ENGLISH) -> tuple[Tensor, ...]:
+def compute_layout(model: LocalModel = ENGLISH) -> tuple[Tensor, ...]:
     """Return the tensors of the weights file in order. The graph is generated from this layout."""
     tensors: list[Tensor] = []
     end = 0
@@ -91,7 +91,7 @@ def convert(source: Path, target: Path, model: LocalModel = ENGLISH) -> str:
     digest = hashlib.sha256()
     with target.open("wb") as file:
         parts = _convert_tensors(_Source(source, model), model)
-        for tensor in layout(model):
+        for tensor in compute_layout(model):
             gap = bytes(tensor.offset - file.tell())
             file.write(gap)
             digest.update(gap)
@@ -137,14 +137,14 @@ def _describe_norm(name: str) -> Iterator[tuple[str, str, tuple[int, ...]]]:
 
 def _convert_tensors(source: "_Source", model: LocalModel) -> Iterator[Array]:
     """Yield the data for `_describe_tensors`, in order. The largest tensor comes in blocks, to save memory."""
-    words = source.tensor("embeddings.word_embeddings.weight", model.words, WIDTH)
+    words = source.read_tensor("embeddings.word_embeddings.weight", model.words, WIDTH)
     blocks = [words[at : at + _ROWS_AT_ONCE] for at in range(0, model.words, _ROWS_AT_ONCE)]
     for block in blocks:
         yield _quantize(block, _compute_scales(block, _WORD_CODE), _WORD_CODE)
     for block in blocks:
         yield _compute_scales(block, _WORD_CODE)
-    positions = source.tensor("embeddings.position_embeddings.weight", 512, WIDTH)[: model.tokens_max]
-    types = source.tensor("embeddings.token_type_embeddings.weight", 2, WIDTH)
+    positions = source.read_tensor("embeddings.position_embeddings.weight", 512, WIDTH)[: model.tokens_max]
+    types = source.read_tensor("embeddings.token_type_embeddings.weight", 2, WIDTH)
     # For single texts, all tokens have type 0.
     yield positions if model.reads_pairs else positions + types[:1]
     yield from _read_norm(source, "embeddings.LayerNorm")
@@ -157,22 +157,22 @@ def _convert_tensors(source: "_Source", model: LocalModel) -> Iterator[Array]:
     if model.reads_pairs:
         yield types
         for origin, outputs in _HEAD.values():
-            yield source.tensor(f"{origin}.weight", outputs, WIDTH).T
-            yield source.tensor(f"{origin}.bias", outputs)
+            yield source.read_tensor(f"{origin}.weight", outputs, WIDTH).T
+            yield source.read_tensor(f"{origin}.bias", outputs)
 
 
 def _convert_matrix(source: "_Source", origins: list[str], inputs: int, outputs: int) -> Iterator[Array]:
     each = outputs // len(origins)
-    rows = np.concatenate([source.tensor(f"{origin}.weight", each, inputs) for origin in origins])
+    rows = np.concatenate([source.read_tensor(f"{origin}.weight", each, inputs) for origin in origins])
     scales = _compute_scales(rows, _MATRIX_CODE)
     yield _quantize(rows, scales, _MATRIX_CODE).T
     yield scales[:, 0]
-    yield np.concatenate([source.tensor(f"{origin}.bias", each) for origin in origins])
+    yield np.concatenate([source.read_tensor(f"{origin}.bias", each) for origin in origins])
 
 
 def _read_norm(source: "_Source", origin: str) -> Iterator[Array]:
-    yield source.tensor(f"{origin}.weight", WIDTH)
-    yield source.tensor(f"{origin}.bias", WIDTH)
+    yield source.read_tensor(f"{origin}.weight", WIDTH)
+    yield source.read_tensor(f"{origin}.bias", WIDTH)
 
 
 def _compute_scales(rows: Array, code: int) -> Array:
@@ -200,7 +200,7 @@ class _Source:
         except (msgspec.DecodeError, ValueError, RecursionError) as error:
             raise self._make_mismatch_error(str(error)[:100]) from None
 
-    def tensor(self, name: str, *shape: int) -> Array:
+    def read_tensor(self, name: str, *shape: int) -> Array:
         """Return the fp32 tensor with this name and shape. A model with a head has its encoder under `bert`."""
         try:
             entry = msgspec.convert(self._entries.get(name) or self._entries.get(f"bert.{name}"), _Entry)

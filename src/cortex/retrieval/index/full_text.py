@@ -89,7 +89,7 @@ class Query(Struct, frozen=True):
     prefixes: tuple[str, ...] = ()
     spellings: tuple[str, ...] = ()
 
-    def expression(self, index: Index) -> str:
+    def to_expression(self, index: Index) -> str:
         return f"{self.project}{{{' '.join(index.searched)}}} : ({self.words})"
 
 
@@ -118,14 +118,14 @@ def match_word(word: str, project_ids: tuple[int, ...] | None) -> str | None:
     """Return the expression that `parse` would produce for FACTS, with a fast path for a plain lowercase word."""
     is_plain = word.isascii() and word.isalnum() and word.islower() and len(word) <= _TERM_CHARS_MAX
     if is_plain and languages.detect_latin([word], STOP_WORDS) is None:
-        return Query(f'"{word}"', _build_project_filter(project_ids), (word,), ()).expression(FACTS)
+        return Query(f'"{word}"', _build_project_filter(project_ids), (word,), ()).to_expression(FACTS)
     query = parse(word, project_ids)
-    return None if query is None else query.expression(FACTS)
+    return None if query is None else query.to_expression(FACTS)
 
 
 def match_phrases(phrases: list[str], project_ids: tuple[int, ...] | None, index: Index) -> str:
     """Return an expression that matches any of the phrases within the projects (None means all)."""
-    return Query(" OR ".join(phrases), _build_project_filter(project_ids), (), ()).expression(index)
+    return Query(" OR ".join(phrases), _build_project_filter(project_ids), (), ()).to_expression(index)
 
 
 def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languages.Language | None]:
@@ -160,28 +160,30 @@ def _limit_word_length(word: str) -> str:
     if len(word) <= _TERM_CHARS_MAX:
         return word
     start = word[:_TERM_CHARS_MAX]
-    return start if unspaced.patterns()[0].search(start) else ""
+    return start if unspaced.compile_patterns()[0].search(start) else ""
 
 
 def _split_terms(terms: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:
     """Split terms into ordinary words and the character pairs of unspaced scripts."""
-    runs = [run for term in terms if unspaced.holds_any(term) for run in unspaced.patterns()[0].findall(term)]
-    return list(dict.fromkeys(unspaced.others(terms))), tuple(unspaced.telling_pairs(runs))
+    runs = [
+        run for term in terms if unspaced.contains_any(term) for run in unspaced.compile_patterns()[0].findall(term)
+    ]
+    return list(dict.fromkeys(unspaced.list_spaced_parts(terms))), tuple(unspaced.list_significant_pairs(runs))
 
 
-def unspaced_grams(text: str) -> str | None:
+def build_unspaced_grams(text: str) -> str | None:
     """Return the `grams` column: character pairs, the last character of each run, and attached other-script words."""
     if text.isascii():
         return None
     text = _compose_characters(text)
-    run, part = unspaced.patterns()
+    run, part = unspaced.compile_patterns()
     if not run.search(text):
         return None
     pieces: list[str] = []
     for word in _WORD().findall(text):
         if run.search(word):
             for piece in part.findall(word):
-                pieces += [*unspaced.pairs(piece), piece[-1]] if run.match(piece) else [piece]
+                pieces += [*unspaced.list_pairs(piece), piece[-1]] if run.match(piece) else [piece]
     return " ".join(pieces) or None
 
 

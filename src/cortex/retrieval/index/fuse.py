@@ -119,7 +119,7 @@ def weigh_turn_lists(share: float, judged: list[ListName], by_words: float) -> d
     }
 
 
-def positions_in(lists: Mapping[ListName, Ranked], ids: Iterable[int]) -> dict[int, list[ListPosition]]:
+def find_positions(lists: Mapping[ListName, Ranked], ids: Iterable[int]) -> dict[int, list[ListPosition]]:
     positions: dict[int, list[ListPosition]] = {id_: [] for id_ in ids}
     for name, ranked in lists.items():
         for rank, (id_, score) in enumerate(ranked, 1):

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from cortex.base.system import files
-from cortex.db.connect import Tx, integer, writable
+from cortex.db.connect import Tx, is_writable, query_integer
 from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.retrieval.index import vector_store
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
@@ -74,13 +74,13 @@ def is_installed() -> bool:
     return importlib.util.find_spec(_LIBRARY) is not None
 
 
-def graph_path(database: Path, kind: int) -> Path:
+def get_graph_path(database: Path, kind: int) -> Path:
     return database.with_name(f"{database.name}.hnsw-{kind}")
 
 
 def delete(database: Path) -> bool:
     """Delete a database's graph files, including unfinished ones. Return False if any cannot be deleted."""
-    names = (name(database, kind) for kind in KINDS for name in (graph_path, _get_claim_path))
+    names = (name(database, kind) for kind in KINDS for name in (get_graph_path, _get_claim_path))
     # Cortex never creates a folder with such a name, so a folder cannot hold data from the database.
     existing = [path for path in names if os.path.lexists(path) and (path.is_symlink() or not path.is_dir())]
     try:
@@ -112,7 +112,7 @@ class HnswGraph:
         self._buffer = buffer  # keeps the index's memory alive
         self._lock = threading.Lock()
 
-    def closest(self, bits: "NDArray[np.uint64]", limit: int) -> "NDArray[np.int64] | None":
+    def find_closest(self, bits: "NDArray[np.uint64]", limit: int) -> "NDArray[np.int64] | None":
         """Return the IDs of about `limit` vectors closest to `bits`, or None if the graph is closed."""
         with self._lock:
             if self._index is None:
@@ -155,7 +155,7 @@ class Sidecars:
 
     def __init__(self, database: Path, min_vectors: int) -> None:
         self._database = database
-        self._min_vectors = min_vectors if writable(database) and is_installed() else 0
+        self._min_vectors = min_vectors if is_writable(database) and is_installed() else 0
         self._open: dict[int, HnswGraph] = {}
         self._refused: dict[int, GraphExpectation] = {}
         # The reason why a file is not used, by kind.
@@ -164,7 +164,7 @@ class Sidecars:
     def get(self, kind: int) -> HnswGraph | None:
         return self._open.get(kind)
 
-    def follow(self, tx: Tx, embedder: int | None, dimension: int, counts: dict[int, int]) -> None:
+    def refresh(self, tx: Tx, embedder: int | None, dimension: int, counts: dict[int, int]) -> None:
         """Close the graphs that are invalid in the snapshot of `tx`, and open the valid ones."""
         for kind in KINDS:
             wanted = read_expected_graph(tx, kind, embedder) if self._has_enough_vectors(counts.get(kind, 0)) else None
@@ -176,7 +176,7 @@ class Sidecars:
             if wanted is not None and wanted != self._refused.get(kind):
                 self._try_open(wanted, dimension)
 
-    def due(self, kind: int, count: int, newer: int) -> bool:
+    def is_build_due(self, kind: int, count: int, newer: int) -> bool:
         """Check whether to build a graph for `count` vectors, of which `newer` are missing from the current graph."""
         return self._has_enough_vectors(count) and (kind not in self._open or newer * SIDECAR_NEWER_ONE_IN > count)
 
@@ -189,7 +189,7 @@ class Sidecars:
 
     def _try_open(self, wanted: GraphExpectation, dimension: int) -> None:
         try:
-            self._open[wanted.kind] = open_graph(graph_path(self._database, wanted.kind), wanted, dimension)
+            self._open[wanted.kind] = open_graph(get_graph_path(self._database, wanted.kind), wanted, dimension)
             self.told.pop(wanted.kind, None)
         except CortexError as error:
             # Search falls back to scanning sign bits. `cortex doctor` also reports the problem.
@@ -218,7 +218,7 @@ class GraphBuild:
         self._claimed = _claim_file(self._path, self._token)
 
     @property
-    def ours(self) -> bool:
+    def holds_claim(self) -> bool:
         try:
             if self._identity is not None:
                 return _read_identity(self._path) == self._identity
@@ -230,7 +230,7 @@ class GraphBuild:
         """Add the next batch of vectors. Return False if none are left or the claim was lost."""
         end = min(self.done + _STEP, len(self.source.ids))
         with self._lock:
-            if self.done == end or not self.ours:
+            if self.done == end or not self.holds_claim:
                 return False
             self._index.add(self.source.ids[self.done : end], self.source.signs[self.done : end].view("u1"), threads=1)
         self.done = end
@@ -240,14 +240,14 @@ class GraphBuild:
             return False
         return True
 
-    def saved(self) -> bool:
+    def save(self) -> bool:
         """Write the graph into the claim file. Return False if it is incomplete or the claim was lost.
 
         Raises Unavailable if the file cannot be written.
         """
         try:
             with self._lock:
-                if self.done < len(self.source.ids) or not self.ours:
+                if self.done < len(self.source.ids) or not self.holds_claim:
                     return False
                 self._index.save(self._path)
             self._path.chmod(0o600)  # saving creates a new file if the claim was just deleted
@@ -269,9 +269,9 @@ class GraphBuild:
         """
         source = self.source
         state = tx.execute("SELECT epoch, forgotten FROM vector_epoch").fetchone()
-        if state != (source.epoch, source.forgotten) or self._identity is None or not self.ours:
+        if state != (source.epoch, source.forgotten) or self._identity is None or not self.holds_claim:
             return False
-        path = graph_path(self._database, source.kind)
+        path = get_graph_path(self._database, source.kind)
         try:
             self._path.replace(path)
             identity = _read_identity(path)
@@ -290,7 +290,7 @@ class GraphBuild:
     def end(self) -> None:
         """Free the index and delete the claim file, unless it was published."""
         with self._lock:
-            if self._claimed and self.ours:
+            if self._claimed and self.holds_claim:
                 self._path.unlink(missing_ok=True)
             self._claimed = False
             self._index.reset()
@@ -303,11 +303,11 @@ def describe_problems(tx: Tx, database: Path, min_vectors: int) -> tuple[bool, s
     row: Any = tx.execute("SELECT id, dimension FROM embedder").fetchone()
     statuses: list[tuple[bool, str]] = []
     for kind in KINDS:
-        count = integer(tx, "SELECT count(*) FROM vector WHERE kind = ?", (kind,))
+        count = query_integer(tx, "SELECT count(*) FROM vector WHERE kind = ?", (kind,))
         if count >= min_vectors:
             statuses.append(
                 _describe_graph(
-                    tx, graph_path(database, kind), read_expected_graph(tx, kind, row and row[0]), count, row[1]
+                    tx, get_graph_path(database, kind), read_expected_graph(tx, kind, row and row[0]), count, row[1]
                 )
             )
     if not statuses:
@@ -373,7 +373,7 @@ def _create_empty_index(dimension: int) -> Any:
     except (ImportError, OSError) as error:
         raise Unavailable(f"usearch cannot be imported ({error})", INSTALL_HINT) from None
     return library.Index(
-        ndim=64 * vector_store.sign_words(dimension),
+        ndim=64 * vector_store.count_sign_words(dimension),
         metric="hamming",
         dtype="b1",
         connectivity=_CONNECTIVITY,

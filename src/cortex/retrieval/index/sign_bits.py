@@ -41,7 +41,7 @@ class SignBits:
     def __len__(self) -> int:
         return self._count
 
-    def ids(self, places: Ints) -> Ints:
+    def get_ids(self, places: Ints) -> Ints:
         return self._ids[places]
 
     def add(self, ids: Ints, revisions: Ints, projects: NDArray[np.int32], signs: NDArray[np.uint64]) -> None:
@@ -76,7 +76,7 @@ class SignBits:
         self._revisions[places] = -1
         self._is_current[places] = False
 
-    def passing(self, projects: tuple[int, ...] | None, *, believed: bool) -> NDArray[np.bool_]:
+    def build_mask(self, projects: tuple[int, ...] | None, *, believed: bool) -> NDArray[np.bool_]:
         """Return a mask of the vectors in these projects. With `believed`, only current revisions pass."""
         count = self._count
         vector_projects = self._projects[:count]
@@ -85,23 +85,23 @@ class SignBits:
             passes &= self._is_current[:count]
         return passes
 
-    def positions_of(self, ids: Ints, passes: NDArray[np.bool_]) -> Ints:
+    def find_positions(self, ids: Ints, passes: NDArray[np.bool_]) -> Ints:
         places = self._locate_ids(ids)
         places = places[places < len(passes)]
         return places[passes[places]]
 
-    def newer(self, last_id: int, passes: NDArray[np.bool_]) -> Ints:
+    def find_newer(self, last_id: int, passes: NDArray[np.bool_]) -> Ints:
         start = self._find_position_after(last_id)
         return start + np.flatnonzero(passes[start:])
 
     def count_newer(self, last_id: int) -> int:
         return self._count - self._find_position_after(last_id)
 
-    def live_signs(self) -> tuple[Ints, NDArray[np.uint64]]:
+    def copy_live_signs(self) -> tuple[Ints, NDArray[np.uint64]]:
         places = np.flatnonzero(self._projects[: self._count] >= 0)
         return self._ids[places], np.ascontiguousarray(self._columns[:, places].T)
 
-    def compacted(self) -> "SignBits":
+    def compact(self) -> "SignBits":
         """Return a copy without the removed vectors if there are many, and otherwise `self`."""
         live = np.flatnonzero(self._projects[: self._count] >= 0)
         if self._count - len(live) < max(_START, self._count // _SPARSE):
@@ -111,10 +111,10 @@ class SignBits:
         other.retire(self._ids[live][~self._is_current[live]])
         return other
 
-    def of_revisions(self, revisions: Ints) -> Ints:
+    def find_by_revisions(self, revisions: Ints) -> Ints:
         return np.flatnonzero(np.isin(self._revisions[: self._count], revisions))
 
-    def closest(self, bits: NDArray[np.uint64], limit: int, among: Ints | None) -> Ints:
+    def find_closest(self, bits: NDArray[np.uint64], limit: int, among: Ints | None) -> Ints:
         """Return the positions of the `limit` vectors closest to `bits`, plus any ties with the last one."""
         count = self._count if among is None else len(among)
         if count <= limit:
@@ -126,7 +126,7 @@ class SignBits:
             return among[_find_smallest(differences[among], limit)]
         return _find_smallest(differences, limit)
 
-    def likeliest(self, query: NDArray[np.float32], places: Ints, limit: int) -> Ints:
+    def shortlist(self, query: NDArray[np.float32], places: Ints, limit: int) -> Ints:
         """Return the `limit` positions whose signs correlate best with the full-precision `query`.
 
         This approximates the true ranking better than Hamming distance, but is too slow to run on all vectors.

@@ -84,7 +84,7 @@ def _has_prefix(tx: Tx, parsed: Query, prefixes: list[str]) -> bool:
 def _has_match(tx: Tx, parsed: Query, words: str) -> bool:
     asked = structs.replace(parsed, words=words)
     sql = "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1"
-    return tx.execute(sql, (asked.expression(full_text.FACTS),)).fetchone() is not None
+    return tx.execute(sql, (asked.to_expression(full_text.FACTS),)).fetchone() is not None
 
 
 def _drop_accents(word: str) -> str:

@@ -47,12 +47,12 @@ _MARKED_PAIR = compile_lazily(r"(?=(\w\W*\w))")
 
 
 @functools.cache
-def patterns() -> tuple[re.Pattern[str], re.Pattern[str]]:
+def compile_patterns() -> tuple[re.Pattern[str], re.Pattern[str]]:
     """Return a pattern for unspaced runs and one for any run. They are cached, as compiling takes milliseconds."""
     return _RUN(), re.compile(f"[{_UNSPACED}]+|[^{_UNSPACED}]+")
 
 
-def holds_any(text: str) -> bool:
+def contains_any(text: str) -> bool:
     return not text.isascii() and not _is_plain_word(text) and _RUN().search(text) is not None
 
 
@@ -62,27 +62,27 @@ def _is_plain_word(text: str) -> bool:
 
 
 def find_runs(text: str) -> list[str]:
-    return _RUN().findall(text) if holds_any(text) else []
+    return _RUN().findall(text) if contains_any(text) else []
 
 
 def drop_thai_grammar(text: str) -> str:
     return text if text.isascii() else _THAI_GRAMMAR().sub(" ", text)
 
 
-def others(words: Iterable[str]) -> list[str]:
-    return [part for word in words for part in (_RUN().split(word) if holds_any(word) else [word]) if part]
+def list_spaced_parts(words: Iterable[str]) -> list[str]:
+    return [part for word in words for part in (_RUN().split(word) if contains_any(word) else [word]) if part]
 
 
-def pairs(run: str) -> list[str]:
+def list_pairs(run: str) -> list[str]:
     return [run[i : i + 2] for i in range(len(run) - 1)]
 
 
-def telling_pairs(runs: Sequence[str]) -> list[str]:
+def list_significant_pairs(runs: Sequence[str]) -> list[str]:
     """Return the character pairs and single characters to search for.
 
     Grammatical pairs, and single characters that cannot be words, are dropped unless nothing else remains.
     """
-    significant = filter(is_telling, _split_runs(piece for run in runs for piece in _THAI_GRAMMAR().split(run)))
+    significant = filter(is_significant, _split_runs(piece for run in runs for piece in _THAI_GRAMMAR().split(run)))
     short_words = [word for run in runs for word in _SHORT_WORD().findall(run)]
     return list(dict.fromkeys([*significant, *short_words] or _split_runs(runs)))
 
@@ -91,7 +91,7 @@ def _split_runs(runs: Iterable[str]) -> list[str]:
     return [part for run in runs for part in _MARKED_PAIR().findall(run) or filter(str.isalnum, run)]
 
 
-def is_telling(part: str) -> bool:
+def is_significant(part: str) -> bool:
     """Check whether a pair or single character carries meaning beyond grammar."""
     if len(part) == 1:
         return _HAN().match(part) is not None or "\uac00" <= part <= "\ud7af"

@@ -19,7 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.retrieval.index import vector_segments, vector_store
 from cortex.retrieval.index.hnsw import GraphInput, Sidecars
 from cortex.retrieval.index.sign_bits import SignBits
@@ -68,7 +68,7 @@ class VectorIndex:
     def __len__(self) -> int:
         return sum(len(signs) for signs in self._signs.values())
 
-    def nearest(self, tx: Tx, query: Query, kind: int, depth: int, narrow: VectorFilter) -> list[VectorHit]:
+    def find_nearest(self, tx: Tx, query: Query, kind: int, depth: int, narrow: VectorFilter) -> list[VectorHit]:
         """Return the `depth` revisions that pass `narrow` and are nearest to the unit vector `query`.
 
         Each revision is scored by its best vector of `kind`. Ties are ordered by revision ID.
@@ -79,23 +79,23 @@ class VectorIndex:
             return []
         bits = _pack_query(query)
         believed = narrow.believed and current
-        passes = signs.passing(narrow.projects, believed=believed)
+        passes = signs.build_mask(narrow.projects, believed=believed)
         count = int(np.count_nonzero(passes))
         size = count if narrow.apart else len(signs)
         limit = max(CANDIDATES_MIN, size // CANDIDATES_ONE_IN, 4 * depth)
         candidates = None if narrow.apart else self._query_graph(kind, signs, bits, depth, passes, count)
         if candidates is None:
-            candidates = signs.closest(bits, limit, None if count == len(passes) else np.flatnonzero(passes))
+            candidates = signs.find_closest(bits, limit, None if count == len(passes) else np.flatnonzero(passes))
         shortlist_size = max(SHORTLIST_MIN, size // SHORTLIST_ONE_IN, 2 * depth)
-        likeliest = signs.likeliest(query, candidates, shortlist_size)
-        hits = self._rank_vectors(tx, query, signs.ids(likeliest), depth, narrow)
+        likeliest = signs.shortlist(query, candidates, shortlist_size)
+        hits = self._rank_vectors(tx, query, signs.get_ids(likeliest), depth, narrow)
         if len(hits) < depth and len(likeliest) < len(candidates):
-            hits = self._rank_vectors(tx, query, signs.ids(candidates), depth, narrow)
+            hits = self._rank_vectors(tx, query, signs.get_ids(candidates), depth, narrow)
         if len(hits) < depth and len(candidates) < count:
             hits = self._search_filtered(tx, query, signs, depth, narrow)
         return hits
 
-    def among(
+    def find_nearest_among(
         self, tx: Tx, query: Query, kind: int, depth: int, narrow: VectorFilter, revisions: Sequence[int]
     ) -> list[VectorHit]:
         self.catch_up(tx)
@@ -112,11 +112,11 @@ class VectorIndex:
     ) -> list[VectorHit]:
         """Search only the revisions that pass the filter. The search widens if one long text fills the candidates."""
         revisions = _select_matching_revisions(tx, narrow)
-        passing = signs.of_revisions(revisions)
+        passing = signs.find_by_revisions(revisions)
         limit = max(EXACT_MAX, 4 * depth)
         while True:
-            candidates = signs.closest(_pack_query(query), limit, passing)
-            hits = self._rank_vectors(tx, query, signs.ids(candidates), depth, narrow)
+            candidates = signs.find_closest(_pack_query(query), limit, passing)
+            hits = self._rank_vectors(tx, query, signs.get_ids(candidates), depth, narrow)
             if len(hits) >= min(depth, len(revisions)) or len(candidates) == len(passing):
                 return hits
             limit *= 4
@@ -133,13 +133,15 @@ class VectorIndex:
             return None
         limit = max(SIDECAR_CANDIDATES_MIN, len(passes) // SIDECAR_CANDIDATES_ONE_IN, 4 * depth)
         # Request extra candidates in proportion to the share that the filter removes.
-        ids = sidecar.closest(bits, limit * len(passes) // max(count, 1))
-        proposed = None if ids is None else signs.positions_of(ids, passes)
+        ids = sidecar.find_closest(bits, limit * len(passes) // max(count, 1))
+        proposed = None if ids is None else signs.find_positions(ids, passes)
         if proposed is None or (count < len(passes) and 2 * len(proposed) < min(limit, sidecar.entry.vectors)):
             return None
-        return signs.closest(bits, limit, np.concatenate([proposed, signs.newer(sidecar.entry.last_id, passes)]))
+        return signs.find_closest(
+            bits, limit, np.concatenate([proposed, signs.find_newer(sidecar.entry.last_id, passes)])
+        )
 
-    def sidecar_source(self, tx: Tx, kind: int) -> GraphInput | None:
+    def prepare_graph_input(self, tx: Tx, kind: int) -> GraphInput | None:
         """Return the input for building a graph of this kind, or None if no build is due."""
         self.catch_up(tx)
         with self._lock:
@@ -148,9 +150,9 @@ class VectorIndex:
                 return None
             graph = self._sidecars.get(kind)
             newer = signs.count_newer(graph.entry.last_id) if graph is not None else 0
-            if not self._sidecars.due(kind, len(signs), newer):
+            if not self._sidecars.is_build_due(kind, len(signs), newer):
                 return None
-            ids, live_signs = signs.live_signs()
+            ids, live_signs = signs.copy_live_signs()
             state: Any = tx.execute("SELECT epoch, forgotten FROM vector_epoch").fetchone()
             epoch, forgotten = state
             return GraphInput(kind, self._number, epoch, forgotten, ids, live_signs) if len(ids) else None
@@ -162,7 +164,7 @@ class VectorIndex:
 
     def catch_up(self, tx: Tx) -> bool:
         """Update the index to the snapshot of `tx`. Return False if the index is already ahead of that snapshot."""
-        seq = integer(tx, "SELECT change_seq FROM file_state")
+        seq = query_integer(tx, "SELECT change_seq FROM file_state")
         if seq == self._seen:
             return True
         with self._lock:
@@ -192,7 +194,7 @@ class VectorIndex:
             self._reset()
             self._epoch = state[2]
         if self._last_id < 0:
-            self._last_change = integer(tx, "SELECT coalesce(max(seq), 0) FROM vector_change")
+            self._last_change = query_integer(tx, "SELECT coalesce(max(seq), 0) FROM vector_change")
             self._load_segments(tx)
         self._load_rows(tx)
         self._load_changes(tx)
@@ -200,7 +202,7 @@ class VectorIndex:
     def _follow_sidecars(self, tx: Tx) -> None:
         if self._sidecars is not None:
             counts = {kind: len(signs) for kind, signs in self._signs.items()}
-            self._sidecars.follow(tx, self._number, self._dimension, counts)
+            self._sidecars.refresh(tx, self._number, self._dimension, counts)
 
     def _has_missed_changes(self, tx: Tx) -> bool:
         """Check whether change records were pruned before this index read them."""
@@ -208,14 +210,14 @@ class VectorIndex:
         return oldest is not None and oldest[0] is not None and oldest[0] > self._last_change + 1
 
     def _load_segments(self, tx: Tx) -> None:
-        shape = vector_segments.record_type(self._dimension)
+        shape = vector_segments.make_record_dtype(self._dimension)
         rows: Any = tx.execute(
             "SELECT first_id, last_id, packed, digest FROM vector_segment WHERE embedder_id = ? ORDER BY first_id",
             (self._number,),
         )
         reached = 0
         for first, last, packed, known in rows:
-            if len(packed) % shape.itemsize or vector_store.digest(packed) != known:
+            if len(packed) % shape.itemsize or vector_store.compute_digest(packed) != known:
                 self.damaged.append(first)  # bad checksum, so read these vectors from their rows
                 continue
             if first > reached + 1:
@@ -229,13 +231,13 @@ class VectorIndex:
             signs.retire(retired)
 
     def _load_rows(self, tx: Tx) -> None:
-        newest = integer(tx, "SELECT coalesce(max(id), 0) FROM vector")
+        newest = query_integer(tx, "SELECT coalesce(max(id), 0) FROM vector")
         if newest > self._last_id:
             self._load_between(tx, self._last_id + 1, newest)
             self._last_id = newest
 
     def _load_between(self, tx: Tx, first: int, last: int) -> None:
-        records, retired = vector_segments.records_between(tx, self._number, self._dimension, first, last)
+        records, retired = vector_segments.read_records(tx, self._number, self._dimension, first, last)
         self._add_records(records)
         for signs in self._signs.values():
             signs.retire(retired)
@@ -254,13 +256,13 @@ class VectorIndex:
         for kind, signs in self._signs.items():
             signs.remove(removed)
             signs.retire(retired)
-            self._signs[kind] = signs.compacted()
+            self._signs[kind] = signs.compact()
 
     def _add_records(self, records: NDArray[Any]) -> None:
         for kind in (PASSAGE, WINDOW):
             these = records[records["kind"] == kind]
             if len(these):
-                signs = self._signs.setdefault(kind, SignBits(vector_store.sign_words(self._dimension)))
+                signs = self._signs.setdefault(kind, SignBits(vector_store.count_sign_words(self._dimension)))
                 signs.add(these["id"], these["revision"], these["project"], these["signs"])
 
     def _rank_vectors(
@@ -278,7 +280,7 @@ class VectorIndex:
     def _read_rows(self, tx: Tx, ids: list[int]) -> list["_Row"]:
         """Return the rows of these vectors in ID order, from the cache or the snapshot."""
         # The cache may be newer than the snapshot, so use it only if both are at the same commit.
-        cache = self._rows if integer(tx, "SELECT change_seq FROM file_state") == self._seen else {}
+        cache = self._rows if query_integer(tx, "SELECT change_seq FROM file_state") == self._seen else {}
         known = {row_id: row for row_id in sorted(ids) if (row := cache.get(row_id)) is not None}
         if len(known) < len(ids):
             rows: list[Any] = tx.execute(
@@ -295,7 +297,7 @@ class VectorIndex:
         """Cache rows for later searches, unless they come from an old snapshot that may contain forgotten facts."""
         with self._lock:
             max_rows = VECTOR_ROWS_KEPT_BYTES // (_ROW_BYTES + self._dimension)
-            if len(rows) > max_rows or integer(tx, "SELECT change_seq FROM file_state") != self._seen:
+            if len(rows) > max_rows or query_integer(tx, "SELECT change_seq FROM file_state") != self._seen:
                 return
             if len(self._rows) + len(rows) > max_rows:
                 self._rows.clear()

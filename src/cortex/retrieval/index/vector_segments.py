@@ -19,7 +19,7 @@ def quantise(vectors: NDArray[np.float32]) -> list[tuple[float, bytes]]:
     return [(scale, code.tobytes()) for scale, code in zip(scales.tolist(), codes, strict=True)]
 
 
-def records_between(
+def read_records(
     tx: Tx, number: int | None, dimension: int, first: int, last: int
 ) -> tuple[NDArray[Any], NDArray[np.int64]]:
     """Build records from the vector rows with IDs `first` to `last`, and also return the retired IDs."""
@@ -28,7 +28,7 @@ def records_between(
         f" WHERE embedder_id = ? AND id BETWEEN ? AND ? AND {vector_store.SOUND} ORDER BY id",
         (number, first, last, dimension),
     ).fetchall()
-    records = np.zeros(len(rows), dtype=record_type(dimension))
+    records = np.zeros(len(rows), dtype=make_record_dtype(dimension))
     if rows:
         for place, name in enumerate(("id", "revision", "project", "kind")):
             records[name] = [row[place] for row in rows]
@@ -45,21 +45,22 @@ def pack_segment(tx: Tx, embedder: str, damaged: Sequence[int] = ()) -> int:
     tx.execute("DELETE FROM vector_change WHERE seq <= (SELECT max(seq) FROM vector_change) - ?", (VECTOR_CHANGES_MAX,))
     vector_store.delete_segments(tx, damaged)
     row = tx.execute("SELECT id, dimension FROM embedder WHERE name = ?", (embedder,)).fetchone()
-    span = vector_store.next_to_pack(tx)
+    span = vector_store.find_next_range_to_pack(tx)
     if row is None or span is None:
         return 0
-    records, _ = records_between(tx, row[0], row[1], *span)
+    records, _ = read_records(tx, row[0], row[1], *span)
     packed = records.tobytes()
     tx.execute(
-        "INSERT INTO vector_segment VALUES (?, ?, ?, ?, ?)", (*span, row[0], packed, vector_store.digest(packed))
+        "INSERT INTO vector_segment VALUES (?, ?, ?, ?, ?)",
+        (*span, row[0], packed, vector_store.compute_digest(packed)),
     )
     return len(records)
 
 
-def record_type(dimension: int) -> np.dtype[Any]:
+def make_record_dtype(dimension: int) -> np.dtype[Any]:
     """Return the NumPy type of a segment record. `vector_store` documents the layout."""
     fields = [("id", "<i8"), ("revision", "<i8"), ("project", "<i4"), ("kind", "<i4")]
-    return np.dtype([*fields, ("signs", "<u8", (vector_store.sign_words(dimension),))])
+    return np.dtype([*fields, ("signs", "<u8", (vector_store.count_sign_words(dimension),))])
 
 
 def pack_signs(signs: NDArray[np.bool_]) -> NDArray[np.uint64]:

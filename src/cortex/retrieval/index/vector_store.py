@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 
 SEGMENT_VECTORS = 4_096
 
@@ -26,27 +26,27 @@ HEAD_BYTES = _HEAD.size
 _WORD_BYTES = 8
 
 
-def sign_words(dimension: int) -> int:
+def count_sign_words(dimension: int) -> int:
     return -(-dimension // 64)
 
 
 def compute_record_size(dimension: int) -> int:
-    return HEAD_BYTES + _WORD_BYTES * sign_words(dimension)
+    return HEAD_BYTES + _WORD_BYTES * count_sign_words(dimension)
 
 
-def digest(packed: bytes) -> bytes:
+def compute_digest(packed: bytes) -> bytes:
     return hashlib.blake2b(packed, digest_size=16).digest()
 
 
-def embedder_id(tx: Tx, name: str, dimension: int) -> int:
+def ensure_embedder(tx: Tx, name: str, dimension: int) -> int:
     """Return an embedder's ID, registering it on first use."""
     tx.execute("INSERT OR IGNORE INTO embedder (name, dimension) VALUES (?, ?)", (name, dimension))
-    existing_id = value(tx, "SELECT id FROM embedder WHERE name = ? AND dimension = ?", (name, dimension))
+    existing_id = query_value(tx, "SELECT id FROM embedder WHERE name = ? AND dimension = ?", (name, dimension))
     if not isinstance(existing_id, int):
         # The same name now has another dimension, so the stored vectors are no longer comparable.
-        number = value(tx, "SELECT id FROM embedder WHERE name = ?", (name,))
+        number = query_value(tx, "SELECT id FROM embedder WHERE name = ?", (name,))
         forget_embedder(tx, number)
-        return embedder_id(tx, name, dimension)
+        return ensure_embedder(tx, name, dimension)
     return existing_id
 
 
@@ -129,7 +129,7 @@ def _remove(tx: Tx, ids: list[int]) -> None:
     _remove_from_segments(tx, ids)
 
 
-def next_to_pack(tx: Tx) -> tuple[int, int] | None:
+def find_next_range_to_pack(tx: Tx) -> tuple[int, int] | None:
     """Return the next ID range to pack, or None. Gaps between segments come first, then a full new segment."""
     reached = 0
     spans: list[Any] = tx.execute("SELECT first_id, last_id FROM vector_segment ORDER BY first_id").fetchall()
@@ -138,7 +138,7 @@ def next_to_pack(tx: Tx) -> tuple[int, int] | None:
             return reached + 1, _find_nth_id(tx, reached, first, SEGMENT_VECTORS - 1) or first - 1
         reached = last
     # Quick check: fewer new IDs than a segment holds means that there cannot be enough new vectors.
-    if integer(tx, "SELECT coalesce(max(id), 0) FROM vector") - reached < SEGMENT_VECTORS:
+    if query_integer(tx, "SELECT coalesce(max(id), 0) FROM vector") - reached < SEGMENT_VECTORS:
         return None
     end = _find_nth_id(tx, reached, None, SEGMENT_VECTORS - 1)
     return None if end is None else (reached + 1, end)
@@ -146,12 +146,14 @@ def next_to_pack(tx: Tx) -> tuple[int, int] | None:
 
 def _find_nth_id(tx: Tx, above: int, below: int | None, nth: int) -> int | None:
     until = "" if below is None else f"AND id < {below}"
-    vector_id = value(tx, f"SELECT id FROM vector WHERE id > ? {until} ORDER BY id LIMIT 1 OFFSET ?", (above, nth))
+    vector_id = query_value(
+        tx, f"SELECT id FROM vector WHERE id > ? {until} ORDER BY id LIMIT 1 OFFSET ?", (above, nth)
+    )
     assert vector_id is None or isinstance(vector_id, int)
     return vector_id
 
 
-def damaged_segments(tx: Tx) -> list[int]:
+def find_damaged_segments(tx: Tx) -> list[int]:
     """Return the first IDs of the damaged segments. Searches read those vectors from their rows instead."""
     rows: Any = tx.execute(
         "SELECT s.first_id, s.packed, s.digest, e.dimension FROM vector_segment AS s LEFT JOIN embedder AS e"
@@ -160,7 +162,7 @@ def damaged_segments(tx: Tx) -> list[int]:
     return [first for first, packed, known, dimension in rows if not _is_intact(packed, known, dimension)]
 
 
-def damaged_rows(tx: Tx) -> list[int]:
+def find_damaged_rows(tx: Tx) -> list[int]:
     rows: Any = tx.execute(
         "SELECT v.id FROM vector AS v LEFT JOIN embedder AS e ON e.id = v.embedder_id"
         f" WHERE NOT ({SOUND.replace('?', 'e.dimension')}) OR e.id IS NULL"
@@ -174,7 +176,9 @@ def delete_segments(tx: Tx, segments: Iterable[int]) -> None:
 
 
 def _is_intact(packed: bytes, known: bytes, dimension: int | None) -> bool:
-    return dimension is not None and len(packed) % compute_record_size(dimension) == 0 and digest(packed) == known
+    return (
+        dimension is not None and len(packed) % compute_record_size(dimension) == 0 and compute_digest(packed) == known
+    )
 
 
 def _remove_from_segments(tx: Tx, ids: Iterable[int]) -> None:
@@ -195,7 +199,7 @@ def _remove_from_segments(tx: Tx, ids: Iterable[int]) -> None:
             continue
         if _is_intact(packed, known, dimension):
             trimmed = _drop_records(packed, compute_record_size(dimension), in_segment)
-            new = (trimmed, digest(trimmed), first)
+            new = (trimmed, compute_digest(trimmed), first)
             tx.execute("UPDATE vector_segment SET packed = ?, digest = ? WHERE first_id = ?", new)
         else:
             delete_segments(tx, [first])

@@ -16,9 +16,9 @@ async def show_all(request: PageRequest) -> Response:
         SESSIONS_MAX if request.get_query_value("more") else SESSIONS_DEFAULT,
     )
     activity = await request.call(ListActivity(client=client, limit=limit))
-    return rendering.page("activity.html", request=request, activity=activity, client=client, days=KEEP_DAYS)
+    return rendering.render_page("activity.html", request=request, activity=activity, client=client, days=KEEP_DAYS)
 
 
 async def show(request: PageRequest) -> Response:
     (session,) = (await request.call(ListActivity(session=request.path["id"]))).sessions
-    return rendering.page("activity_session.html", request=request, session=session, labels=labels)
+    return rendering.render_page("activity_session.html", request=request, session=session, labels=labels)

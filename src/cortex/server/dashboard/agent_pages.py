@@ -30,23 +30,23 @@ async def show_all(request: PageRequest) -> Response:
     courses = {}
     for agent in found.agents:
         history = await request.call(ReadAgentHistory(name=agent.name))
-        courses[agent.name] = course(history.points)
-    return rendering.page("agents.html", request=request, found=found, courses=courses)
+        courses[agent.name] = build_curve(history.points)
+    return rendering.render_page("agents.html", request=request, found=found, courses=courses)
 
 
 async def show(request: PageRequest) -> Response:
     agent = await request.call(ShowAgent(name=request.path["name"]))
     history = await request.call(ReadAgentHistory(name=agent.name))
     judged = [point for point in history.points if point.agreed or point.disagreed]
-    return rendering.page(
-        "agent.html", request=request, agent=agent, course=course(history.points), judged=list(reversed(judged))
+    return rendering.render_page(
+        "agent.html", request=request, agent=agent, course=build_curve(history.points), judged=list(reversed(judged))
     )
 
 
-def course(points: list[Milestone]) -> ReputationCurve | None:
+def build_curve(points: list[Milestone]) -> ReputationCurve | None:
     if not points:
         return None
-    scale = TimeScale.over([point.at for point in points])
+    scale = TimeScale.from_times([point.at for point in points])
     places = [(scale.place(point.at), round(100 - 100 * point.reputation, 2)) for point in points]
     level, events = "", []
     for point, (x, y) in zip(points, places, strict=True):

@@ -29,7 +29,7 @@ class TimeScale:
     end: datetime
 
     @classmethod
-    def over(cls, stored: Iterable[str | None], *, margin: float = 0.0) -> "TimeScale":
+    def from_times(cls, stored: Iterable[str | None], *, margin: float = 0.0) -> "TimeScale":
         """Build a scale that covers all the times. `margin` is the fraction of the range to add at each end."""
         known = [times.parse(at) for at in stored if at is not None and times.is_stored(at)]
         first, last = min(known), max(known)
@@ -47,7 +47,7 @@ class TimeScale:
         seconds = (self.end - self.start).total_seconds()
         step = next((step for step in _STEPS if seconds / step <= _TICKS_MAX), None)
         marks = self._list_fixed_ticks(step) if step else self._list_month_ticks(seconds)
-        return [Tick(self.place(times.canonical(at)), label) for at, label in marks]
+        return [Tick(self.place(times.to_stored(at)), label) for at, label in marks]
 
     def _list_fixed_ticks(self, step: int) -> list[tuple[datetime, str]]:
         form = "%H:%M" if step < 86_400 else "%-d %b"
@@ -85,7 +85,7 @@ def _shift_time(at: datetime, by: timedelta) -> datetime:
         return at
 
 
-def line(values: Sequence[float], maximum: float | None = None) -> str:
+def build_line_path(values: Sequence[float], maximum: float | None = None) -> str:
     """Return the SVG path through evenly spaced values in a 100 by 100 box, with 0 at the bottom."""
     if len(values) < 2:
         return ""

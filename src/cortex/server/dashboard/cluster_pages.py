@@ -9,7 +9,7 @@ from cortex.ops.cluster.status import ReadClusterStatus
 from cortex.ops.sync.hub import ReadHubStatus
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
-from cortex.server.problems import status_of
+from cortex.server.problems import get_http_status
 
 CONFLICTS_PER_PAGE = 20
 
@@ -18,14 +18,14 @@ async def show_cluster(request: PageRequest) -> Response:
     """Show members and lag. The hub's status is from the last sync, so the page loads on an offline device."""
     status = await request.call(ReadClusterStatus())
     hub = await request.call(ReadHubStatus(offline=True))
-    return rendering.page("cluster.html", request=request, status=status, hub=hub)
+    return rendering.render_page("cluster.html", request=request, status=status, hub=hub)
 
 
 async def show_conflicts(request: PageRequest, fault: CortexError | None = None) -> Response:
     listed = await request.call(ListConflicts(limit=CONFLICTS_PER_PAGE, cursor=request.get_query_value("cursor")))
-    return rendering.page(
+    return rendering.render_page(
         "conflicts.html",
-        200 if fault is None else status_of(fault),
+        200 if fault is None else get_http_status(fault),
         request=request,
         listed=listed,
         may_settle=request.may(conflicts.settle_conflict),

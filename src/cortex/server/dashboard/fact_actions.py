@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from cortex.base.ids import short
+from cortex.base.ids import shorten_id
 from cortex.errors import Invalid, RevisionConflict
 from cortex.memory.model import Fact, WrittenFact
 from cortex.ops.facts import pin, write
@@ -58,7 +58,7 @@ async def read_unchanged(request: PageRequest, fact_id: str, revision: str) -> F
     fact = await request.call(ShowFact(id=fact_id))
     if fact.revision != shown:
         raise RevisionConflict(
-            f"fact {short(fact.id)} changed after the page was loaded: it is at revision {fact.revision}, not {shown}",
+            f"fact {shorten_id(fact.id)} changed after the page was loaded: it is at revision {fact.revision}, not {shown}",
             "read its current text, then try again",
         )
     return fact
@@ -106,13 +106,13 @@ async def _replace(request: PageRequest, fact: Fact) -> ActionResult:
             content=content, project=fact.project, type=fact.type, tags=fact.tags, key=fact.key, replaces=[fact.id]
         )
     )
-    return _report_written(f"This fact replaces {short(fact.id)}.", stored)
+    return _report_written(f"This fact replaces {shorten_id(fact.id)}.", stored)
 
 
 async def _replace_by_later(request: PageRequest, fact: Fact) -> ActionResult:
     later = await read_unchanged(request, request.form.get("later", ""), request.form.get("later_revision", ""))
     revised = await request.call(ReviseFact(id=later.id, replaces=[fact.id], if_revision=later.revision))
-    return _report_written(f"This fact replaces {short(fact.id)}.", revised)
+    return _report_written(f"This fact replaces {shorten_id(fact.id)}.", revised)
 
 
 async def _reopen(request: PageRequest, fact: Fact) -> ActionResult:
@@ -135,7 +135,7 @@ async def _retract(request: PageRequest, fact: Fact) -> ActionResult:
 
 async def _forget(request: PageRequest, fact: Fact) -> ActionResult:
     receipt = await request.call(ForgetFact(id=fact.id))
-    return ActionResult(ActionNotice(f"Erased fact {short(fact.id)}.", [receipt.note]), None)
+    return ActionResult(ActionNotice(f"Erased fact {shorten_id(fact.id)}.", [receipt.note]), None)
 
 
 def _make_vote(vote: Literal[1, -1, 0], summary: str) -> FactAction:

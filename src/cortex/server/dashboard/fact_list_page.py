@@ -4,7 +4,7 @@ import re
 
 from starlette.responses import Response
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.base.request_base import LastInstant
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.memory.model import Fact
@@ -17,7 +17,7 @@ from cortex.ops.operation import Instant
 from cortex.server.dashboard import fact_actions, forms, rendering
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
-from cortex.server.problems import status_of
+from cortex.server.problems import get_http_status
 
 FACTS_PER_PAGE = 50
 
@@ -43,13 +43,13 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         listed = await request.call(_build_query(request))
     except Invalid as error:
         fault = fault or error
-    return rendering.page(
+    return rendering.render_page(
         "facts.html",
-        200 if fault is None else status_of(fault),
+        200 if fault is None else get_http_status(fault),
         request=request,
         listed=listed,
         filters=_read_filters(request),
-        projects=await request.lately(ListProjects()),
+        projects=await request.call_cached(ListProjects()),
         allowed=fact_actions.list_allowed(request),
         may_add=request.may(write.store),
         may_remove_many=request.may(forget_many.forget_many),
@@ -119,7 +119,7 @@ async def _act_on_selection(request: PageRequest) -> Response:
             failures.append(ActionFailure(str(error), fact.id))
     if facts and not done and "reason" in request.form:
         return _ask_to_confirm(request, facts, failures, status=400)  # keeps the reason that was typed
-    total = counted(len(selected), "fact")
+    total = format_count(len(selected), "fact")
     summary = f"{_PAST_TENSE[name]} {total if done == len(selected) else f'{done} of {total}'}."
     notice = ActionNotice(summary, list(dict.fromkeys(filter(None, notes))), failures)
     return forms.redirect_with_notice(request, notice, "facts", **_read_list_position(request))
@@ -170,8 +170,8 @@ async def _remove_many(request: PageRequest, action: str, facts: list[Fact]) -> 
 def _ask_to_confirm(
     request: PageRequest, facts: list[Fact], failures: list[ActionFailure], status: int = 200
 ) -> Response:
-    back = rendering.link("facts", **_read_list_position(request))
-    return rendering.page(
+    back = rendering.build_link("facts", **_read_list_position(request))
+    return rendering.render_page(
         "confirm.html",
         status,
         request=request,

@@ -18,7 +18,7 @@ from cortex.ops.votes.history_and_proofs import ProveVote
 from cortex.server.dashboard import fact_actions, forms, rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.request import PageRequest
-from cortex.server.problems import status_of
+from cortex.server.problems import get_http_status
 
 _YEARS_SHOWN = 50
 
@@ -54,9 +54,9 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         votes = await request.call(ReadVotes(id=fact.id)) if request.may(fact_votes.read) else None
     except Invalid:  # the ID is valid, so the fact must be private, and private facts have no votes
         is_private = True
-    return rendering.page(
+    return rendering.render_page(
         "fact.html",
-        200 if fault is None else status_of(fault),
+        200 if fault is None else get_http_status(fault),
         request=request,
         fact=fact,
         votes=votes,
@@ -78,8 +78,8 @@ async def act(request: PageRequest) -> Response:
     try:
         fact = await fact_actions.read_unchanged(request, request.path["id"], request.form.get("revision", ""))
         if request.form["action"] == "forget" and "confirmed" not in request.form:
-            back = rendering.link("facts", fact.id)
-            return rendering.page(
+            back = rendering.build_link("facts", fact.id)
+            return rendering.render_page(
                 "confirm.html", request=request, action="forget", facts=[fact], failures=[], back=back
             )
         result = await action.run(request, fact)
@@ -87,7 +87,7 @@ async def act(request: PageRequest) -> Response:
         try:
             return await show(request, error)
         except NotFound:
-            return rendering.page("unsaved.html", status_of(error), request=request, fault=error)
+            return rendering.render_page("unsaved.html", get_http_status(error), request=request, fault=error)
     return forms.redirect_with_notice(request, result.notice, "facts", *filter(None, [result.fact]))
 
 
@@ -112,15 +112,15 @@ def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None)
     return offered & fact_actions.list_allowed(request)
 
 
-async def proof(request: PageRequest) -> Response:
+async def download_proof(request: PageRequest) -> Response:
     """Return the fact's ledger inclusion proof as a file that `verify.py` can check."""
     proved = await request.call(ProveFact(id=request.path["id"]))
-    return _make_download(proved, f"fact-{ids.short(request.path['id'])}")
+    return _make_download(proved, f"fact-{ids.shorten_id(request.path['id'])}")
 
 
-async def vote_proof(request: PageRequest) -> Response:
+async def download_vote_proof(request: PageRequest) -> Response:
     proved = await request.call(ProveVote(vote=request.path["id"]))
-    return _make_download(proved, f"vote-{ids.short(request.path['id'])}")
+    return _make_download(proved, f"vote-{ids.shorten_id(request.path['id'])}")
 
 
 def _make_download(proved: Struct, name: str) -> Response:
@@ -135,7 +135,7 @@ def _build_timeline(fact: FactView, now: str) -> Timeline:
     # A date such as the year 9999 means "forever". Its bar runs to the edge, but must not stretch the scale.
     known = [at for at in moments if at is not None and times.is_stored(at)]
     near = [at for at in known if abs(int(at[:4]) - int(now[:4])) <= _YEARS_SHOWN]
-    scale = TimeScale.over([now, *near], margin=0.02)
+    scale = TimeScale.from_times([now, *near], margin=0.02)
     true = [
         Bar(
             start=scale.place(span.since),

@@ -35,7 +35,7 @@ def parse_revision(text: str) -> int:
 
 def redirect_with_notice(request: PageRequest, notice: ActionNotice, *segments: str, **query: object) -> Response:
     token = request.notices.add(request.context.caller.grant.key, notice)
-    return RedirectResponse(rendering.link(*segments, **query, done=token), 303)
+    return RedirectResponse(rendering.build_link(*segments, **query, done=token), 303)
 
 
 def pop_notice(request: PageRequest) -> ActionNotice | None:

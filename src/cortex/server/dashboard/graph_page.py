@@ -16,11 +16,11 @@ _LISTED = 60
 
 async def show(request: PageRequest) -> Response:
     """Show an entity's neighbourhood, by default that of the project's most mentioned entity."""
-    projects = (await request.lately(ListProjects())).projects
+    projects = (await request.call_cached(ListProjects())).projects
     project = request.get_query_value("project") or _find_largest_project(projects)
     entities = (await request.call(ListEntities(project=project, limit=_LISTED))).entities if project else []
     wanted = request.get_query_value("entity") or _choose_default_entity(entities)
-    depth = int(request.chosen("depth", "2", *(str(hops) for hops in range(1, limits.GRAPH_DEPTH_MAX + 1))))
+    depth = int(request.get_choice("depth", "2", *(str(hops) for hops in range(1, limits.GRAPH_DEPTH_MAX + 1))))
     found: Neighbourhood | None = None
     missing: NotFound | None = None
     if wanted is not None:
@@ -28,7 +28,7 @@ async def show(request: PageRequest) -> Response:
             found = await request.call(ShowGraph(entity=wanted, project=project, depth=depth, limit=_NODES))
         except NotFound as error:
             missing = error
-    return rendering.page(
+    return rendering.render_page(
         "graph.html",
         404 if missing else 200,
         request=request,

@@ -32,7 +32,7 @@ async def _render_page(
 ) -> Response:
     listing = await request.call(ListKeys(revoked=True))
     own = request.context.caller.grant.key
-    return rendering.page(
+    return rendering.render_page(
         "keys.html", 400 if fault else 200, request=request, keys=listing.keys, own=own, made=made, fault=fault
     )
 

@@ -40,7 +40,7 @@ class VerificationJob:
     fault: CortexError | None = None
     task: "asyncio.Task[None] | None" = field(default=None, repr=False)
 
-    def tell(self, done: int, total: int, label: str) -> None:
+    def report_progress(self, done: int, total: int, label: str) -> None:
         """Record progress. This may be called from any thread."""
         self.done, self.total, self.doing = done, total, label
 
@@ -58,10 +58,10 @@ class LedgerPage:
     async def show(self, request: PageRequest) -> Response:
         may = request.may(ledger.verify) and request.may(log.verify)
         signed = [await request.call(ListCheckpoints(log=log, limit=_SHOWN)) for log in LOGS] if may else []
-        return rendering.page(
+        return rendering.render_page(
             "ledger.html",
             request=request,
-            status=await request.lately(ReadStatus()) if request.may(database_file.status) else None,
+            status=await request.call_cached(ReadStatus()) if request.may(database_file.status) else None,
             signed=signed,
             may=may,
             last=self._last if may else None,
@@ -79,10 +79,10 @@ class LedgerPage:
 
 
 async def _run_verification(request: PageRequest, job: VerificationJob) -> None:
-    context = replace(request.context, progress=job.tell)
+    context = replace(request.context, progress=job.report_progress)
     try:
         job.facts = await request.app.call(VerifyLedger(), context=context)
-        job.tell(0, 0, "the ledger of votes")
+        job.report_progress(0, 0, "the ledger of votes")
         job.votes = await request.app.call(VerifyVotes(), context=context)
     except CortexError as error:
         job.fault = error

@@ -14,8 +14,8 @@ from cortex.app import App
 from cortex.base.system import socket_owner
 from cortex.errors import Forbidden
 from cortex.server.dashboard import rendering
-from cortex.server.dashboard.login import SignedIn, is_present
-from cortex.server.dashboard.request import form_of, theme_of
+from cortex.server.dashboard.login import SignedIn, is_user_initiated
+from cortex.server.dashboard.request import read_form, read_theme
 from cortex.server.problems import HttpError
 
 LINK_MINUTES = 5
@@ -72,7 +72,7 @@ class LinkLogin:
     def admit(self, request: HttpRequest) -> SignedIn | None:
         if not self._has_session(request):
             return None
-        if is_present(request):
+        if is_user_initiated(request):
             self._deadline = self._clock() + 60 * IDLE_MINUTES
         context = self._app.current_context()
         return SignedIn(context.caller.actor, context)
@@ -100,7 +100,7 @@ class LinkLogin:
 
     async def leave(self, request: HttpRequest) -> Response:
         """End the session, which also stops the server."""
-        await form_of(request)
+        await read_form(request)
         if not self._has_session(request):
             return _render(request, "no session", 401)
         self._is_signed_out = True
@@ -152,6 +152,8 @@ def _go_to_overview(request: HttpRequest) -> Response:
 
 
 def _render(request: HttpRequest, state: str, status: int) -> Response:
-    answer = rendering.page("link.html", status, state=state, link_minutes=LINK_MINUTES, theme=theme_of(request))
+    answer = rendering.render_page(
+        "link.html", status, state=state, link_minutes=LINK_MINUTES, theme=read_theme(request)
+    )
     answer.headers["referrer-policy"] = "no-referrer"  # the URL may contain the token
     return answer

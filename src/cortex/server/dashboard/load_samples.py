@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from cortex.base import metrics
-from cortex.base.system.process_memory import resident_mb
-from cortex.db.connect import integer
+from cortex.base.system.process_memory import measure_resident_mb
+from cortex.db.connect import query_integer
 from cortex.db.database import Database
 
 SAMPLE_SECONDS = 2
@@ -47,14 +47,18 @@ class LoadSampler:
 
     async def run(self) -> None:
         while True:
-            self.look()
+            self.take_sample()
             await asyncio.sleep(SAMPLE_SECONDS)
 
-    def look(self) -> None:
-        entries = self._database.try_read_now(lambda tx: integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log"))
+    def take_sample(self) -> None:
+        entries = self._database.try_read_now(
+            lambda tx: query_integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log")
+        )
         if entries is not None:
             self._samples.append(
-                LoadSample(time.monotonic(), entries, _read_latency_histogram(), *_count_cache_lookups(), resident_mb())
+                LoadSample(
+                    time.monotonic(), entries, _read_latency_histogram(), *_count_cache_lookups(), measure_resident_mb()
+                )
             )
 
     @property

@@ -11,7 +11,7 @@ from cortex.ops.context import Context
 from cortex.ops.node import api_keys
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard import rendering
-from cortex.server.dashboard.request import form_of, theme_of
+from cortex.server.dashboard.request import read_form, read_theme
 from cortex.server.dashboard.sessions import LoginAttempts, Sessions
 
 
@@ -41,7 +41,7 @@ class Login(Protocol):
         """Answer `POST /logout`."""
 
 
-def is_present(request: HttpRequest) -> bool:
+def is_user_initiated(request: HttpRequest) -> bool:
     """Check whether a person triggered the request. Automatic page refreshes set a header."""
     return "cortex-refresh" not in request.headers
 
@@ -60,7 +60,7 @@ class KeyLogin:
     def admit(self, request: HttpRequest) -> SignedIn | None:
         """Return the request's session, or None if it has none or its API key is invalid. Raises RateLimited."""
         cookie = request.cookies.get(_get_cookie_name(request), "")
-        key = self._sessions.key(cookie, present=is_present(request))
+        key = self._sessions.get_key_digest(cookie, present=is_user_initiated(request))
         if key is None:
             return None
         try:
@@ -68,21 +68,21 @@ class KeyLogin:
         except Unauthenticated:
             self._sessions.end(cookie)
             return None
-        return SignedIn(admitted.name, self._authenticator.context(admitted, {}, "dashboard"))
+        return SignedIn(admitted.name, self._authenticator.build_context(admitted, {}, "dashboard"))
 
     async def show(self, request: HttpRequest) -> Response:
         return self._render_login(request, request.query_params.get("next", ""))
 
     async def enter(self, request: HttpRequest) -> Response:
         """Start a session if the API key is valid, and redirect to the page that was originally requested."""
-        form = await form_of(request)
+        form = await read_form(request)
         secret, wanted = form.get("key", "").strip(), form.get("next", "")
         address = request.client.host if request.client else ""
         try:
             self._attempts.check(address)
             self._authenticator.admit({"authorization": f"Bearer {secret}"})
         except Unauthenticated:
-            self._attempts.failed(address)
+            self._attempts.record_failure(address)
             return self._render_login(
                 request, wanted, "This key is not valid. It may have been revoked or have expired.", 401
             )
@@ -92,7 +92,7 @@ class KeyLogin:
         answer = RedirectResponse(_sanitize_redirect(wanted), 303)
         answer.set_cookie(
             _get_cookie_name(request),
-            self._sessions.begin(api_keys.digest(secret)),
+            self._sessions.begin(api_keys.hash_secret(secret)),
             max_age=limits.SESSION_SECONDS,
             secure=_is_https(request),
             httponly=True,
@@ -101,15 +101,15 @@ class KeyLogin:
         return answer
 
     async def leave(self, request: HttpRequest) -> Response:
-        await form_of(request)
+        await read_form(request)
         self._sessions.end(request.cookies.get(_get_cookie_name(request), ""))
         answer = RedirectResponse("/login", 303)
         answer.delete_cookie(_get_cookie_name(request), secure=_is_https(request), httponly=True, samesite="strict")
         return answer
 
     def _render_login(self, request: HttpRequest, wanted: str, fault: str = "", status: int = 200) -> Response:
-        return rendering.page(
-            "login.html", status, fault=fault, next=_sanitize_redirect(wanted), theme=theme_of(request)
+        return rendering.render_page(
+            "login.html", status, fault=fault, next=_sanitize_redirect(wanted), theme=read_theme(request)
         )
 
 

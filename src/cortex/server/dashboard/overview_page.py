@@ -42,7 +42,7 @@ async def show(request: PageRequest) -> Response:
     projects = [project for project in listed.projects if project.facts]
     project = request.get_query_value("project") or _choose_project(projects, request.context.caller.project)
     health = await request.call(ReadHealth())
-    return rendering.page(
+    return rendering.render_page(
         "overview.html",
         request=request,
         # A missing embedder is not an alarm, since search still works. The server page reports it.
@@ -52,7 +52,7 @@ async def show(request: PageRequest) -> Response:
         recent=(await request.call(ListFacts(all_projects=True, limit=RECENT_FACTS))).facts,
         briefing=await _read_panel(preview_briefing(request, project)) if projects else None,
         queue=await _read_panel(_count_waiting(request, version)) if projects else None,
-        activity=await _read_panel(request.lately(ListActivity(limit=1))),
+        activity=await _read_panel(request.call_cached(ListActivity(limit=1))),
     )
 
 

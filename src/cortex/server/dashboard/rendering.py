@@ -16,7 +16,7 @@ from markupsafe import Markup, escape
 from starlette.responses import HTMLResponse
 
 from cortex.base import ids, times
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.errors import CortexError
 from cortex.memory.anchors.stored import strip_records, summarize_records
 
@@ -36,7 +36,7 @@ _DIFF_LINES_MAX = 1_000
 KINDS = {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
 
 
-def plain(value: Any) -> Any:
+def reveal_invisible(value: Any) -> Any:
     """Write invisible characters as `[U+XXXX]`. This is applied to every template value before escaping."""
     if value is None:
         return ""
@@ -46,7 +46,7 @@ def plain(value: Any) -> Any:
 
 
 def list_unseen(text: str) -> str:
-    return str(plain("".join(sorted(set(_UNSEEN.findall(text))))))
+    return str(reveal_invisible("".join(sorted(set(_UNSEEN.findall(text))))))
 
 
 def restore_unseen(text: str, listed: str) -> str:
@@ -58,7 +58,7 @@ def restore_unseen(text: str, listed: str) -> str:
 def format_time(stored: str | None) -> str:
     """Format a time in UTC, such as `2 Mar 2026, 09:00`."""
     if stored is None or not times.is_stored(stored):
-        return plain(stored) or "–"
+        return reveal_invisible(stored) or "–"
     at = times.parse(stored)
     return f"{at.day} {_MONTHS[at.month - 1]} {at.year}, {at:%H:%M}"
 
@@ -66,7 +66,7 @@ def format_time(stored: str | None) -> str:
 def format_age(stored: str | None, now: str) -> str:
     """Format a past time as an age, such as `3 d ago`, and a future time as a date."""
     if stored is None or not times.is_stored(stored):
-        return plain(stored) or "never"
+        return reveal_invisible(stored) or "never"
     seconds = (times.parse(now) - times.parse(stored)).total_seconds()
     if seconds < -60:
         return format_time(stored)
@@ -84,10 +84,10 @@ def format_milliseconds(count: float) -> str:
 
 def format_message(text: str) -> Markup:
     """Convert one of Cortex's own messages to HTML, with backticks as code."""
-    return Markup(_CODE.sub(r"<code>\1</code>", str(escape(plain(text)))))  # noqa: S704 (escaped before)
+    return Markup(_CODE.sub(r"<code>\1</code>", str(escape(reveal_invisible(text)))))  # noqa: S704 (escaped before)
 
 
-def highlighted(text: str, spans: Iterable[tuple[int, int]]) -> list[tuple[bool, str]]:
+def split_highlights(text: str, spans: Iterable[tuple[int, int]]) -> list[tuple[bool, str]]:
     """Split text into (is highlighted, piece) pairs."""
     pieces, at = [], 0
     for start, end in sorted(spans):
@@ -108,14 +108,14 @@ def classify_diff_lines(patch: str) -> list[tuple[str, str]]:
     lines = list(dropwhile(lambda line: line.startswith(("diff ", "index ", "--- ", "+++ ")), lines))
     shown = [(_DIFF_CLASSES.get(line[:1], ""), line) for line in lines[:_DIFF_LINES_MAX]]
     hidden = len(lines) - len(shown)
-    return [*shown, ("hunk", f"{counted(hidden, 'more line')} not shown")] if hidden else shown
+    return [*shown, ("hunk", f"{format_count(hidden, 'more line')} not shown")] if hidden else shown
 
 
 def shorten_tree_name(tree: str) -> str:
     return PurePath(tree).name if PurePath(tree).is_absolute() else tree
 
 
-def link(*segments: str, **query: object) -> str:
+def build_link(*segments: str, **query: object) -> str:
     """Build a dashboard URL from path segments and query parameters, omitting None and empty values."""
     path = "/" + "/".join(quote(segment, safe="") for segment in segments)
     parameters = {name: value for name, value in query.items() if value not in {None, ""}}
@@ -123,7 +123,7 @@ def link(*segments: str, **query: object) -> str:
 
 
 @cache
-def asset(name: str) -> bytes:
+def read_asset(name: str) -> bytes:
     """Read a static file. The caller must validate `name`. Raises OSError if it does not exist."""
     return (files("cortex.server.dashboard") / "assets" / name).read_bytes()
 
@@ -131,7 +131,7 @@ def asset(name: str) -> bytes:
 @cache
 def build_asset_link(name: str) -> str:
     """Return an asset's URL with a content hash, so that browsers can cache it indefinitely."""
-    return f"/assets/{name}?v={hashlib.sha256(asset(name)).hexdigest()[:12]}"
+    return f"/assets/{name}?v={hashlib.sha256(read_asset(name)).hexdigest()[:12]}"
 
 
 def create_environment() -> Environment:
@@ -139,7 +139,7 @@ def create_environment() -> Environment:
     env = Environment(
         loader=PackageLoader("cortex.server.dashboard"),
         autoescape=True,
-        finalize=plain,
+        finalize=reveal_invisible,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
@@ -151,21 +151,21 @@ def create_environment() -> Environment:
         "moment": format_time,
         "age": format_age,
         "ms": format_milliseconds,
-        "short": ids.short,
+        "short": ids.shorten_id,
         "message": format_message,
-        "counted": counted,
+        "counted": format_count,
         "unseen": list_unseen,
         "diff_lines": classify_diff_lines,
         "tree_name": shorten_tree_name,
     }
     env.filters["json"] = lambda value: msgspec.json.encode(value).decode()
     env.tests["error"] = lambda value: isinstance(value, CortexError)
-    env.globals |= {"link": link, "asset": build_asset_link, "with_ids": split_ids}
+    env.globals |= {"link": build_link, "asset": build_asset_link, "with_ids": split_ids}
     return env
 
 
 _templates = cache(create_environment)
 
 
-def page(template: str, http_status: int = 200, **values: object) -> HTMLResponse:
+def render_page(template: str, http_status: int = 200, **values: object) -> HTMLResponse:
     return HTMLResponse(_templates().get_template(template).render(now=times.now(), **values), http_status)

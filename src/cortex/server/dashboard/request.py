@@ -12,7 +12,7 @@ from cortex.app import App
 from cortex.base import limits
 from cortex.errors import Forbidden, Invalid, TooLarge
 from cortex.ops.context import Context
-from cortex.ops.invoke import permit, permitted
+from cortex.ops.invoke import is_permitted, permit
 from cortex.ops.operation import Operation, Request
 from cortex.server.dashboard.notices import NoticeStore
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
@@ -43,7 +43,7 @@ class PageRequest:
     async def call(self, request: Request[R]) -> R:
         return await self.app.call(request, context=self.context)
 
-    async def lately(self, request: Request[R]) -> R:
+    async def call_cached(self, request: Request[R]) -> R:
         """Call an operation through the cache for slow counts. Never use it for texts: `forget` does not clear it."""
         return await self.kept.answer(self.context.caller, request, self.call)
 
@@ -51,7 +51,7 @@ class PageRequest:
         permit(self.context.caller.grant, operation)
 
     def may(self, operation: Operation) -> bool:
-        return permitted(self.context.caller.grant, operation)
+        return is_permitted(self.context.caller.grant, operation)
 
     @property
     def is_local(self) -> bool:
@@ -61,13 +61,13 @@ class PageRequest:
     def get_query_value(self, name: str) -> str | None:
         return self.query.get(name, "").strip() or None
 
-    def chosen(self, name: str, *known: str) -> str:
+    def get_choice(self, name: str, *known: str) -> str:
         """Return a query parameter if it is one of `known`, and otherwise the first of `known`."""
         value = self.query.get(name)
         return value if value in known else known[0]
 
 
-async def form_of(request: HttpRequest, bytes_max: int = FORM_BYTES_MAX) -> dict[str, str]:
+async def read_form(request: HttpRequest, bytes_max: int = FORM_BYTES_MAX) -> dict[str, str]:
     """Read a posted form. Raises Forbidden if it does not come from the dashboard's own pages."""
     check_origin(request)
     parts, size = [], 0
@@ -94,7 +94,7 @@ def check_origin(request: HttpRequest) -> None:
         )
 
 
-def theme_of(request: HttpRequest) -> str:
+def read_theme(request: HttpRequest) -> str:
     """Return the chosen theme, "light" or "dark", or "" to follow the system setting."""
     chosen = request.cookies.get("theme", "")
     return chosen if chosen in {"light", "dark"} else ""

@@ -6,7 +6,7 @@ from typing import Any
 
 from starlette.responses import JSONResponse, Response
 
-from cortex.base.plurals import counted
+from cortex.base.plurals import format_count
 from cortex.errors import CortexError, Invalid
 from cortex.memory.review.cases import KINDS
 from cortex.ops.facts.projects import ListProjects
@@ -26,7 +26,7 @@ from cortex.ops.review.model import (
 from cortex.server.dashboard import forms, rendering
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
-from cortex.server.problems import status_of
+from cortex.server.problems import get_http_status
 
 _OFFSET_DIGITS_MAX = 6
 
@@ -55,12 +55,12 @@ class QueuePage:
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
-    return rendering.page(
+    return rendering.render_page(
         "review.html",
-        200 if fault is None else status_of(fault),
+        200 if fault is None else get_http_status(fault),
         request=request,
         page=await _read_page(request),
-        projects=(await request.lately(ListProjects())).projects,
+        projects=(await request.call_cached(ListProjects())).projects,
         may_act=request.may(deciding.decide),
         notice=forms.pop_notice(request),
         fault=fault,
@@ -74,7 +74,7 @@ async def act(request: PageRequest) -> Response:
         outcome = await request.call(_read_decision(request))
     except CortexError as error:
         if wants_json:
-            return JSONResponse({"error": rendering.plain(str(error))}, status_of(error))
+            return JSONResponse({"error": rendering.reveal_invisible(str(error))}, get_http_status(error))
         return await show(request, error)
     notice = _summarize(outcome, request.form["action"])
     if wants_json:
@@ -132,7 +132,7 @@ def _summarize(outcome: ReviewOutcome, action: str) -> ActionNotice:
     if total == len(done) == 1:
         summary = done[0].summary
     else:
-        count = counted(total, "decision" if action == "undo" else "item")
+        count = format_count(total, "decision" if action == "undo" else "item")
         count = count if len(done) == total else f"{len(done)} of {count}"
         if action == "undo":
             summary = f"Undid {count}."
@@ -153,12 +153,12 @@ def _find_label(item_id: str, action: str) -> str:
 def _build_json_reply(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str, object]:
     """Build the reply for the page's script, with invisible characters revealed as on every page."""
     return {
-        "summary": rendering.plain(notice.summary),
-        "notes": [rendering.plain(note) for note in notice.notes],
+        "summary": rendering.reveal_invisible(notice.summary),
+        "notes": [rendering.reveal_invisible(note) for note in notice.notes],
         "ok": outcome.ok,
         "proposed": outcome.proposed,
         "outcomes": [
-            {"item": one.item, "summary": rendering.plain(one.summary), "error": one.error, "undo": one.undo}
+            {"item": one.item, "summary": rendering.reveal_invisible(one.summary), "error": one.error, "undo": one.undo}
             for one in outcome.outcomes
         ],
     }

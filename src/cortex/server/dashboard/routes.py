@@ -42,11 +42,11 @@ from cortex.server.dashboard.request import (
     FORM_BYTES_MAX,
     PageRequest,
     check_origin,
-    form_of,
-    theme_of,
+    read_form,
+    read_theme,
 )
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
-from cortex.server.problems import status_of
+from cortex.server.problems import get_http_status
 from cortex.server.request_info import request_info
 
 logger = logging.getLogger("cortex.dashboard.site_map")
@@ -91,8 +91,8 @@ class DashboardRoutes:
             ("POST", "/facts", fact_list_page.act),
             ("GET", "/facts/{id}", fact_page.show),
             ("POST", "/facts/{id}", fact_page.act),
-            ("GET", "/facts/{id}/proof.json", fact_page.proof),
-            ("GET", "/votes/{id}/proof.json", fact_page.vote_proof),
+            ("GET", "/facts/{id}/proof.json", fact_page.download_proof),
+            ("GET", "/votes/{id}/proof.json", fact_page.download_vote_proof),
             ("GET", "/activity", activity_page.show_all),
             ("GET", "/activity/{id}", activity_page.show),
             ("GET", "/agents", agent_pages.show_all),
@@ -141,7 +141,7 @@ class DashboardRoutes:
             fault = CortexError(error.detail, "use the dashboard's links and buttons")
             await _render_error(scope, fault, error.status_code)(scope, receive, send_with_headers)
         except CortexError as error:
-            await _render_error(scope, error, status_of(error))(scope, receive, send_with_headers)
+            await _render_error(scope, error, get_http_status(error))(scope, receive, send_with_headers)
         except Exception:  # log any page error and show a generic error page
             logger.exception("a page failed")
             fault = Internal("this page failed to load", "the server's log has the details")
@@ -158,12 +158,12 @@ class DashboardRoutes:
                 return await _ask_to_sign_in(request, takes_text=page in _TAKES_FACT_TEXT)
             request_info(request.scope).key = admitted.context.caller.grant.key
             bytes_max = FACT_FORM_BYTES_MAX if page in _TAKES_FACT_TEXT else FORM_BYTES_MAX
-            form = await form_of(request, bytes_max) if request.method == "POST" else {}
+            form = await read_form(request, bytes_max) if request.method == "POST" else {}
             page_request = PageRequest(
                 app=self._app,
                 context=admitted.context,
                 key_name=admitted.name,
-                theme=theme_of(request),
+                theme=read_theme(request),
                 path=request.path_params,
                 query=dict(request.query_params),
                 form=form,
@@ -186,10 +186,10 @@ async def _ask_to_sign_in(request: HttpRequest, *, takes_text: bool) -> Response
     form: dict[str, str] = {}
     if takes_text:
         with suppress(TooLarge, Invalid):  # uses the smaller size limit, as the caller is unauthenticated
-            form = await form_of(request)
+            form = await read_form(request)
     if (form.get("content") or form.get("reason")) and form.get("reply") != "json":
-        return rendering.page("session_ended.html", 401, form=form, next=here, theme=theme_of(request))
-    return RedirectResponse(rendering.link("login", next=here if request.method == "GET" else ""), 303)
+        return rendering.render_page("session_ended.html", 401, form=form, next=here, theme=read_theme(request))
+    return RedirectResponse(rendering.build_link("login", next=here if request.method == "GET" else ""), 303)
 
 
 async def _serve_code_page(method: str, request: PageRequest) -> Response:
@@ -206,11 +206,11 @@ async def _serve_asset(request: HttpRequest) -> Response:
     kind = rendering.KINDS[name[name.rindex(".") :]]
     # A versioned URL changes with the file's content, so it can be cached indefinitely.
     lasting = {"cache-control": "public, max-age=31536000, immutable"} if request.query_params.get("v") else {}
-    return Response(rendering.asset(name), media_type=kind, headers=lasting)
+    return Response(rendering.read_asset(name), media_type=kind, headers=lasting)
 
 
 async def _set_theme(request: HttpRequest) -> Response:
-    chosen = (await form_of(request)).get("theme")
+    chosen = (await read_form(request)).get("theme")
     back = request.headers.get("referer", "")
     where = back.partition("://")[2].partition("/")
     answer = RedirectResponse(f"/{where[2].lstrip('/')}" if where[0] == request.headers.get("host") else "/", 303)
@@ -227,4 +227,6 @@ async def _raise_not_found(scope: Scope, receive: Receive, send: Send) -> None:
 def _render_error(scope: Scope, error: CortexError, status: int) -> Response:
     request_info(scope).error = error.kind
     page_request: Any = scope.get("state", {}).get("page_request")
-    return rendering.page("error.html", status, error=error, request=page_request, theme=theme_of(HttpRequest(scope)))
+    return rendering.render_page(
+        "error.html", status, error=error, request=page_request, theme=read_theme(HttpRequest(scope))
+    )

@@ -57,7 +57,7 @@ class Slider:
 
     def place(self, at: str | None) -> int:
         """Return the slider's position for a time. None means the present, which is the slider's end."""
-        return self.last if at is None else min(self.last, max(self.first, times.micros(at) // 1_000_000))
+        return self.last if at is None else min(self.last, max(self.first, times.to_micros(at) // 1_000_000))
 
 
 async def show(request: PageRequest) -> Response:
@@ -71,12 +71,12 @@ async def show(request: PageRequest) -> Response:
         fault = error  # shown next to the form
         at = dict.fromkeys(at)
     every = request.get_query_value("project") is None
-    days = await request.lately(CountDays(project=request.get_query_value("project"), all_projects=every))
-    return rendering.page(
+    days = await request.call_cached(CountDays(project=request.get_query_value("project"), all_projects=every))
+    return rendering.render_page(
         "search.html",
         400 if fault else 200,
         request=request,
-        projects=(await request.lately(ListProjects())).projects,
+        projects=(await request.call_cached(ListProjects())).projects,
         slider=_build_slider(days.days, request.context.now()),
         at=at,
         found=found,
@@ -107,9 +107,11 @@ async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
     if query is None:
         page = await request.call(ListFacts(limit=_SHOWN, cursor=request.get_query_value("cursor"), **filters))
         return Listing([Excerpt(fact, [(False, fact.content)]) for fact in page.facts], [], page.next)
-    mode: Any = request.chosen("mode", "hybrid", "text", "semantic", "deep")
+    mode: Any = request.get_choice("mode", "hybrid", "text", "semantic", "deep")
     result = await request.call(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **filters))
-    rows = [Excerpt(hit.fact, rendering.highlighted(hit.snippet, hit.highlights), hit.later) for hit in result.hits]
+    rows = [
+        Excerpt(hit.fact, rendering.split_highlights(hit.snippet, hit.highlights), hit.later) for hit in result.hits
+    ]
     return Listing(rows, [result.period.describe(), *result.notes] if result.period else result.notes)
 
 
@@ -118,12 +120,12 @@ def _build_slider(days: Iterable[DayCount], now: str) -> Slider | None:
     past = [(day, facts) for day, facts in known if times.is_stored(day) and day < now]
     if not past:
         return None
-    scale = TimeScale.over([past[0][0], now])
+    scale = TimeScale.from_times([past[0][0], now])
     heights = [0] * _BARS
     for day, facts in past:
         heights[min(_BARS - 1, int(scale.place(day) * _BARS / 100))] += facts
     # Use a logarithmic scale, so that days with few facts stay visible next to busy ones.
     tallest = math.log1p(max(heights))
     bars = [(100 * n / _BARS, 100 * math.log1p(count) / tallest) for n, count in enumerate(heights) if count]
-    first = times.micros(past[0][0]) // 1_000_000
-    return Slider(first, times.micros(now) // 1_000_000, bars, 100 / _BARS)
+    first = times.to_micros(past[0][0]) // 1_000_000
+    return Slider(first, times.to_micros(now) // 1_000_000, bars, 100 / _BARS)

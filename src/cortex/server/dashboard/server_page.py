@@ -7,20 +7,20 @@ from cortex.ops.node import api_keys, database_file
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.node.health import ReadHealth
 from cortex.server.dashboard import rendering
-from cortex.server.dashboard.charts import line
+from cortex.server.dashboard.charts import build_line_path
 from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.server.dashboard.request import PageRequest
 
 
 async def show(load: LoadSampler, request: PageRequest) -> Response:
     """Show statistics and health, with links to the pages that the menu hides while they are unused."""
-    return rendering.page(
+    return rendering.render_page(
         "server.html",
         request=request,
-        status=await request.lately(ReadStatus()) if request.may(database_file.status) else None,
+        status=await request.call_cached(ReadStatus()) if request.may(database_file.status) else None,
         health=await request.call(ReadHealth()),
         load=load,
-        line=line,
+        line=build_line_path,
         may_see_cluster=request.may(status.show_status),
         may_see_keys=request.may(api_keys.list_keys),
     )

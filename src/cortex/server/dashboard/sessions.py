@@ -41,7 +41,7 @@ class Sessions:
             self._sessions.popitem(last=False)
         return cookie
 
-    def key(self, cookie: str, *, present: bool) -> bytes | None:
+    def get_key_digest(self, cookie: str, *, present: bool) -> bytes | None:
         """Return the digest of a session's API key, or None if the session has ended.
 
         `present` means that a person made the request. Automatic refreshes do not keep a session alive.
@@ -81,7 +81,7 @@ class LoginAttempts:
                 retry_after_ms=int(wait * 1000) + 1,
             )
 
-    def failed(self, address: str) -> None:
+    def record_failure(self, address: str) -> None:
         self._failed[address] = [*self._list_recent_failures(address), self._clock()]
         self._failed.move_to_end(address)
         while len(self._failed) > LOGIN_ADDRESSES_MAX:

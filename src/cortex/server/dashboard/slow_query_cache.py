@@ -11,7 +11,7 @@ from msgspec import Struct
 from cortex.ops.context import Caller
 from cortex.ops.operation import Request
 
-LATELY_TIMES = 30
+REUSE_FACTOR = 30
 ENTRIES_MAX = 200
 # Results go stale even without a commit, because facts expire and cited code changes.
 UNCHANGED_SECONDS = 60
@@ -41,7 +41,7 @@ class SlowQueryCache:
         if started >= until and not is_unchanged:
             result = await ask(request)
             now = time.monotonic()
-            self._entries[key] = now + LATELY_TIMES * (now - started), result, now, version
+            self._entries[key] = now + REUSE_FACTOR * (now - started), result, now, version
             self._entries.move_to_end(key)
             while len(self._entries) > ENTRIES_MAX:
                 self._entries.popitem(last=False)

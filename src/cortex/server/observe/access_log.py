@@ -26,7 +26,7 @@ class AccessLog:
         self._counts = [0, 0]
         self._limits = (ACCESS_LINES_PER_SECOND, ACCESS_FAILED_LINES_PER_SECOND)
 
-    def note(self, info: RequestInfo) -> None:
+    def record(self, info: RequestInfo) -> None:
         """Log a completed request. The path, query and body are never logged, since they may be private."""
         failed = info.status >= 400
         level = logging.ERROR if info.status >= 500 else logging.WARNING if failed else logging.INFO

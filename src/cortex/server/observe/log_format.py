@@ -12,7 +12,7 @@ import structlog
 from structlog.typing import EventDict, WrappedLogger
 
 
-def formatter(form: str) -> logging.Formatter:
+def make_formatter(form: str) -> logging.Formatter:
     finishing: list[Any] = [
         structlog.stdlib.ProcessorFormatter.remove_processors_meta,
         structlog.processors.format_exc_info,

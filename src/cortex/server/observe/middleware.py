@@ -55,7 +55,7 @@ class RequestObserver:
             self._answering -= 1
             info.seconds = perf_counter() - started
             self._record_metrics(info)
-            self._access.note(info)
+            self._access.record(info)
 
     async def _observe_websocket(self, info: RequestInfo, scope: Scope, receive: Receive, send: Send) -> None:
         """Count a WebSocket when it closes. Its duration is up to the client, so it is not recorded as latency."""
@@ -78,7 +78,7 @@ class RequestObserver:
         finally:
             info.seconds = perf_counter() - started
             metrics.REQUESTS.labels(info.route, info.method, str(info.status)).inc()
-            self._access.note(info)
+            self._access.record(info)
 
     def _record_metrics(self, info: RequestInfo) -> None:
         place = info.route, info.method, info.status

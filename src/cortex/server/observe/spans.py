@@ -8,7 +8,7 @@ from opentelemetry import propagate, trace
 from opentelemetry.trace import Link, Span, SpanKind, StatusCode, Tracer
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from cortex.server.headers import headers_of
+from cortex.server.headers import decode_headers
 from cortex.server.request_info import request_info
 
 
@@ -58,7 +58,7 @@ class TracedSite:
         info = request_info(scope)
         with self._tracer.start_as_current_span(
             info.method,
-            propagate.extract(headers_of(scope["headers"])),
+            propagate.extract(decode_headers(scope["headers"])),
             kind=SpanKind.SERVER,
             record_exception=False,
             set_status_on_exception=False,

@@ -25,14 +25,14 @@ Wrap = Callable[[ASGIApp], ASGIApp]
 
 
 @contextmanager
-def tracing_middleware(environ: Mapping[str, str] = os.environ) -> Iterator[Wrap]:
+def enable_tracing(environ: Mapping[str, str] = os.environ) -> Iterator[Wrap]:
     """Yield a function that adds tracing to an ASGI app, or returns it unchanged if tracing is off."""
     exporter = _create_exporter(environ)
     if exporter is None:
         yield lambda site: site
         return
     provider = _create_provider(environ, exporter)
-    with traced_by(provider) as wrap:
+    with use_tracer_provider(provider) as wrap:
         yield wrap
     # Shut down with a timeout, so that an unresponsive collector does not delay the exit.
     ending = threading.Thread(target=provider.shutdown, name="cortex-traces-end", daemon=True)
@@ -41,7 +41,7 @@ def tracing_middleware(environ: Mapping[str, str] = os.environ) -> Iterator[Wrap
 
 
 @contextmanager
-def traced_by(provider: Any) -> Iterator[Wrap]:
+def use_tracer_provider(provider: Any) -> Iterator[Wrap]:
     spans = importlib.import_module("cortex.server.observe.spans")
     tracer = provider.get_tracer("cortex", __version__)
     tracing.set_tracer(spans.TracerSpans(tracer))

@@ -20,7 +20,7 @@ from cortex.ops.operation import Request
 from cortex.server import problems
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
-from cortex.server.headers import headers_of
+from cortex.server.headers import decode_headers
 from cortex.server.http1 import LEFT, READING
 from cortex.server.problems import HttpError
 from cortex.server.request_info import CLIENT_LEFT, request_info
@@ -28,7 +28,7 @@ from cortex.server.rest import bodies, file_requests, responses
 from cortex.server.rest.deadlines import Deadlines
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
-from cortex.server.rest.routes import BY_QUERY, HttpRoute, RouteTable, declared_routes
+from cortex.server.rest.routes import BY_QUERY, HttpRoute, RouteTable, build_routes
 
 if TYPE_CHECKING:
     from cortex.server.rest.sync import SyncRoute
@@ -47,7 +47,7 @@ class Rest:
         self._app = app
         self._authenticator = authenticator
         self._file_handler = file_requests.FileRequestHandler(app)
-        routes = declared_routes(MEMORY_OPERATIONS)
+        routes = build_routes(MEMORY_OPERATIONS)
         self._table = RouteTable(routes)
         self._route_of = {route.operation.request: route for route in routes}
         self._idempotent_requests = IdempotentRequests()
@@ -56,7 +56,7 @@ class Rest:
 
     @cached_property
     def _code_table(self) -> RouteTable:
-        return RouteTable(declared_routes(load_operations()[len(MEMORY_OPERATIONS) :]))
+        return RouteTable(build_routes(load_operations()[len(MEMORY_OPERATIONS) :]))
 
     @cached_property
     def _sync(self) -> "SyncRoute":
@@ -66,7 +66,7 @@ class Rest:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         cached, is_complete, body = None, True, b""
-        if self._response_cache.has_body(scope):
+        if self._response_cache.needs_body(scope):
             first = await receive()
             is_complete, body, receive = (
                 not first.get("more_body"),
@@ -81,25 +81,25 @@ class Rest:
             await _send(cached, scope, send)
 
     async def _handle_uncached(self, scope: Scope, receive: Receive, send: Send) -> None:
-        headers = headers_of(scope["headers"])
+        headers = decode_headers(scope["headers"])
         task = self._deadlines.begin()
         try:
             reply = await self._reply(scope, headers, receive, send)
         except CortexError as error:
             # HTTP requires 412 instead of 409 if the client sent If-Match.
             status = 412 if isinstance(error, RevisionConflict) and "if-match" in headers else None
-            answer = problems.response(scope, error, status)
+            answer = problems.build_response(scope, error, status)
         except asyncio.CancelledError as ended:
             if ended.args == (LEFT,):
                 task.uncancel()
                 request_info(scope).status = CLIENT_LEFT
                 return
-            if not self._deadlines.over(task):
+            if not self._deadlines.uncancel_if_expired(task):
                 raise
-            answer = problems.response(scope, _make_deadline_error(self._app.context.settings.serve_deadline_ms))
+            answer = problems.build_response(scope, _make_deadline_error(self._app.context.settings.serve_deadline_ms))
         except Exception:  # log any unexpected error and return a generic 500
             logger.exception("%s %s failed", request_info(scope).method, request_info(scope).route)
-            answer = problems.response(scope, Internal("the request failed", "the server's log has the details"))
+            answer = problems.build_response(scope, Internal("the request failed", "the server's log has the details"))
         else:
             if reply is not None:
                 await _send(reply, scope, send)
@@ -121,12 +121,14 @@ class Rest:
             info.route = SYNC_PATH
             # sync messages are size-limited, and a device's link may be slow
             self._deadlines.finish(asyncio.current_task())
-            return await self._sync.answer(self._authenticator.context(admitted, headers, "rest"), headers, receive)
+            return await self._sync.answer(
+                self._authenticator.build_context(admitted, headers, "rest"), headers, receive
+            )
         route, path_fields = self._find_route(scope)
         info.route = route.path
-        context = self._authenticator.context(admitted, headers, "rest")
+        context = self._authenticator.build_context(admitted, headers, "rest")
         permit(context.caller.grant, route.operation)  # check before reading the body
-        if not route.timed:
+        if not route.has_deadline:
             self._deadlines.finish(asyncio.current_task())
         if route.carries:
             await self._file_handler.answer(context, route, path_fields, headers, scope, receive, send)
@@ -139,9 +141,9 @@ class Rest:
         route = route if type(request) is route.operation.request else self._route_of[type(request)]
         answer = await self._run(route, request, context, headers.get("idempotency-key"))
         if route.method == "GET":
-            reply = responses.get_response(route.form, scope["path"], scope["query_string"], headers, answer)
+            reply = responses.encode_get_response(route.form, scope["path"], scope["query_string"], headers, answer)
         else:
-            reply = responses.change_response(route.form, answer)
+            reply = responses.encode_write_response(route.form, answer)
         if route.operation.effect == "read" and method != "HEAD" and not is_linearizable(request):
             self._response_cache.put(scope, body, admitted, route, answer, reply)
         return reply
@@ -176,7 +178,7 @@ def _add_revision_condition(
     condition = headers.get("if-match")
     if condition is None or not route.conditional:
         return path_fields
-    revision = responses.revision(condition)
+    revision = responses.parse_if_match(condition)
     return path_fields if revision is None else {**path_fields, "if_revision": revision}
 
 

@@ -27,7 +27,7 @@ class Deadlines:
             self._ends.pop(task, None)
             self._over.discard(task)
 
-    def over(self, task: asyncio.Task[Any]) -> bool:
+    def uncancel_if_expired(self, task: asyncio.Task[Any]) -> bool:
         """If the task was cancelled by its deadline, uncancel it and return True."""
         if task not in self._over:
             return False

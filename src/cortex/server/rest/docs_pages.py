@@ -22,7 +22,7 @@ from cortex.errors import NotFound
 from cortex.ops.catalog import load_operations
 from cortex.server import problems
 from cortex.server.rest import openapi
-from cortex.server.rest.routes import BY_QUERY, HttpRoute, declared_routes
+from cortex.server.rest.routes import BY_QUERY, HttpRoute, build_routes
 
 _SHOWN_CHOICES = 8
 
@@ -33,7 +33,7 @@ class DocsApp:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         path = scope["path"]
         if scope["method"] not in {"GET", "HEAD"} or path not in {"/openapi.json", "/docs"}:
-            answer = problems.response(scope, NotFound("not found: use GET /openapi.json or GET /docs"))
+            answer = problems.build_response(scope, NotFound("not found: use GET /openapi.json or GET /docs"))
         elif path == "/docs":
             answer = await asyncio.to_thread(lambda: self._page)
         else:
@@ -42,7 +42,7 @@ class DocsApp:
 
     @cached_property
     def _document(self) -> Response:
-        document = openapi.document(declared_routes(load_operations()))
+        document = openapi.build_document(build_routes(load_operations()))
         return Response(
             msgspec.json.encode(document), media_type="application/json", headers=_build_security_headers("'none'")
         )
@@ -56,8 +56,8 @@ class DocsApp:
 
 def render_page() -> tuple[str, str]:
     """Return the HTML reference page and its inline style sheet."""
-    routes = declared_routes(load_operations())
-    document = openapi.document(routes)
+    routes = build_routes(load_operations())
+    document = openapi.build_document(routes)
     subjects: dict[str, list[dict[str, Any]]] = {subject: [] for subject in openapi.SUBJECTS}
     for route in routes:
         spec = document["paths"][route.path][route.method.lower()]
@@ -88,7 +88,7 @@ def _describe_route(route: HttpRoute, spec: dict[str, Any], document: dict[str, 
     body = spec.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
     for name, part in body.get("properties", {}).items():
         fields.append(_describe_field(name, "body", part, _find_description(part), needed=name in body["required"]))
-    answer = document["components"]["schemas"][openapi.schema_name(route.operation.response)]
+    answer = document["components"]["schemas"][openapi.get_schema_name(route.operation.response)]
     gives = [(name, _describe_type(part)) for name, part in answer.get("properties", {}).items()]
     return {
         "method": route.method,

@@ -68,10 +68,10 @@ def _list_output_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
 async def _send_parts(answer: Any, files: list[tuple[str, Path]], send: Send) -> None:
     writer = MultipartWriter("mixed")
     await _start_response(send, writer.content_type, [])
-    head = writer.head(ANSWER, kind=_JSON) + msgspec.json.encode(answer)
+    head = writer.build_part_header(ANSWER, kind=_JSON) + msgspec.json.encode(answer)
     await send({"type": "http.response.body", "body": head, "more_body": True})
     for name, path in files:
-        await send({"type": "http.response.body", "body": writer.head(name, path.name), "more_body": True})
+        await send({"type": "http.response.body", "body": writer.build_part_header(name, path.name), "more_body": True})
         await _send_file(path, send)
     await send({"type": "http.response.body", "body": writer.tail})
 
@@ -87,7 +87,7 @@ async def _send_single_file(name: str, path: Path, stream_kind: str, send: Send)
 
 
 async def _start_response(send: Send, kind: str, about: list[tuple[bytes, bytes]]) -> None:
-    headers = [(b"content-type", kind.encode()), *about, *responses.UNKEPT]
+    headers = [(b"content-type", kind.encode()), *about, *responses.NO_STORE]
     await send({"type": "http.response.start", "status": 200, "headers": headers})
 
 

@@ -49,21 +49,21 @@ class FileRequestHandler:
         permit(context.caller.grant, route.operation)  # check before accepting uploads
         async with self._create_folder(context.caller) as folder:
             uploads = Uploads(route.operation, folder)
-            body = await uploads.take(headers, receive)
-            request = uploads.placed(route.read(path_fields, scope["query_string"], body))
+            body = await uploads.receive_body(headers, receive)
+            request = uploads.substitute_paths(route.read(path_fields, scope["query_string"], body))
             returned = FileResponse(folder / "stream", headers.get("accept", "*/*"))
             emit = returned.emit if returned.streams else None
             try:
                 answer = await self._app.call(request, context=replace(context, emit=emit, called=uploads.called))
             except CortexError as error:
-                message, hint = uploads.named(error.message), uploads.named(error.hint)
+                message, hint = uploads.restore_client_paths(error.message), uploads.restore_client_paths(error.hint)
                 if isinstance(error, Corrupt) and message != error.message:
                     raise CorruptUpload(message, hint) from None
                 error.message, error.hint = message, hint
                 raise
             finally:
                 returned.close()
-            await returned.send(uploads.named(msgspec.to_builtins(answer)), uploads.made, send)
+            await returned.send(uploads.restore_client_paths(msgspec.to_builtins(answer)), uploads.made, send)
 
     @contextmanager
     def _reserve_slot(self, caller: Caller) -> Iterator[None]:
@@ -89,7 +89,7 @@ class FileRequestHandler:
     @asynccontextmanager
     async def _create_folder(self, caller: Caller) -> AsyncIterator[Path]:
         """Yield a private temporary folder, which is removed even if the request is cancelled."""
-        private = temp_folders.private_folder()
+        private = temp_folders.create_private_folder()
         with self._reserve_slot(caller):
             if not self._swept:
                 self._swept = True

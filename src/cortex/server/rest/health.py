@@ -39,12 +39,12 @@ class HealthPart:
     async def _answer(self, scope: Scope) -> Response:
         path = scope["path"]
         if scope["method"] not in {"GET", "HEAD"} or path not in {"/health", "/health/ready", "/health/live"}:
-            return problems.response(scope, NotFound("not found: use GET /health, /health/ready or /health/live"))
+            return problems.build_response(scope, NotFound("not found: use GET /health, /health/ready or /health/live"))
         if path == "/health/live":
             return Response(b'{"status":"ok"}', media_type="application/json")
         if path == "/health/ready" and self._is_behind_cluster():
             behind = Unavailable("this node has not caught up with its cluster", "`cortex cluster status` says why")
-            return problems.response(scope, behind)
+            return problems.build_response(scope, behind)
         if time.monotonic() >= self._until:
             health = await self._app.call(ReadHealth(), context=self._context)
             status = 200 if health.ok else 503

@@ -26,7 +26,7 @@ from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.verification import run_history
 from cortex.server import problems
 from cortex.server.authentication import Authenticator
-from cortex.server.headers import headers_of, is_local
+from cortex.server.headers import decode_headers, is_local
 from cortex.server.request_info import request_info
 from cortex.votes import log as votes
 
@@ -48,11 +48,11 @@ class MetricsPart:
         try:
             answer = await self._answer(scope)
         except CortexError as error:
-            answer = problems.response(scope, error)
+            answer = problems.build_response(scope, error)
         await answer(scope, receive, send)
 
     async def _answer(self, scope: Scope) -> Response:
-        headers = headers_of(scope["headers"])
+        headers = decode_headers(scope["headers"])
         if "authorization" in headers or not is_local(scope, headers):
             admitted = self._authenticator.admit(headers)
             request_info(scope).key = admitted.grant.key
@@ -91,14 +91,14 @@ def _set_backup_metrics(status: BackupStatus | None) -> None:
     metrics.BACKUP_FAILED.labels().set(int(status is not None and status.error is not None))
     metrics.LAST_BACKUP.clear()
     if status is not None and status.succeeded_at is not None:
-        metrics.LAST_BACKUP.labels().set(times.micros(status.succeeded_at) / 1e6)
+        metrics.LAST_BACKUP.labels().set(times.to_micros(status.succeeded_at) / 1e6)
 
 
 def _read_statistics(tx: Tx) -> tuple[dict[str, int], dict[str, float], int]:
     """Return each ledger's size and last verification time, and the number of pending embeddings."""
-    facts, cast = chain.active_log(tx), votes.state(tx)
+    facts, cast = chain.find_active_log(tx), votes.read_state(tx)
     entries = {"transactions": facts.size if facts else 0, "votes": cast.size if cast else 0}
-    verified = {run.log: times.micros(run.at) / 1e6 for run in run_history.last_runs(tx) if run.damaged is None}
+    verified = {run.log: times.to_micros(run.at) / 1e6 for run in run_history.list_last_runs(tx) if run.damaged is None}
     return entries, verified, backlog.count_pending(tx)
 
 

@@ -10,7 +10,7 @@ from cortex.base.version import __version__
 from cortex.errors import BY_KIND, by_kind
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops import file_fields
-from cortex.ops.operation import json_pattern, schema_custom
+from cortex.ops.operation import schema_custom, to_json_pattern
 from cortex.server.problems import STATUSES
 from cortex.server.rest.routes import BY_QUERY, HttpRoute
 
@@ -68,11 +68,11 @@ _PUBLISHED_NAMES = {
 }
 
 
-def schema_name(kind: type) -> str:
+def get_schema_name(kind: type) -> str:
     return _PUBLISHED_NAMES.get(kind.__name__, kind.__name__)
 
 
-def document(routes: Iterable[HttpRoute]) -> Schema:
+def build_document(routes: Iterable[HttpRoute]) -> Schema:
     routes = tuple(routes)
     types = {kind for route in routes for kind in (route.operation.request, route.operation.response)}
     ordered = sorted(types | {SyncMessage}, key=lambda kind: kind.__name__)
@@ -86,7 +86,7 @@ def document(routes: Iterable[HttpRoute]) -> Schema:
         described = _describe_operation(route, schemas, taken)
         paths.setdefault(route.path, {})[route.method.lower()] = described
     paths["/v1/sync"] = {"post": _describe_sync()}
-    answers = {schema_name(kind) for kind in types} - {schema_name(route.operation.request) for route in routes}
+    answers = {get_schema_name(kind) for kind in types} - {get_schema_name(route.operation.request) for route in routes}
     used = _find_referenced_schemas({name: schemas[name] for name in answers} | {"": paths}, schemas)
     return {
         "openapi": "3.1.0",
@@ -116,12 +116,12 @@ def _describe_operation(route: HttpRoute, schemas: dict[str, Schema], taken: set
     while name in taken:
         name += "_also"
     taken.add(name)
-    fields = _build_request_schema(route, schemas[schema_name(operation.request)])
+    fields = _build_request_schema(route, schemas[get_schema_name(operation.request)])
     # Health endpoints are outside /v1 and need no API key.
     keyed = route.path.startswith("/v1/")
     described: Schema = {
         "operationId": name,
-        "tags": [subject(route.path)],
+        "tags": [find_subject(route.path)],
         "summary": summary,
         "description": " ".join([more.strip(), f"Needs the scope `{operation.scope}`." if keyed else ""]).strip(),
         "security": [{"key": [operation.scope]}] if keyed else [],
@@ -135,7 +135,7 @@ def _describe_operation(route: HttpRoute, schemas: dict[str, Schema], taken: set
 
 def _describe_sync() -> Schema:
     """Describe `POST /v1/sync`, which is not in the catalog of operations."""
-    content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{schema_name(SyncMessage)}"}}}
+    content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{get_schema_name(SyncMessage)}"}}}
     refusals = {str(status): {"$ref": f"#/components/responses/{status}"} for status in _REFUSALS if status != 412}
     return {
         "operationId": "exchange_logs",
@@ -149,7 +149,7 @@ def _describe_sync() -> Schema:
     }
 
 
-def subject(path: str) -> str:
+def find_subject(path: str) -> str:
     word = path.removeprefix("/v1").split("/")[1]
     return next((subject for subject, words in SUBJECTS.items() if word in words), "node")
 
@@ -200,7 +200,7 @@ def _describe_body(route: HttpRoute, schema: Schema) -> Schema:
 
 
 def _describe_responses(route: HttpRoute) -> Schema:
-    answer: Schema = {"$ref": f"#/components/schemas/{schema_name(route.operation.response)}"}
+    answer: Schema = {"$ref": f"#/components/schemas/{get_schema_name(route.operation.response)}"}
     content: Schema = {"application/json": {"schema": answer}}
     if route.carries:
         content |= {
@@ -264,7 +264,7 @@ def _clean_schema(schema: Any) -> Any:
         word: _clean_schema(part) for word, part in schema.items() if word != "title" or not isinstance(part, str)
     }
     if isinstance(pattern := cleaned.get("pattern"), str):
-        cleaned["pattern"] = json_pattern(pattern)
+        cleaned["pattern"] = to_json_pattern(pattern)
     if isinstance(about := cleaned.get("description"), str):
         cleaned["description"] = re.sub(r"\s+", " ", about).strip()
     return cleaned

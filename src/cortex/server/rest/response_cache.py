@@ -57,7 +57,7 @@ class ResponseCache:
     def __len__(self) -> int:
         return len(self._entries)
 
-    def has_body(self, scope: Scope) -> bool:
+    def needs_body(self, scope: Scope) -> bool:
         """Check whether the body must be read before calling `get`."""
         return scope["method"] == "POST" and scope["raw_path"] in self._posted
 
@@ -73,12 +73,12 @@ class ResponseCache:
             return None
         if (
             entry.until <= self._context.now()
-            or entry.lacking != self._context.semantic_index.embedder.unavailable_reason()
+            or entry.lacking != self._context.semantic_index.embedder.explain_unavailable()
         ):
             return None
         info.route, info.key = entry.route, entry.key
         entry.count()
-        self._context.answers.repeat()
+        self._context.answers.count_hit()
         return entry.reply
 
     def put(
@@ -91,7 +91,7 @@ class ResponseCache:
         reply: EncodedResponse,
     ) -> None:
         """Cache a response whose result is in the query cache, unless the API key is rate-limited."""
-        until, version = self._context.answers.valid_until(answer), self._context.database.version()
+        until, version = self._context.answers.get_expiry(answer), self._context.database.version()
         if until is None or version is None or admitted.per_minute is not None:
             return
         if version != self._version:
@@ -111,10 +111,10 @@ class ResponseCache:
             self._posted.add(path)
         self._bytes += size
         # Expire the entry periodically, so that the API key is checked again and its last use is recorded.
-        until = min(until, times.later(self._context.now(), seconds=limits.KEY_USED_SECONDS))
+        until = min(until, times.add_seconds(self._context.now(), seconds=limits.KEY_USED_SECONDS))
         until = min(until, admitted.grant.expires_at or times.LAST)
         series = metrics.OPERATIONS.labels(route.operation.name, "rest", "ok")
-        lacking = self._context.semantic_index.embedder.unavailable_reason()
+        lacking = self._context.semantic_index.embedder.explain_unavailable()
         self._entries[question] = _CacheEntry(reply, until, lacking, route.path, admitted.grant.key, series.inc)
 
     def _clear(self) -> None:

@@ -20,7 +20,7 @@ _PLAIN = (b"x-content-type-options", b"nosniff")
 # A response is private to its API key. Clients may cache it, but must revalidate with its ETag.
 _REVALIDATE = (b"cache-control", b"private, no-cache")
 # Responses to writes, and downloads, must not be cached.
-UNKEPT = (_PLAIN, (b"cache-control", b"no-store"))
+NO_STORE = (_PLAIN, (b"cache-control", b"no-store"))
 
 _TAG = re.compile(r'(?:W/)?"([^"]*)"')
 _REVISION = re.compile(r"([1-9][0-9]{0,15})(?:-[0-9a-f]+)?")
@@ -48,7 +48,7 @@ class ResponseHeaders:
     member: tuple[str, str] | None
 
 
-def response_headers(operation: Operation, member: tuple[str, str] | None) -> ResponseHeaders:
+def plan_headers(operation: Operation, member: tuple[str, str] | None) -> ResponseHeaders:
     answered, asked = operation.response.__struct_fields__, operation.request.__struct_fields__
     # In code memory, `revision` refers to a tree and cannot be used with If-Match.
     about_facts = operation.order != "home"
@@ -59,7 +59,7 @@ def response_headers(operation: Operation, member: tuple[str, str] | None) -> Re
     )
 
 
-def get_response(
+def encode_get_response(
     form: ResponseHeaders, path: str, query: bytes, headers: Mapping[str, str], answer: Struct
 ) -> EncodedResponse:
     """Encode the response to a GET with an ETag, or return 304 if it matches If-None-Match."""
@@ -76,10 +76,10 @@ def get_response(
     return EncodedResponse(200, sent, body)
 
 
-def change_response(form: ResponseHeaders, answer: Struct) -> EncodedResponse:
+def encode_write_response(form: ResponseHeaders, answer: Struct) -> EncodedResponse:
     """Encode the response to any other method, as 201 with a Location if a resource was created."""
     body = msgspec.json.encode(answer)
-    sent = [_TYPE, (b"content-length", b"%d" % len(body)), *UNKEPT]
+    sent = [_TYPE, (b"content-length", b"%d" % len(body)), *NO_STORE]
     if form.revised:
         sent.append((b"etag", b'"%d"' % answer.revision))  # type: ignore[attr-defined]
     if form.member is None or getattr(answer, "duplicate", False):
@@ -90,7 +90,7 @@ def change_response(form: ResponseHeaders, answer: Struct) -> EncodedResponse:
     )
 
 
-def revision(condition: str) -> int | None:
+def parse_if_match(condition: str) -> int | None:
     """Return the revision in an If-Match header, or None for `*`. Raises HttpError if it is not a fact's ETag."""
     if condition.strip() == "*":
         return None

@@ -9,7 +9,7 @@ from cortex.errors import Invalid
 from cortex.ops import file_fields
 from cortex.ops.operation import Operation
 from cortex.server.rest.request_decoder import Reader, make_reader
-from cortex.server.rest.responses import ResponseHeaders, response_headers
+from cortex.server.rest.responses import ResponseHeaders, plan_headers
 
 # Methods whose requests have no body.
 BY_QUERY = frozenset({"GET", "DELETE"})
@@ -32,7 +32,7 @@ class HttpRoute:
     carries: bool
 
     @property
-    def timed(self) -> bool:
+    def has_deadline(self) -> bool:
         """Whether the request deadline applies. File transfers are exempt, as they depend on the client's link."""
         return not self.carries and not self.operation.slow
 
@@ -41,7 +41,7 @@ class HttpRoute:
         return tuple(_FIELD.findall(self.path))
 
 
-def declared_routes(operations: Iterable[Operation]) -> tuple[HttpRoute, ...]:
+def build_routes(operations: Iterable[Operation]) -> tuple[HttpRoute, ...]:
     operations = tuple(operations)
     below = dict(
         filter(None, (_split_collection_path(line.split(" ")[1]) for each in operations for line in each.http))
@@ -56,7 +56,7 @@ def _build_route(operation: Operation, line: str, below: dict[str, str]) -> Http
         path=path,
         operation=operation,
         read=make_reader(operation, by_query=method in BY_QUERY),
-        form=response_headers(operation, (path, below[path]) if method == "POST" and path in below else None),
+        form=plan_headers(operation, (path, below[path]) if method == "POST" and path in below else None),
         conditional="if_revision" in operation.request.__struct_fields__,
         carries=any(field.use != "private" for field in file_fields.file_fields(operation.request)),
     )

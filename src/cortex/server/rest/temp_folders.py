@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cortex.base.system.file_lock import locked, try_lock
+from cortex.base.system.file_lock import hold_lock, try_lock
 from cortex.errors import Unavailable
 
 # An unlocked folder is removed only after this long, because a new folder is briefly unlocked.
@@ -21,7 +21,7 @@ _LOCKS = os.name == "posix"
 
 
 @contextmanager
-def private_folder() -> Iterator[Path]:
+def create_private_folder() -> Iterator[Path]:
     """Yield a folder that only this user can access, locked while in use and removed afterwards."""
     try:
         folder = Path(tempfile.mkdtemp(prefix=_PREFIX))
@@ -29,7 +29,7 @@ def private_folder() -> Iterator[Path]:
         raise Unavailable(f"the server cannot store temporary files ({error.strerror})", "check its TMPDIR") from None
     try:
         if _LOCKS:
-            with _open_folder(folder) as handle, locked(handle, folder):
+            with _open_folder(folder) as handle, hold_lock(handle, folder):
                 yield folder
         else:
             yield folder

@@ -45,7 +45,7 @@ class Uploads:
         # For each field, the path at which the operation creates its output.
         self.made: dict[str, Path] = {}
 
-    async def take(self, headers: Mapping[str, str], receive: Receive) -> bytes:
+    async def receive_body(self, headers: Mapping[str, str], receive: Receive) -> bytes:
         """Receive the body and store its files. Return the request as JSON."""
         content_type = headers.get("content-type", "")
         if not content_type.lower().startswith("multipart/"):
@@ -100,11 +100,11 @@ class Uploads:
         names = {field: [name for _, name in came] for field, came in self._received.items()}
         return msgspec.json.encode({**names, **texts, **fields})
 
-    def placed(self, request: Request[Any]) -> Request[Any]:
+    def substitute_paths(self, request: Request[Any]) -> Request[Any]:
         """Return the request with client paths replaced by paths in the private folder."""
         with _translate_disk_errors():
             places = {
-                name: self._map_input_files(name, file_fields.paths_in(getattr(request, name)))
+                name: self._map_input_files(name, file_fields.list_paths(getattr(request, name)))
                 if use == "read"
                 else self._map_output_file(name, getattr(request, name))
                 for name, use in self._uses.items()
@@ -140,12 +140,12 @@ class Uploads:
         safe_name = last[-_NAME_BYTES_MAX:].decode(errors="ignore")
         return folder / (safe_name if safe_name.strip(".") else "file")
 
-    def named(self, data: Any) -> Any:
+    def restore_client_paths(self, data: Any) -> Any:
         """Replace server paths in a result or message with the client's names for the files."""
         if isinstance(data, dict):
-            return {key: self.named(value) for key, value in data.items()}
+            return {key: self.restore_client_paths(value) for key, value in data.items()}
         if isinstance(data, list | tuple):
-            return [self.named(value) for value in data]
+            return [self.restore_client_paths(value) for value in data]
         if isinstance(data, str) and str(self._folder) in data:
             for path, shown in self._shown.items():
                 data = data.replace(path, shown)

@@ -19,7 +19,7 @@ from cortex.base import limits
 from cortex.base.system import files, private_files
 from cortex.errors import Conflict, Corrupt, CortexError, Forbidden, Invalid, Locked, NotFound, Unavailable
 from cortex.ledger.checkpoint import SEED_BYTES, decode_base64, encode_base64
-from cortex.votes.keys.agent_keys import SEED_PATTERN, AgentKey, decode_seed, log_folder
+from cortex.votes.keys.agent_keys import SEED_PATTERN, AgentKey, decode_seed, get_log_folder
 
 # Limits on the argon2id cost, so that a corrupt key file cannot use up all memory.
 PASSPHRASE_OPS_MAX = 16
@@ -58,7 +58,7 @@ class AdminKeyFile:
     """The admin key of the log `origin` in the file `path`."""
 
     def __init__(self, path: Path, origin: str, hardness: KdfCost | None = None) -> None:
-        log_folder(origin)
+        get_log_folder(origin)
         self.path = path
         self.origin = origin
         self.hardness = hardness or KdfCost()
@@ -99,7 +99,7 @@ class AdminKeyFile:
         """Return the next key for a rotation: that of an earlier attempt, or a new one, locked if this one is."""
         with self._lock_for_rotation():
             self.open(passphrase)
-            next_path = private_files.next_of(self.path)
+            next_path = private_files.locate_next_key(self.path)
             if files.stat_or_none(next_path) is None:
                 next_passphrase = passphrase if self.state == "locked" else None
                 private_files.make(next_path, self._encode(os.urandom(SEED_BYTES), next_passphrase))
@@ -107,7 +107,7 @@ class AdminKeyFile:
 
     def take_next(self, *, keep_old: bool = False) -> None:
         with self._lock_for_rotation():
-            next_path = private_files.next_of(self.path)
+            next_path = private_files.locate_next_key(self.path)
             prepared = _get_state(self._parse(next_path, private_files.read(next_path, "prepare the next key first")))
             if prepared != self.state:
                 raise Conflict(
@@ -116,9 +116,9 @@ class AdminKeyFile:
                 )
             private_files.take_next(self.path, keep_old=keep_old)
 
-    def old_key(self, public: bytes, passphrase: str | None = None) -> tuple[Path, AgentKey] | None:
+    def find_old_key(self, public: bytes, passphrase: str | None = None) -> tuple[Path, AgentKey] | None:
         """Return the path and key of the rotated-out key with this public key, or None if none can be opened."""
-        for path in private_files.kept_of(self.path):
+        for path in private_files.list_old_keys(self.path):
             try:
                 key = self._open_file(path, passphrase)
             except CortexError:
@@ -132,15 +132,15 @@ class AdminKeyFile:
         with self._lock_for_rotation():
             return private_files.put_back(self.path, old_path)
 
-    def changed(self) -> bool:
+    def was_changed(self) -> bool:
         """Check whether the key was ever locked or rotated, which implies that its log was created."""
-        others = (private_files.next_of(self.path), *private_files.kept_of(self.path))
+        others = (private_files.locate_next_key(self.path), *private_files.list_old_keys(self.path))
         return self.state == "locked" or any(files.stat_or_none(path) is not None for path in others)
 
     @contextmanager
     def _lock_for_rotation(self) -> Iterator[None]:
         self._read(self.path)  # avoid creating a lock file for a missing key
-        with private_files.exclusive(self.path):
+        with private_files.lock_exclusively(self.path):
             private_files.refuse_link(self.path)
             yield
 
@@ -148,7 +148,7 @@ class AdminKeyFile:
     def _lock_for_change(self) -> Iterator[None]:
         """Lock the file. Refuse during a rotation, whose next key would undo a change of the passphrase."""
         with self._lock_for_rotation():
-            next_path = private_files.next_of(self.path)
+            next_path = private_files.locate_next_key(self.path)
             if files.stat_or_none(next_path) is not None:
                 raise Conflict(f"a rotation is in progress: {next_path}", "finish it first")
             yield
@@ -184,7 +184,7 @@ class AdminKeyFile:
         return f"{_PREFIX} {self.origin} locked {hardness} {encode_base64(salt + bytes(box))}\n"
 
 
-def origin_in(path: Path) -> str | None:
+def read_origin(path: Path) -> str | None:
     try:
         text = private_files.read(path, _MISSING_HINT)
     except NotFound:

@@ -72,7 +72,7 @@ def check_name(name: str) -> None:
         )
 
 
-def log_folder(origin: str) -> str:
+def get_log_folder(origin: str) -> str:
     matched = _ORIGIN.fullmatch(origin)
     if matched is None:
         raise Corrupt(
@@ -82,26 +82,26 @@ def log_folder(origin: str) -> str:
     return f"{matched[1]}-{matched[2]}"
 
 
-def agent_path(home: Path, origin: str, name: str) -> Path:
-    return home / "agents" / log_folder(origin) / f"{_to_file_stem(name)}.key"
+def get_agent_path(home: Path, origin: str, name: str) -> Path:
+    return home / "agents" / get_log_folder(origin) / f"{_to_file_stem(name)}.key"
 
 
-def receipts_path(home: Path, origin: str, name: str) -> Path:
-    return home / "agents" / log_folder(origin) / f"{_to_file_stem(name)}.receipts"
+def get_receipts_path(home: Path, origin: str, name: str) -> Path:
+    return home / "agents" / get_log_folder(origin) / f"{_to_file_stem(name)}.receipts"
 
 
-def custody_path(home: Path, origin: str, name: str) -> Path:
-    return home / "custody" / log_folder(origin) / f"{_to_file_stem(name)}.key"
+def get_custody_path(home: Path, origin: str, name: str) -> Path:
+    return home / "custody" / get_log_folder(origin) / f"{_to_file_stem(name)}.key"
 
 
-def admin_path(home: Path, origin: str) -> Path:
-    return home / "admin" / f"{log_folder(origin)}.key"
+def get_admin_path(home: Path, origin: str) -> Path:
+    return home / "admin" / f"{get_log_folder(origin)}.key"
 
 
 def make(path: Path, name: str, origin: str, new: AgentKey | None = None) -> AgentKey:
     """Load the key file, first creating it from `new` or a random key. Racing processes end up with the same key."""
     check_name(name)
-    log_folder(origin)
+    get_log_folder(origin)
     try:
         private_files.make(path, _encode(new or AgentKey(name, os.urandom(SEED_BYTES)), origin))
     except Conflict:
@@ -115,7 +115,7 @@ def install(path: Path, key: AgentKey, origin: str) -> None:
         return
     with _lock_for_rotation(path) as (current, _):
         if current != key:
-            private_files.replace(private_files.next_of(path), _encode(key, origin))
+            private_files.replace(private_files.locate_next_key(path), _encode(key, origin))
             private_files.take_next(path, keep_old=True)
 
 
@@ -131,9 +131,9 @@ def load(path: Path, name: str | None = None, origin: str | None = None) -> Agen
 
 def find(home: Path, origin: str, name: str) -> FoundKey | None:
     """Return an agent's key on this machine: its own key, or else the one that the server holds for it."""
-    if files.stat_or_none(own := agent_path(home, origin, name)) is not None:
+    if files.stat_or_none(own := get_agent_path(home, origin, name)) is not None:
         return FoundKey(load(own, name, origin), "agent")
-    if files.stat_or_none(in_custody := custody_path(home, origin, name)) is not None:
+    if files.stat_or_none(in_custody := get_custody_path(home, origin, name)) is not None:
         return FoundKey(load(in_custody, name, origin), "server")
     return None
 
@@ -153,7 +153,7 @@ def import_key(path: Path, name: str | None = None, origin: str | None = None) -
 
 def prepare_next(path: Path, new: AgentKey | None = None) -> AgentKey:
     with _lock_for_rotation(path) as (current, origin):
-        return make(private_files.next_of(path), current.name, origin, new)
+        return make(private_files.locate_next_key(path), current.name, origin, new)
 
 
 def take_next(path: Path, *, keep_old: bool = False) -> AgentKey:
@@ -163,9 +163,9 @@ def take_next(path: Path, *, keep_old: bool = False) -> AgentKey:
         return prepared
 
 
-def old_keys(path: Path, name: str, origin: str) -> Iterator[tuple[Path, AgentKey]]:
+def iter_old_keys(path: Path, name: str, origin: str) -> Iterator[tuple[Path, AgentKey]]:
     """Yield the agent's rotated-out keys next to `path`, newest first, skipping files that are not its keys."""
-    for old in private_files.kept_of(path):
+    for old in private_files.list_old_keys(path):
         try:
             key = load(old, name, origin)
         except CortexError:
@@ -213,7 +213,7 @@ def _parse(path: Path, text: str) -> tuple[AgentKey, str]:
     if matched is None or seed is None:
         raise Unavailable(f"{path} is not an agent key file", _hint)
     try:
-        log_folder(matched[2])
+        get_log_folder(matched[2])
         return AgentKey(matched[1], seed), matched[2]
     except (Corrupt, Invalid) as error:
         raise Unavailable(f"{path} is not an agent key file: {error.message}", _hint) from None
@@ -231,7 +231,7 @@ def _parse_bare_seed(text: str) -> bytes | None:
 
 
 def _load_next(path: Path, name: str, origin: str) -> AgentKey:
-    next_path = private_files.next_of(path)
+    next_path = private_files.locate_next_key(path)
     key, log = _parse(next_path, private_files.read(next_path, "prepare the next key first"))
     _check_owner(next_path, key.name, log, name, origin)
     return key
@@ -240,6 +240,6 @@ def _load_next(path: Path, name: str, origin: str) -> AgentKey:
 @contextmanager
 def _lock_for_rotation(path: Path) -> Iterator[tuple[AgentKey, str]]:
     _read(path)  # avoid creating a lock file for a missing key
-    with private_files.exclusive(path):
+    with private_files.lock_exclusively(path):
         private_files.refuse_link(path)
         yield _read(path)

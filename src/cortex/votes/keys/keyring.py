@@ -36,24 +36,24 @@ class Keyring:
         self.registered: set[str] = set()
         self._signers: dict[tuple[str, str], EventSigner] = {}
 
-    def cached_key(self, name: str) -> EventSigner | None:
+    def get_cached_key(self, name: str) -> EventSigner | None:
         return self._signers.get((self.origin or "", name)) if name in self.registered else None
 
-    def key_for(self, origin: str, name: str) -> EventSigner | None:
+    def find_key(self, origin: str, name: str) -> EventSigner | None:
         """Return an agent's key on this machine, preferring its own key to one that the server holds for it."""
         cached = self._signers.get((origin, name))
         if cached is None:
             stored = agent_keys.find(self.home, origin, name)
             if stored is None:
                 return None
-            locate = agent_keys.agent_path if stored.custody == "agent" else agent_keys.custody_path
-            cached = signer(stored.key, stored.custody, locate(self.home, origin, name))
+            locate = agent_keys.get_agent_path if stored.custody == "agent" else agent_keys.get_custody_path
+            cached = make_signer(stored.key, stored.custody, locate(self.home, origin, name))
             self._signers[origin, name] = cached
         return cached
 
-    def server_key(self, origin: str, name: str) -> EventSigner:
-        path = agent_keys.custody_path(self.home, origin, name)
-        key = signer(agent_keys.make(path, name, origin, self.derive_key(origin, name)), "server", path)
+    def ensure_server_key(self, origin: str, name: str) -> EventSigner:
+        path = agent_keys.get_custody_path(self.home, origin, name)
+        key = make_signer(agent_keys.make(path, name, origin, self.derive_key(origin, name)), "server", path)
         self._signers[origin, name] = key
         return key
 
@@ -65,7 +65,7 @@ class Keyring:
         if self._cluster_secret is None or not self._cluster_secret.exists():
             return None
         subject = f"cortex-derived-key/v1\n{origin}\n{name}\n".encode() + previous
-        return AgentKey(name, hmac.digest(self._cluster_secret.load_or_make(), subject, "sha256"))
+        return AgentKey(name, hmac.digest(self._cluster_secret.load_or_create(), subject, "sha256"))
 
     def forget_key(self, origin: str, name: str) -> None:
         self._signers.pop((origin, name), None)
@@ -77,15 +77,15 @@ class Keyring:
         self._signers.clear()
 
 
-def signer(key: AgentKey, custody: Custody, path: Path | None = None) -> EventSigner:
+def make_signer(key: AgentKey, custody: Custody, path: Path | None = None) -> EventSigner:
     signing = SigningKey(key.seed)
     return EventSigner(key.name, bytes(signing.verify_key).hex(), custody, signing, path)
 
 
 def sign(event: Event, *keys: EventSigner) -> Signed:
-    if tuple(key.public for key in keys) != events.signers(event):
+    if tuple(key.public for key in keys) != events.list_signers(event):
         raise KeyNotValid(
-            f"wrong signing keys for an event of kind {events.kind_of(event)}", "pass the keys that the event names"
+            f"wrong signing keys for an event of kind {events.get_kind(event)}", "pass the keys that the event names"
         )
-    payload = events.message(event)
+    payload = events.build_message(event)
     return Signed(event, tuple(key.key.sign(payload).signature for key in keys))

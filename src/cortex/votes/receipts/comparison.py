@@ -14,7 +14,7 @@ from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, NotFound, Unavailable
 from cortex.ledger import merkle, proof
-from cortex.ledger.findings import PASSING, UNFORESEEN, Findings, unforeseen
+from cortex.ledger.findings import PASSING, UNFORESEEN, Findings, report_unexpected_errors
 from cortex.ledger.witnesses.compare import WitnessNote, compare_note
 from cortex.votes import checkpoint_signing, events
 from cortex.votes import log as logs
@@ -79,7 +79,7 @@ class ReceiptsChecked:
     unfit: dict[Path, dict[str, AgentReceipt]] = field(default_factory=dict)
 
 
-def own_files(home: Path, origin: str) -> list[Path]:
+def list_local_files(home: Path, origin: str) -> list[Path]:
     """Return this log's receipt files on this machine.
 
     Raises Unavailable if their folder cannot be read, where a glob would silently return nothing.
@@ -91,7 +91,7 @@ def own_files(home: Path, origin: str) -> list[Path]:
 
 
 def _list_agent_folder(home: Path, origin: str) -> list[Path]:
-    folder = home / "agents" / agent_keys.log_folder(origin)
+    folder = home / "agents" / agent_keys.get_log_folder(origin)
     if files.stat_or_none(folder) is None:
         return []
     try:
@@ -129,7 +129,7 @@ def _drop_reasons_from_file(path: Path, facts: tuple[str, ...]) -> str | None:
         if _RECEIPT_FILE.fullmatch(path.name):
             receipt_file.drop_reasons(path, *facts)
         elif unfinished is not None:
-            receipt_file.remove_left(path, [path.with_name(name) for name in unfinished.groups()])
+            receipt_file.remove_leftover(path, [path.with_name(name) for name in unfinished.groups()])
     except NotFound:
         pass  # the file was just set aside or removed
     except CortexError as error:
@@ -137,8 +137,8 @@ def _drop_reasons_from_file(path: Path, facts: tuple[str, ...]) -> str | None:
     return None
 
 
-def latest_receipts(paths: Iterable[Path]) -> list[HeldReceipt]:
-    return [HeldReceipt(path, receipt) for path in paths for receipt in receipt_file.ballots(path).values()]
+def read_latest_receipts(paths: Iterable[Path]) -> list[HeldReceipt]:
+    return [HeldReceipt(path, receipt) for path in paths for receipt in receipt_file.read_ballots(path).values()]
 
 
 class OutsideEvidence:
@@ -151,36 +151,36 @@ class OutsideEvidence:
     def __init__(self, findings: Findings, own: set[Path], checked: ReceiptsChecked) -> None:
         self._findings, self._own, self._checked = findings, own, checked
 
-    def notes(self, tx: Tx, log: Log, notes: Iterable[WitnessNote]) -> None:
+    def compare_notes(self, tx: Tx, log: Log, notes: Iterable[WitnessNote]) -> None:
         """Compare notes with the log. The snapshot of `tx` must be later than the notes."""
         comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
         for note in notes:
             compare_note(logs.open_log(tx), log.size, note, self._findings, comparison.explain_loss)
 
-    def doubtful(self, tx: Tx, log: Log, receipts: Iterable[AgentReceipt]) -> list[bool]:
+    def flag_suspects(self, tx: Tx, log: Log, receipts: Iterable[AgentReceipt]) -> list[bool]:
         """Return, for each receipt, whether it belongs to this log but its entry is missing.
 
         That is not yet a finding. A later receipt may give the ballot another index, or the log may never have signed
         for this one.
         """
         comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
-        return [comparison.doubts(receipt) for receipt in receipts]
+        return [comparison.is_suspect(receipt) for receipt in receipts]
 
-    def weigh(self, tx: Tx, log: Log, receipts: Iterable[AgentReceipt], suspects: SuspectReceipts) -> None:
+    def collect_claims(self, tx: Tx, log: Log, receipts: Iterable[AgentReceipt], suspects: SuspectReceipts) -> None:
         """Add receipts to the suspects' claims. A receipt can strengthen the claim for a position, never weaken it."""
         comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
         for receipt in receipts:
-            with unforeseen(self._findings, "the receipts", origin=log.origin):
-                comparison.weigh(receipt, suspects.claims)
+            with report_unexpected_errors(self._findings, "the receipts", origin=log.origin):
+                comparison.add_claim(receipt, suspects.claims)
             if self._checked.wanted:
                 suspects.last[receipt.key] = receipt
 
-    def receipts(self, tx: Tx, log: Log, suspects: SuspectReceipts, places: Iterable[ReceiptPlace]) -> None:
+    def compare_claims(self, tx: Tx, log: Log, suspects: SuspectReceipts, places: Iterable[ReceiptPlace]) -> None:
         """Compare the claims for `places` with the log. The snapshot of `tx` must be later than the receipts."""
         comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
         for place in places:
-            with unforeseen(self._findings, "the receipts", origin=log.origin):
-                comparison.receipt(suspects, place)
+            with report_unexpected_errors(self._findings, "the receipts", origin=log.origin):
+                comparison.compare_claim(suspects, place)
 
 
 class _SnapshotComparison:
@@ -189,21 +189,21 @@ class _SnapshotComparison:
         self._vkeys: list[str] | None = None
         self._restore_points: list[RestorePoint] | None = None
 
-    def doubts(self, receipt: AgentReceipt) -> bool:
+    def is_suspect(self, receipt: AgentReceipt) -> bool:
         if receipt.ballot.get("log") != self._log.origin:
             self.checked.others += 1
             return False
         self.checked.compared += 1
         exists = receipt.idx < self._log.size
-        return not exists or self._read_leaf_hash(receipt.idx) != merkle.leaf_hash(receipt.leaf.encode())
+        return not exists or self._read_leaf_hash(receipt.idx) != merkle.hash_leaf(receipt.leaf.encode())
 
-    def weigh(self, receipt: AgentReceipt, claims: dict[ReceiptPlace, ReceiptClaim]) -> None:
-        place = ReceiptPlace(receipt.key, receipt.idx, merkle.leaf_hash(receipt.leaf.encode()))
+    def add_claim(self, receipt: AgentReceipt, claims: dict[ReceiptPlace, ReceiptClaim]) -> None:
+        place = ReceiptPlace(receipt.key, receipt.idx, merkle.hash_leaf(receipt.leaf.encode()))
         claim = claims.setdefault(place, ReceiptClaim(receipt.id))
         claim.proved = claim.proved or self._has_valid_proof(receipt, place.hashed)
         claim.promised = claim.promised or (not claim.proved and self._has_valid_promise(receipt, place.hashed))
 
-    def receipt(self, suspects: SuspectReceipts, place: ReceiptPlace) -> None:
+    def compare_claim(self, suspects: SuspectReceipts, place: ReceiptPlace) -> None:
         claim = suspects.claims[place]
         if place.idx < self._log.size:
             if self._read_leaf_hash(place.idx) != place.hashed:
@@ -219,7 +219,7 @@ class _SnapshotComparison:
 
     def _read_leaf_hash(self, idx: int) -> bytes | None:
         try:
-            return merkle.leaf_hash(logs.leaf_at(self._tx, self._log.origin, idx))
+            return merkle.hash_leaf(logs.read_leaf_bytes(self._tx, self._log.origin, idx))
         except PASSING:
             raise
         except UNFORESEEN:
@@ -245,7 +245,7 @@ class _SnapshotComparison:
 
     def _list_vkeys(self) -> list[str]:
         if self._vkeys is None:
-            self._vkeys = signing_vkeys(self._tx, self._log)
+            self._vkeys = list_signing_vkeys(self._tx, self._log)
         return self._vkeys
 
     def _report_mismatch(self, code: str, suspects: SuspectReceipts, place: ReceiptPlace, problem: str) -> None:
@@ -285,7 +285,7 @@ def list_restore_points(tx: Tx, log: Log) -> list[RestorePoint]:
             how = "was restored from a backup" if same else "was restored from a backup, or given another node key,"
             points.append(RestorePoint(event.size, f"the log {how} at entry {event.size}"))
         previous_vkey = event.vkey
-    if checkpoint_signing.checkpoint_state(tx).restored:
+    if checkpoint_signing.read_checkpoint_state(tx).restored:
         description = (
             f"the log was restored from a backup at entry {log.size} and is waiting for `cortex vote-ledger init`"
         )
@@ -293,7 +293,7 @@ def list_restore_points(tx: Tx, log: Log) -> list[RestorePoint]:
     return points
 
 
-def signing_vkeys(tx: Tx, log: Log) -> list[str]:
+def list_signing_vkeys(tx: Tx, log: Log) -> list[str]:
     return list(dict.fromkeys([log.vkey, *(event.vkey for event in _iter_vkey_events(tx))]))
 
 

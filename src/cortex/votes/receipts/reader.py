@@ -58,7 +58,7 @@ class ReceiptsReading:
                 mark_matches = mark is not None and mark == _compute_mark(self._file, mark.offset)
             if mark is not None and mark_matches:
                 self.start = mark.offset
-            self._lines = self._file.placed(self.start)
+            self._lines = self._file.iter_receipts(self.start)
         return self._file is not None
 
     def close(self) -> None:
@@ -68,7 +68,7 @@ class ReceiptsReading:
     def end(self) -> int:
         return 0 if self._file is None else self._file.end
 
-    def part(self) -> list[PlacedReceipt]:
+    def read_chunk(self) -> list[PlacedReceipt]:
         chunk: list[PlacedReceipt] = []
         with self._translate_errors():
             for offset, receipt in islice(self._lines, limits.RECEIPTS_PART):
@@ -79,9 +79,9 @@ class ReceiptsReading:
 
     def reread_at(self, places: Iterable[int]) -> None:
         """Make `read_chunk` return the receipts at these offsets, in order. Call this only after the last chunk."""
-        self._lines = iter(()) if self._file is None else self._file.at(places)
+        self._lines = iter(()) if self._file is None else self._file.iter_at(places)
 
-    def mark(self, offset: int | None = None) -> ReceiptsMark | None:
+    def make_mark(self, offset: int | None = None) -> ReceiptsMark | None:
         """Return the mark for `offset`, by default the end of the file. Call this only after the last chunk."""
         if self._file is None:
             return None
@@ -100,7 +100,7 @@ def _compute_mark(file: ReceiptsFile, offset: int) -> ReceiptsMark | None:
     if not 0 < offset <= file.end:
         return None
     before = min(offset, _COMPARED_BYTES)
-    digest = hashlib.sha256(file.part(before, 0) + file.part(before, offset - before))
+    digest = hashlib.sha256(file.read_bytes(before, 0) + file.read_bytes(before, offset - before))
     return ReceiptsMark(name=file.path.name, offset=offset, digest=digest.hexdigest())
 
 
@@ -111,5 +111,5 @@ def lacks_ballot(path: Path, ballot: str, idx: int, leaf: str | None = None) -> 
     and Unavailable like `receipt_file.read`.
     """
     with receipt_file.open_receipts(path) as file:
-        receipts = () if file is None else file.of_ballot(ballot)
+        receipts = () if file is None else file.iter_for_ballot(ballot)
         return not any(receipt.idx == idx and (leaf is None or leaf == receipt.leaf) for receipt in receipts)

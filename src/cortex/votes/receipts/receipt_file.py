@@ -15,7 +15,7 @@ import msgspec
 
 from cortex.base import limits
 from cortex.base.system import files, private_files
-from cortex.base.system.file_lock import locked
+from cortex.base.system.file_lock import hold_lock
 from cortex.errors import Corrupt, Invalid, NotFound, TooLarge, Unavailable
 from cortex.votes.receipts.receipt import AgentReceipt
 
@@ -42,7 +42,7 @@ def append(path: Path, receipt: AgentReceipt) -> None:
     """
     line = _encode_checked(receipt)
     try:
-        with private_files.locked_file(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, _MISSING_HINT) as handle:
+        with private_files.open_locked(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, _MISSING_HINT) as handle:
             _append(handle, path, line)
     except OSError as error:
         raise Unavailable(
@@ -58,7 +58,7 @@ def read(path: Path) -> Iterator[AgentReceipt]:
     """
     with open_receipts(path) as file:
         if file is not None:
-            yield from (receipt for _, receipt in file.placed())
+            yield from (receipt for _, receipt in file.iter_receipts())
 
 
 @contextmanager
@@ -75,7 +75,7 @@ def open_receipts(path: Path, odd: list[Corrupt] | None = None) -> Iterator["Rec
     with os.fdopen(handle, "rb") as file:
         try:
             # Complete lines never change. Only the tail can, so read it under the lock that appends take.
-            with locked(handle, path):
+            with hold_lock(handle, path):
                 size = os.fstat(handle).st_size
                 end = (
                     _find_end_of_lines(handle, path, size)
@@ -98,18 +98,18 @@ class ReceiptsFile:
     tail: bytes
     odd: list[Corrupt] | None = None
 
-    def placed(self, start: int = 0, mentioning: bytes = b"") -> Iterator[tuple[int, AgentReceipt]]:
+    def iter_receipts(self, start: int = 0, mentioning: bytes = b"") -> Iterator[tuple[int, AgentReceipt]]:
         """Yield each receipt with its offset, beginning with the line at `start`.
 
         With `mentioning`, decode only the lines that contain those bytes, which is much faster.
         """
         return _iter_with_offsets(self.file, self.path, self.end, self.tail, start, mentioning, self.odd)
 
-    def of_ballot(self, ballot: str) -> Iterator[AgentReceipt]:
+    def iter_for_ballot(self, ballot: str) -> Iterator[AgentReceipt]:
         encoded_id = msgspec.json.encode(ballot)
-        return (receipt for _, receipt in self.placed(mentioning=encoded_id) if receipt.id == ballot)
+        return (receipt for _, receipt in self.iter_receipts(mentioning=encoded_id) if receipt.id == ballot)
 
-    def at(self, places: Iterable[int]) -> Iterator[tuple[int, AgentReceipt]]:
+    def iter_at(self, places: Iterable[int]) -> Iterator[tuple[int, AgentReceipt]]:
         """Yield the receipts at these offsets. This moves the file position, so finish sequential reading first."""
         return ((place, self._read_line_at(place)) for place in places)
 
@@ -118,12 +118,12 @@ class ReceiptsFile:
         line = self.tail if place == self.end else self.file.readline(limits.RECEIPT_LINE_BYTES_MAX + 1)
         return _decode_line(line, f"{self.path}, at byte {place}")
 
-    def part(self, count: int, offset: int) -> bytes:
+    def read_bytes(self, count: int, offset: int) -> bytes:
         """Read raw bytes. This moves the file position, so finish sequential reading first."""
         return _read_at(self.file.fileno(), count, offset)
 
 
-def ballots(path: Path) -> dict[str, AgentReceipt]:
+def read_ballots(path: Path) -> dict[str, AgentReceipt]:
     """Return the merged receipt of each ballot by its key, ordered by its last line in the file.
 
     A later line for the same entry adds to the receipt or replaces its proof. A line that gives the ballot another
@@ -132,12 +132,12 @@ def ballots(path: Path) -> dict[str, AgentReceipt]:
     return _merge_by_ballot(path, read(path))
 
 
-def latest(path: Path, ballot: str | None = None) -> dict[str, AgentReceipt]:
+def read_latest(path: Path, ballot: str | None = None) -> dict[str, AgentReceipt]:
     """Like `read_ballots`, but keyed by id and optionally limited to one id. The last ballot with an id wins."""
     if ballot is None:
-        return {receipt.id: receipt for receipt in ballots(path).values()}
+        return {receipt.id: receipt for receipt in read_ballots(path).values()}
     with open_receipts(path) as file:
-        known = {} if file is None else _merge_by_ballot(path, file.of_ballot(ballot))
+        known = {} if file is None else _merge_by_ballot(path, file.iter_for_ballot(ballot))
     return {receipt.id: receipt for receipt in known.values()}
 
 
@@ -147,11 +147,11 @@ def put_aside(path: Path, aside: Path, unfit: Mapping[str, AgentReceipt]) -> int
     `unfit` maps each ballot's key to its last receipt. A ballot that has received a new index since then stays.
     """
     try:
-        with private_files.locked_file(path, os.O_RDWR, _MISSING_HINT) as handle:
+        with private_files.open_locked(path, os.O_RDWR, _MISSING_HINT) as handle:
             known = _merge_by_ballot(path, (receipt for receipt in _iter_locked(handle, path) if receipt.key in unfit))
             moved = {name for name, now in known.items() if (now.idx, now.leaf) == (unfit[name].idx, unfit[name].leaf)}
             if moved:
-                with files.new_file(aside) as file:
+                with files.create_file(aside) as file:
                     file.writelines(
                         _encode_line(receipt) for receipt in _iter_locked(handle, path) if receipt.key in moved
                     )
@@ -175,7 +175,7 @@ def drop_reasons(path: Path, *facts: str) -> bool:
         return receipt.without_reason(fact) if fact in forgotten else receipt
 
     try:
-        with private_files.locked_file(path, os.O_RDWR, _MISSING_HINT) as handle:
+        with private_files.open_locked(path, os.O_RDWR, _MISSING_HINT) as handle:
             if all(strip_reason(receipt) is receipt for receipt in _iter_locked(handle, path)):
                 return False
             with files.replace_file(path.resolve()) as file:
@@ -185,7 +185,7 @@ def drop_reasons(path: Path, *facts: str) -> bool:
         raise Unavailable(f"cannot replace {path}: {error.strerror}", "make its folder writable") from None
 
 
-def remove_left(leftover: Path, owners: Iterable[Path]) -> None:
+def remove_leftover(leftover: Path, owners: Iterable[Path]) -> None:
     """Delete a temporary file that a killed process was writing to replace one of `owners`.
 
     The first existing owner is locked meanwhile, which waits for any process that is still writing.
@@ -193,7 +193,7 @@ def remove_left(leftover: Path, owners: Iterable[Path]) -> None:
     with ExitStack() as stack:
         for owner in owners:
             try:
-                stack.enter_context(private_files.locked_file(owner, os.O_RDWR, _MISSING_HINT))
+                stack.enter_context(private_files.open_locked(owner, os.O_RDWR, _MISSING_HINT))
                 break
             except NotFound:
                 continue
@@ -217,7 +217,7 @@ def _merge_by_ballot(path: Path, receipts: Iterable[AgentReceipt]) -> dict[str, 
     merged: dict[str, AgentReceipt] = {}
     for receipt in receipts:
         before = merged.pop(receipt.key, None)
-        merged[receipt.key] = receipt if before is None else receipt.after(before)
+        merged[receipt.key] = receipt if before is None else receipt.merge_earlier(before)
         if len(merged) > limits.RECEIPTS_MAX:
             raise TooLarge(
                 f"{path} has more than {limits.RECEIPTS_MAX} receipts (RECEIPTS_MAX)",

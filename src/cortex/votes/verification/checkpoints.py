@@ -43,7 +43,7 @@ class CheckpointChecker:
         """Expect a root at a size. `source` names where the root came from, for the finding."""
         self._expected[size] = (source, root)
 
-    def next(self) -> int | None:
+    def get_next_size(self) -> int | None:
         sizes = list(self._expected) if self._row is None else [*self._expected, self._row[1]]
         return min(sizes, default=None)
 

@@ -17,7 +17,7 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import merkle
 from cortex.ledger.findings import Findings
@@ -86,7 +86,7 @@ def check(
 
     Return a summary of the checks, and the state to save if there were no findings.
     """
-    last_id = integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger")
+    last_id = query_integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger")
     resume = remembered if incremental and remembered is not None and remembered.size <= last_id else None
     walk = _Walk(tx, log, findings, resume)
     start = walk.size
@@ -138,7 +138,7 @@ def _iter_chunks(tx: Tx, after: int | None) -> Iterator[list[Row]]:
 
 
 def _check_chunk(tx: Tx, walk: _Walk, rows: list[Row], checker: checkpoints.CheckpointChecker) -> None:
-    hashes = _hashed(rows, walk.origin)
+    hashes = _hash_rows(rows, walk.origin)
     if hashes is None or not _is_chunk_valid(walk, rows, hashes):
         hashes = [_check_row(walk, row) for row in rows]
     else:
@@ -150,7 +150,7 @@ def _check_chunk(tx: Tx, walk: _Walk, rows: list[Row], checker: checkpoints.Chec
     _add_to_tree(walk, rows, hashes, checker)
 
 
-def _hashed(rows: list[Row], origin: str) -> list[bytes] | None:
+def _hash_rows(rows: list[Row], origin: str) -> list[bytes] | None:
     """Hash each row. Return None if a row cannot be encoded, or if its two weight columns disagree.
 
     This is the hot loop of the pass, so it inlines `logs.encode_row` for votes.
@@ -163,7 +163,7 @@ def _hashed(rows: list[Row], origin: str) -> list[bytes] | None:
             (number, kind, fact, agent, vote, weight, event_id, key, author, digest, reason, at, event, ts, signature,
              v, prev, _, mirror) = row  # fmt: skip
             if kind != "vote" or event is not None:
-                add(merkle.leaf_hash(logs.encode_row(row, origin)))
+                add(merkle.hash_leaf(logs.encode_row(row, origin)))
                 continue
             why = "null" if reason is None else f'"{reason.hex()}"'
             add(sha256(
@@ -201,7 +201,7 @@ def _check_row(walk: _Walk, row: Row) -> bytes:
         walk.report("GAP", f"expected entry {walk.next}, found entry {idx}", walk.next)
     hashed = bytes(merkle.HASH_BYTES)
     try:
-        hashed = merkle.leaf_hash(logs.encode_row(row, walk.origin))
+        hashed = merkle.hash_leaf(logs.encode_row(row, walk.origin))
     except Corrupt as error:
         walk.report("LEAF_FORM", error.message, idx)
     if hashed != stored:
@@ -267,7 +267,7 @@ def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes]) ->
     for start in range(0, complete, limits.VOTE_BATCH_LEAVES):
         number += 1
         batch_votes = batch[start : start + limits.VOTE_BATCH_LEAVES]
-        root = merkle.root(hashed for _, hashed, _ in batch_votes)
+        root = merkle.compute_root(hashed for _, hashed, _ in batch_votes)
         stored = tx.execute(
             "SELECT root_hash, vote_start_id, vote_end_id, vote_count, created_at FROM vote_merkle_roots WHERE id = ?",
             (number,),
@@ -282,7 +282,7 @@ def _add_to_tree(walk: _Walk, rows: list[Row], hashes: list[bytes], checker: che
     """Add a chunk's leaves to the tree, stopping to check each size at which a root is expected."""
     at = 0
     while at < len(hashes):
-        stop = checker.next()
+        stop = checker.get_next_size()
         end = len(hashes) if stop is None else min(len(hashes), at + stop - walk.size)
         walk.add_leaves(hashes[at:end])
         at = end
@@ -305,7 +305,7 @@ def _check_first(tx: Tx, log: Log, walk: _Walk) -> None:
 def _check_state(tx: Tx, log: Log, walk: _Walk) -> None:
     walked: dict[str, object] = {
         "vkey": walk.vkeys[-1][1] if walk.vkeys else "", "admin": bytes.fromhex(walk.admin), "policy": walk.policy,
-        "size": walk.size, "head": walk.head, "range": merkle.range_encode(walk.range), "ts": walk.ts,
+        "size": walk.size, "head": walk.head, "range": merkle.encode_range(walk.range), "ts": walk.ts,
         "votes": walk.votes,
     }  # fmt: skip
     mismatches = [name for name, expected in walked.items() if getattr(log, name) != expected]
@@ -313,7 +313,7 @@ def _check_state(tx: Tx, log: Log, walk: _Walk) -> None:
         message = f"the state row does not match the {walk.size} entries in: {', '.join(mismatches)}"
         walk.report("TREE_STATE", message, walk.size)
     walk.check_node_count()
-    batches = integer(tx, "SELECT count(*) FROM vote_merkle_roots")
+    batches = query_integer(tx, "SELECT count(*) FROM vote_merkle_roots")
     if batches != walk.votes // limits.VOTE_BATCH_LEAVES:
         message = f"the log has {batches} batches, expected {walk.votes // limits.VOTE_BATCH_LEAVES}"
         walk.report("BATCH_ROOT", message)

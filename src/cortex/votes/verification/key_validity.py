@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Corrupt, Invalid
 from cortex.votes import events
 from cortex.votes import log as logs
@@ -33,7 +33,7 @@ class KeyHistory:
     folded: set[str] = field(default_factory=set)
     revoked: set[str] = field(default_factory=set)
 
-    def of_agent(self, key: bytes, agent: str) -> str | None:
+    def find_agent_key_fault(self, key: bytes, agent: str) -> str | None:
         if self.owner.get(key, agent) != agent or key not in self.owner:
             return f"the key {key.hex()[:16]}… does not belong to agent {agent}"
         if key in self.ended:
@@ -43,21 +43,21 @@ class KeyHistory:
     def find_admin_key_fault(self, key: str) -> str | None:
         return None if bytes.fromhex(key) == self.admin else f"{key[:16]}… was not the admin key at this entry"
 
-    def is_new(self, key: str) -> str | None:
+    def find_new_key_fault(self, key: str) -> str | None:
         return f"the key {key[:16]}… was already used in this log" if bytes.fromhex(key) in self.owner else None
 
     def find_agent_fault(self, name: str) -> str | None:
         return None if name in self.agents else f"agent {name} was not registered at this entry"
 
 
-def keys_at(tx: Tx, copy: Tx | None, origin: str, size: int) -> KeyHistory:
+def load_keys_at(tx: Tx, copy: Tx | None, origin: str, size: int) -> KeyHistory:
     """Return the keys after the first `size` leaves, which must already be verified.
 
     `copy` is a replay of a prefix of the same log. Only the leaves after that prefix are read from `tx`.
     """
     keys = KeyHistory()
     # A copy that is longer than `size` cannot tell which agents were revoked at that point.
-    since = 0 if copy is None or (known := integer(copy, "SELECT size FROM vote_log")) > size else known
+    since = 0 if copy is None or (known := query_integer(copy, "SELECT size FROM vote_log")) > size else known
     if copy is not None and since:
         _load(copy, keys, size)
     rows: Any = tx.execute(
@@ -67,7 +67,7 @@ def keys_at(tx: Tx, copy: Tx | None, origin: str, size: int) -> KeyHistory:
     )
     for row in rows if since < size else ():
         try:
-            apply_event(keys, events.decode(row[1], logs.event_bytes(row, origin)))
+            apply_event(keys, events.decode(row[1], logs.encode_row_event(row, origin)))
         except (Corrupt, Invalid):
             continue  # a full verification reports faults in these leaves
     return keys
@@ -88,7 +88,7 @@ def _load(copy: Tx, keys: KeyHistory, size: int) -> None:
     keys.revoked |= {name for (name,) in copy.execute("SELECT name FROM vote_agent WHERE level = 'revoked'")}
 
 
-def why_refused(keys: KeyHistory, event: Event) -> str | None:
+def find_key_fault(keys: KeyHistory, event: Event) -> str | None:
     """Return the reason why an event's keys may not sign it or be added at this point, or None."""
     return _RULES[type(event)](keys, event)
 
@@ -100,7 +100,9 @@ def _check_genesis(keys: KeyHistory, event: Genesis) -> str | None:
 def _check_registration(keys: KeyHistory, event: AgentRegistered) -> str | None:
     if event.agent.lower() in keys.folded:
         return f"agent {event.agent} already exists, ignoring case"
-    return keys.is_new(event.key) or (None if event.admin is None else keys.find_admin_key_fault(event.admin))
+    return keys.find_new_key_fault(event.key) or (
+        None if event.admin is None else keys.find_admin_key_fault(event.admin)
+    )
 
 
 def _check_key_change(keys: KeyHistory, event: KeyChanged) -> str | None:
@@ -110,10 +112,10 @@ def _check_key_change(keys: KeyHistory, event: KeyChanged) -> str | None:
     if unknown is not None:
         return unknown
     if event.op == "revoke":
-        return keys.find_admin_key_fault(event.by) or keys.of_agent(bytes.fromhex(event.key), event.agent)
+        return keys.find_admin_key_fault(event.by) or keys.find_agent_key_fault(bytes.fromhex(event.key), event.agent)
     by = bytes.fromhex(event.by)
-    fault = None if event.op == "add" and by == keys.admin else keys.of_agent(by, event.agent)
-    return fault or keys.is_new(event.key)
+    fault = None if event.op == "add" and by == keys.admin else keys.find_agent_key_fault(by, event.agent)
+    return fault or keys.find_new_key_fault(event.key)
 
 
 def _check_trust_change(keys: KeyHistory, event: TrustSet) -> str | None:
@@ -121,7 +123,7 @@ def _check_trust_change(keys: KeyHistory, event: TrustSet) -> str | None:
 
 
 def _check_admin_rotation(keys: KeyHistory, event: AdminRotated) -> str | None:
-    return keys.find_admin_key_fault(event.key) or keys.is_new(event.new)
+    return keys.find_admin_key_fault(event.key) or keys.find_new_key_fault(event.new)
 
 
 def _check_admin_signer(keys: KeyHistory, event: PolicySet | FactResolved | LogRestored) -> str | None:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cortex.base import limits
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import BadSignature, Corrupt, Invalid
 from cortex.votes import events
 from cortex.votes import log as logs
@@ -27,23 +27,25 @@ def count_common_leaves(tx: Tx, other: str) -> int:
 
     Each hash covers all earlier leaves, so a binary search for the last equal hash is enough.
     """
-    sizes = [integer(tx, f"SELECT coalesce(max(id), 0) FROM {name}.vote_ledger") for name in ("main", other)]
+    sizes = [query_integer(tx, f"SELECT coalesce(max(id), 0) FROM {name}.vote_ledger") for name in ("main", other)]
     low, high = 0, min(sizes)
     while low < high:
         middle = (low + high + 1) // 2
-        hashes = [value(tx, f"SELECT hash FROM {name}.vote_ledger WHERE id = ?", (middle,)) for name in ("main", other)]
+        hashes = [
+            query_value(tx, f"SELECT hash FROM {name}.vote_ledger WHERE id = ?", (middle,)) for name in ("main", other)
+        ]
         low, high = (middle, high) if hashes[0] == hashes[1] else (low, middle - 1)
     return low
 
 
-def events_beyond(tx: Tx, other: str, origin: str, diff: LogDiff) -> Iterator[tuple[int, Event]]:
+def iter_extra_events(tx: Tx, other: str, origin: str, diff: LogDiff) -> Iterator[tuple[int, Event]]:
     """Yield up to RESTORE_EVENTS_MAX events of `other` beyond the common prefix, with their indexes.
 
     Damage to the other database may be the reason for the restore. An event therefore counts only if it has valid
     signatures by keys that may sign it at that point.
     """
     size = count_common_leaves(tx, other)
-    keys = key_validity.keys_at(tx, None, origin, size)
+    keys = key_validity.load_keys_at(tx, None, origin, size)
     rows: Any = tx.execute(
         f"SELECT {logs.LEAF_COLUMNS} FROM {other}.vote_ledger NOT INDEXED WHERE id > ? AND kind <> 'vote' ORDER BY id",
         (size,),
@@ -63,10 +65,10 @@ def events_beyond(tx: Tx, other: str, origin: str, diff: LogDiff) -> Iterator[tu
 def _verify_event(row: tuple[Any, ...], origin: str, keys: KeyHistory) -> Event | None:
     kind, signature = row[1], row[14]
     try:
-        encoded = logs.event_bytes(row, origin)
+        encoded = logs.encode_row_event(row, origin)
         event = events.decode(kind, encoded)
         sigs = tuple(signature[at : at + SIGNATURE_BYTES] for at in range(0, len(signature), SIGNATURE_BYTES))
         events.verify(Signed(event, sigs), encoded)
     except (Corrupt, Invalid, BadSignature):
         return None
-    return event if event.log == origin and key_validity.why_refused(keys, event) is None else None
+    return event if event.log == origin and key_validity.find_key_fault(keys, event) is None else None

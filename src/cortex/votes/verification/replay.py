@@ -53,7 +53,7 @@ def read_events(tx: Tx, origin: str) -> Iterator[tuple[Signed, str]]:
     for row in tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger ORDER BY id"):
         signature: Any = row[14]
         sigs = tuple(signature[at : at + size] for at in range(0, len(signature), size))
-        yield Signed(events.decode(str(row[1]), logs.event_bytes(row, origin)), sigs), str(row[13])
+        yield Signed(events.decode(str(row[1]), logs.encode_row_event(row, origin)), sigs), str(row[13])
 
 
 def dump(tx: Tx) -> bytes:
@@ -89,17 +89,17 @@ def check(
         try:
             _check(tx, origin, resumed_findings, copy, size, void, progress, touched_only=not all_rows)
         except UNFORESEEN:
-            copy.start_anew()
+            copy.reset()
         else:
             if not resumed_findings.list:
                 return
-            copy.start_anew()
+            copy.reset()
     trial = Findings()
     try:
         _check(tx, origin, trial, copy, size, void, progress)
     except apsw.Error:
         # The copy's disk may be full, so retry in memory. An error in the database itself will recur.
-        copy.start_anew(on_disk=False)
+        copy.reset(on_disk=False)
         trial = Findings()
         _check(tx, origin, trial, copy, size, void, progress)
     findings.take(trial)
@@ -133,11 +133,11 @@ def _replay(
     tx: Tx, copy: Tx, origin: str, findings: Findings, size: int, void: set[int], progress: Progress
 ) -> Log | None:
     """Replay the leaves after those in the copy. Return the log's state, or None if it has no genesis."""
-    log = logs.state(copy)
+    log = logs.read_state(copy)
     start = 0 if log is None else log.size
     where = f"WHERE id > {start:d}" if start else ""
     rows: Any = tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger NOT INDEXED {where} ORDER BY id")
-    range_ = [] if log is None else merkle.range_decode(log.range, log.size)
+    range_ = [] if log is None else merkle.decode_range(log.range, log.size)
     done = 0
     while chunk := list(islice(rows, limits.TEXT_CHUNK_LEAVES)):
         for row in chunk:
@@ -149,7 +149,7 @@ def _replay(
                 log.range = b"".join(range_) if isinstance(event, LogRestored) else b""
             if event is not None:
                 log = _apply_event(copy, log, event, row, findings)
-            merkle.range_append(range_, start + done, row[17])
+            merkle.append_to_range(range_, start + done, row[17])
             done += 1
             if log is not None:
                 log.size, log.head, log.ts = idx + 1, row[17], max(log.ts, ts or "")
@@ -172,7 +172,7 @@ def _read_event(row: _Row, origin: str, findings: Findings) -> Event | None:
     Only malformed votes are reported here. The integrity pass reports the other kinds.
     """
     try:
-        event = events.decode(row[1], logs.event_bytes(row, origin))
+        event = events.decode(row[1], logs.encode_row_event(row, origin))
         if (row[1] == "vote") != (row[12] is None) or (row[1] == "genesis") != (row[0] == 1):
             return None
     except (Corrupt, Invalid) as error:
@@ -189,7 +189,7 @@ def _apply_event(copy: Tx, log: Log | None, event: Event, row: _Row, findings: F
     try:
         if isinstance(event, Genesis):
             apply.start(copy, signed, ts, append=_count_leaf)
-            return logs.state(copy)
+            return logs.read_state(copy)
         if log is None:
             return None
         if isinstance(event, Ballot):

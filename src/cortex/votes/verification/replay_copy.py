@@ -45,7 +45,7 @@ class ReplayCopy:
         else:
             self._begin(on_disk=True)
 
-    def start_anew(self, *, on_disk: bool = True) -> None:
+    def reset(self, *, on_disk: bool = True) -> None:
         self.close()
         self.resumed = False
         self._begin(on_disk=on_disk)
@@ -81,8 +81,8 @@ class ReplayCopy:
             self._temporary = None
 
 
-def copy_path(home: Path, database: Path) -> Path:
-    return verified_state.state_path(home, database).with_suffix(".votes")
+def get_copy_path(home: Path, database: Path) -> Path:
+    return verified_state.get_state_path(home, database).with_suffix(".votes")
 
 
 @contextmanager
@@ -117,13 +117,13 @@ def _open_existing(file: Path, tx: Tx, origin: str, size: int, root: bytes) -> T
 
 
 def _is_prefix(copy: Tx, tx: Tx, origin: str, size: int, root: bytes) -> bool:
-    if migrate.version(copy) != len(migrate.load_migrations()):
+    if migrate.read_version(copy) != len(migrate.load_migrations()):
         return False
-    state = logs.state(copy)
+    state = logs.read_state(copy)
     if state is None or state.origin != origin or not 0 < state.size <= size:
         return False
     try:
-        proof = merkle.consistency_proof(state.size, size, logs.open_log(tx).read_node)
+        proof = merkle.build_consistency_proof(state.size, size, logs.open_log(tx).read_node)
         merkle.verify_consistency(state.size, size, proof, state.root, root)
     except (Corrupt, Invalid):
         return False

@@ -77,7 +77,7 @@ def _check_row(state: _Pass, row: _Row) -> None:
     """Check one leaf. A malformed leaf is only marked void, since the integrity pass reports it."""
     number, kind, agent, key, event, signature = row[0], row[1], row[3], row[7], row[12], row[14]
     try:
-        encoded = logs.event_bytes(row, state.origin)
+        encoded = logs.encode_row_event(row, state.origin)
         if kind != "vote" or event is not None:
             _check_event(state, number - 1, kind, encoded, signature)
             return
@@ -85,9 +85,9 @@ def _check_row(state: _Pass, row: _Row) -> None:
         state.done.void.add(number - 1)
         return
     state.done.count += 1
-    if not events.signature_holds(key, events.BALLOT_PREFIX + encoded, signature):
+    if not events.is_valid_signature(key, events.BALLOT_PREFIX + encoded, signature):
         state.add("AGENT_SIG", f"the ballot is not signed by the key {key.hex()[:16]}… of {agent}", number - 1)
-    fault = state.keys.of_agent(key, agent)
+    fault = state.keys.find_agent_key_fault(key, agent)
     if fault is not None:
         state.add("KEY_NOT_VALID", fault, number - 1)
 
@@ -103,7 +103,7 @@ def _check_event(at: _Pass, idx: int, kind: str, encoded: bytes, signature: byte
     except BadSignature as error:
         at.add("EVENT_SIG", error.message, idx)
         return
-    why = key_validity.why_refused(at.keys, event)
+    why = key_validity.find_key_fault(at.keys, event)
     if why is None:
         key_validity.apply_event(at.keys, event)
     else:

@@ -17,7 +17,7 @@ class DaemonFiles:
         # The process's name in messages.
         self.title = title
         self._place = place
-        stem = channel.name_files(str(folder), place, installation)
+        stem = channel.build_path_stem(str(folder), place, installation)
         # Contains the address of the socket or pipe while the process listens.
         self.address = Path(f"{stem}.address")
         # The process holds the first lock while it runs. A client holds the second while it starts the process.
@@ -26,7 +26,7 @@ class DaemonFiles:
         self.log = folder / log_name
 
     def list_addresses(self) -> list[Path]:
-        return sorted(self.folder.glob(f"{channel.abbreviate(self._place)}-*.address"))
+        return sorted(self.folder.glob(f"{channel.hash_path(self._place)}-*.address"))
 
     @contextmanager
     def open_file(self, path: Path) -> Iterator[int]:

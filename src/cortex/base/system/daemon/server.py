@@ -39,7 +39,7 @@ def run_alone(files: DaemonFiles) -> Iterator[None]:
     with (
         suppress(KeyboardInterrupt),
         files.listening_lock.open("ab") as lock,
-        file_lock.locked(lock.fileno(), files.listening_lock, seconds=_LOCK_SECONDS),
+        file_lock.hold_lock(lock.fileno(), files.listening_lock, seconds=_LOCK_SECONDS),
     ):
         logger.info("started")
         yield
@@ -67,7 +67,7 @@ class DaemonServer:
         """Check whether the process must keep running although it is idle."""
         return False
 
-    def rest(self, idle_seconds: float) -> None:
+    def on_idle(self, idle_seconds: float) -> None:
         """Do housekeeping, by default none. This is called twice a second while no client is connected."""
 
     def serve(self, listener: Listener) -> None:
@@ -78,7 +78,7 @@ class DaemonServer:
                 if is_idle and not self.is_needed():
                     self.stopping.set()
             if not self.connections:
-                self.rest(time.monotonic() - self._used_at)
+                self.on_idle(time.monotonic() - self._used_at)
             if os.fstat(sys.stderr.fileno()).st_size > LOG_BYTES_MAX:
                 os.ftruncate(sys.stderr.fileno(), 0)
                 logger.info("emptied the log")

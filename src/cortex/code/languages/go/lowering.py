@@ -5,7 +5,7 @@ import re
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.comments import read_doc_comment
 from cortex.code.languages.expression_lowering import ExpressionLowering, find_children
@@ -70,7 +70,7 @@ class GoLowering(ExpressionLowering):
 
     def on_interface_type(self, node: Node) -> None:
         """Lower an anonymous interface, whose value may be of any type."""
-        for member in code_children(node):
+        for member in list_code_children(node):
             self.lower_children(member)
 
     def on_type_parameter_list(self, node: Node) -> None:
@@ -88,7 +88,7 @@ class GoLowering(ExpressionLowering):
             if kind == "struct":
                 self.lower_children(body)
             else:
-                for member in code_children(definition) if kind == "interface" else [definition]:
+                for member in list_code_children(definition) if kind == "interface" else [definition]:
                     if base := self.lower(member):
                         self.builder.add_base(base)
         self.builder.bind(self.text(name), value)
@@ -117,7 +117,7 @@ class GoLowering(ExpressionLowering):
         """Return each name in a list such as `a, b int` with its declaration. An unnamed parameter is `_`."""
         return [
             (name, declaration)
-            for declaration in code_children(node)
+            for declaration in list_code_children(node)
             for name in [self.text(one) for one in declaration.children_by_field_name("name") if one.is_named] or ["_"]
         ]
 
@@ -137,7 +137,7 @@ class GoLowering(ExpressionLowering):
         self.builder.unit.docstring = read_doc_comment(self.source, node)
 
     def on_import_spec(self, node: Node) -> None:
-        path = self.string_value(node.child_by_field_name("path"))
+        path = self.read_unquoted(node.child_by_field_name("path"))
         package = self.builder.import_module(path, node)
         usual_name = _MAJOR_VERSION.sub("", path).rpartition("/")[2].removeprefix("go-").removesuffix("-go")
         name = self.field_text(node, "name") or usual_name
@@ -170,21 +170,21 @@ class GoLowering(ExpressionLowering):
 
     def on_const_declaration(self, node: Node) -> None:
         declared = OPAQUE
-        for specification in code_children(node):
+        for specification in list_code_children(node):
             # A constant without a value repeats the one before it.
             if specification.child_by_field_name("value"):
                 declared = self.lower_field(specification, "type")
             self._declare_values(specification, "constant", declared)
 
     def on_short_var_declaration(self, node: Node) -> None:
-        targets = code_children(node.child_by_field_name("left"))
+        targets = list_code_children(node.child_by_field_name("left"))
         for target, value in zip(targets, self._lower_values(targets, node.child_by_field_name("right")), strict=False):
             self._declare_local(self.text(target), value)
 
     on_receive_statement = on_short_var_declaration
 
     def on_assignment_statement(self, node: Node) -> None:
-        builder, targets = self.builder, code_children(node.child_by_field_name("left"))
+        builder, targets = self.builder, list_code_children(node.child_by_field_name("left"))
         for target, value in zip(targets, self._lower_values(targets, node.child_by_field_name("right")), strict=False):
             if target.type == "selector_expression":
                 builder.store(self.lower_field(target, "operand"), self.field_text(target, "field"), value, target)
@@ -198,7 +198,7 @@ class GoLowering(ExpressionLowering):
     def on_range_clause(self, node: Node) -> None:
         subject = self.lower_field(node, "right")
         values = (self.builder.element(subject), self.builder.subscript(subject))
-        for target, value in zip(code_children(node.child_by_field_name("left")), values, strict=False):
+        for target, value in zip(list_code_children(node.child_by_field_name("left")), values, strict=False):
             self._declare_local(self.text(target), value)
 
     def on_type_switch_statement(self, node: Node) -> None:
@@ -264,7 +264,7 @@ class GoLowering(ExpressionLowering):
         is_container = type_node is not None and type_node.type in _CONTAINER_TYPES
         item_type = type_node.children[-1] if type_node and is_container else None
         pairs = []
-        for element in code_children(body):
+        for element in list_code_children(body):
             key = element.child_by_field_name("key")
             value = self._lower_item(element.child_by_field_name("value") or element, item_type, declared)
             if is_container or not self.text(key).isidentifier():
@@ -309,7 +309,7 @@ class GoLowering(ExpressionLowering):
         return value
 
     def _lower_values(self, targets: list[Node], right: Node | None) -> list[int]:
-        sources = [right] if right and right.type != "expression_list" else code_children(right)
+        sources = [right] if right and right.type != "expression_list" else list_code_children(right)
         if _defines_function(targets, sources):
             return [self._lower_function(sources[0], "function", self.text(targets[0]))]
         values = [self.lower(source) for source in sources]
@@ -321,7 +321,7 @@ class GoLowering(ExpressionLowering):
         targets, right = find_children(node, "identifier"), node.child_by_field_name("value")
         for target, value in zip(targets, self._lower_values(targets, right), strict=False):
             name = self.text(target)
-            if self.builder.scope_index or name == "_" or _defines_function(targets, code_children(right)):
+            if self.builder.scope_index or name == "_" or _defines_function(targets, list_code_children(right)):
                 self._declare_local(name, self.builder.declared(declared, value))
             else:
                 self.declare_unit(kind, target, self.builder.declared(declared, value), node)

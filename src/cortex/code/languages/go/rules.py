@@ -62,7 +62,7 @@ class GoRules(LanguageRules):
             return [path for path in files if not path.endswith("_test.go")]
         return [path for path in files if (path in self._external_tests) == (tests == _EXTERNAL_TESTS)]
 
-    def implicit_modules(self, path: str) -> Sequence[str]:
+    def list_implicit_modules(self, path: str) -> Sequence[str]:
         if not path.endswith("_test.go"):
             return [f"{dirname(path)}/"]
         return [f"{dirname(path)}/{_EXTERNAL_TESTS if path in self._external_tests else _WITH_TESTS}"]

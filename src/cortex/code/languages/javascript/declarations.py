@@ -8,7 +8,7 @@ from tree_sitter import Node
 
 from cortex.code.form import keys
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.comments import read_doc_comment
 from cortex.code.languages.doc_types import lower_doc_type, read_doc_types
@@ -84,7 +84,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         return self.builder.collection("Array", self.lower_last(node))
 
     def on_tuple_type(self, node: Node) -> int:
-        items = [self.lower(item.child_by_field_name("type") or item) for item in code_children(node)]
+        items = [self.lower(item.child_by_field_name("type") or item) for item in list_code_children(node)]
         return self.builder.sequence("Array", items)
 
     def on_union_type(self, node: Node) -> int:
@@ -95,19 +95,21 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     def on_lookup_type(self, node: Node) -> int:
         owner, key = self.lower(node.named_child(0)), node.named_children[-1]
         if key.type == "literal_type" and not self.text(key).isdigit():
-            member = self.builder.attribute(owner, self.string_value(key), node)
+            member = self.builder.attribute(owner, self.read_unquoted(key), node)
             return self.builder.call(member, [], node, kind="type_of")
         return self.builder.subscript(owner, self.lower(key))
 
     def on_function_type(self, node: Node) -> int:
-        parameters = [self.lower_field(one, "type") for one in code_children(node.child_by_field_name("parameters"))]
+        parameters = [
+            self.lower_field(one, "type") for one in list_code_children(node.child_by_field_name("parameters"))
+        ]
         return self.builder.function_type(parameters, self.lower_field(node, "return_type"))
 
     on_call_signature = on_construct_signature = on_function_type
 
     def on_object_type(self, node: Node) -> int:
         pairs = []
-        for member in code_children(node):
+        for member in list_code_children(node):
             is_method = member.child_by_field_name("parameters")
             value = self.on_function_type(member) if is_method else self.lower_field(member, "type")
             if member.type == "index_signature":
@@ -186,7 +188,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             return
         if clause is None:
             self._import_source(node)
-        for part in code_children(clause):
+        for part in list_code_children(clause):
             if part.type == "identifier":
                 self.bind_pattern(part, self._import_source(node, DEFAULT_EXPORT))
             elif part.type == "namespace_import":
@@ -208,7 +210,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         elif find_children(node, "*"):
             self.builder.import_all(self._import_source(node))
         for clause in find_children(node, "namespace_export"):
-            self.export(self.string_value(clause.children[-1]), self._import_source(node))
+            self.export(self.read_unquoted(clause.children[-1]), self._import_source(node))
         for clause in find_children(node, "export_clause"):
             self._export_clause(node, clause)
 
@@ -224,7 +226,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         self.is_module = True
         if node is None:
             return
-        for part in code_children(node) if node.type == "object" else [node]:
+        for part in list_code_children(node) if node.type == "object" else [node]:
             names = [part, *map(part.child_by_field_name, ("name", "key", "value"))]
             self.exported_names.update(self.text(name) for name in names if name and name.type.endswith("identifier"))
 
@@ -256,7 +258,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         owner, index = self.lower_field(target, "object"), target.child_by_field_name("index")
         self.builder.store_item(owner, self.lower(index), value)
         if index is not None and index.type == "string":
-            self.builder.store(owner, self.string_value(index), value, index)
+            self.builder.store(owner, self.read_unquoted(index), value, index)
 
     def _destructure(self, pattern: Node, value: int, visibility: Visibility | None) -> None:
         position = 0
@@ -270,7 +272,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
                 self.bind_pattern(part, self.builder.element(value, position), visibility)
             else:
                 key = part.children[0] if part.child_count else part
-                member = self.builder.attribute(value, self.string_value(key), part)
+                member = self.builder.attribute(value, self.read_unquoted(key), part)
                 self.bind_pattern(part.child_by_field_name("value") or part, member, visibility)
 
     def _bind_commonjs_exports(self, program: Node) -> None:
@@ -303,11 +305,11 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
                 self.mark_exported(specifier)
 
     def _read_specifier(self, specifier: Node) -> tuple[str, str]:
-        name = self.string_value(specifier.child_by_field_name("name"))
-        return name, self.string_value(specifier.child_by_field_name("alias")) or name
+        name = self.read_unquoted(specifier.child_by_field_name("name"))
+        return name, self.read_unquoted(specifier.child_by_field_name("alias")) or name
 
     def _import_source(self, statement: Node, name: str = "", at: Node | None = None) -> int:
-        source = self.string_value(statement.child_by_field_name("source"))
+        source = self.read_unquoted(statement.child_by_field_name("source"))
         types_only = bool(find_children(statement, "type") or find_children(at, "type"))
         return self.builder.import_module(source, at or statement, name, types_only=types_only) if source else OPAQUE
 
@@ -347,7 +349,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         if self._is_overload(node):
             self.on_function_type(node)
             return
-        name = self.string_value(node.child_by_field_name("name"))
+        name = self.read_unquoted(node.child_by_field_name("name"))
         flags = self.read_flags(node)
         kind = "constructor" if name == "constructor" else "property" if {"property", "setter"} & {*flags} else "method"
         this = "class" if "class_method" in flags else "instance"
@@ -382,15 +384,15 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         if value is not None and value.type == "object_type" and not find_children(value, "index_signature"):
             self.on_class_declaration(node)
             return
-        for parameter in code_children(node.child_by_field_name("type_parameters")):
+        for parameter in list_code_children(node.child_by_field_name("type_parameters")):
             self.lower_field(parameter, "constraint")
             self.lower_field(parameter, "value")
         aliased, statement = self.builder.type_of(self.lower(value)), find_statement(node)
-        with self.merging(self.text(name)):
+        with self.merge_bindings(self.text(name)):
             self._set_metadata(self.builder.variable("type", self.text(name), aliased, statement, name), statement)
 
     def on_internal_module(self, node: Node) -> None:
-        name, body = self.string_value(node.child_by_field_name("name")), node.child_by_field_name("body")
+        name, body = self.read_unquoted(node.child_by_field_name("name")), node.child_by_field_name("body")
         with self.builder.namespace(name, find_statement(node), body, shared=False) as value:
             self.lower_children(body)
         outermost, *inner = name.split(".")
@@ -401,7 +403,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     on_module = on_internal_module
 
     def on_lexical_declaration(self, node: Node) -> None:
-        for declarator in code_children(node):
+        for declarator in list_code_children(node):
             if declarator.type == "variable_declarator":
                 self._declare(declarator, declarator.child_by_field_name("name"), node.children[0].type)
             else:
@@ -438,7 +440,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
                 node = node.child_by_field_name("arguments")
             elif node.type not in _CASTS:
                 return None
-            node = next(iter(code_children(node)), None)
+            node = next(iter(list_code_children(node)), None)
         return node
 
     def read_flags(self, method: Node) -> list[ScopeFlag]:
@@ -480,7 +482,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         self.lower_field(node, "type_parameters")
         single = node.child_by_field_name("parameter")
         values = iter(passed)
-        for parameter in [single] if single else code_children(node.child_by_field_name("parameters")):
+        for parameter in [single] if single else list_code_children(node.child_by_field_name("parameters")):
             self._lower_parameter(parameter, doc_types, next(values, OPAQUE))
         self.builder.declare_result(*self.lower_annotation(node, "return_type", doc_types.get("", "")))
 
@@ -535,7 +537,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.lower_field(node, "type_parameters")
             for heritage in find_children(node, "class_heritage", "extends_type_clause"):
                 self._add_bases(heritage)
-            for member in code_children(body):
+            for member in list_code_children(body):
                 if member.type == "property_identifier":
                     self._declare(member, member, "field")
                 elif member.type != "decorator":
@@ -543,7 +545,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         return value
 
     def _add_bases(self, clause: Node) -> None:
-        for base in code_children(clause):
+        for base in list_code_children(clause):
             if base.type == "implements_clause":
                 self._add_bases(base)
             elif base.type == "extends_clause":
@@ -556,7 +558,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     def _declare(self, node: Node, target: Node | None, keyword: str) -> None:
         """Lower a `field`, or a variable that is declared with `const`, `let` or `var`."""
         builder, initial, is_field = self.builder, node.child_by_field_name("value"), keyword == "field"
-        name = "" if target is None or target.type.endswith("pattern") else self.string_value(target)
+        name = "" if target is None or target.type.endswith("pattern") else self.read_unquoted(target)
         value = self._lower_initial_value(node, name, target, this=self.this if is_field else "")
         if self.find_definition(initial) and is_field:
             builder.bind(name, value)
@@ -568,7 +570,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             return
         kind = {"field": "field", "const": "constant"}.get(keyword, "variable")
         statement, decorators = find_statement(node), self._lower_decorators(node)
-        with self.merging(name):
+        with self.merge_bindings(name):
             self._set_metadata(builder.variable(kind, name, value, statement, target), statement, decorators)
         if initial is not None and self.source.startswith((b"exports =", b"module.exports"), initial.start_byte):
             self.mark_exported(target)

@@ -6,7 +6,7 @@ from tree_sitter import Node
 
 from cortex.code.form import keys
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.languages.expression_lowering import LOGICAL_OPERATORS, ExpressionLowering, find_children
 from cortex.code.languages.javascript.declarations import (
     DEFAULT_EXPORT,
@@ -71,7 +71,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
     def on_subscript_expression(self, node: Node) -> int:
         owner, index = self.lower_field(node, "object"), node.child_by_field_name("index")
         if index is not None and index.type == "string":
-            return self.builder.attribute(owner, self.string_value(index), index)
+            return self.builder.attribute(owner, self.read_unquoted(index), index)
         return self.builder.subscript(owner, self.lower(index))
 
     def on_array(self, node: Node) -> int:
@@ -84,7 +84,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         this = _make_this_name(node)
         unit_count = len(self.builder.units)
         pairs: list[tuple[int | None, int]] = []
-        for member in code_children(node):
+        for member in list_code_children(node):
             if member.type == "spread_element":
                 pairs.append((None, self.lower_last(member)))
             else:
@@ -129,7 +129,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         while function.type in ("unary_expression", "binary_expression"):
             self.lower_field(function, "left")
             function = function.children[-1]
-        arguments = code_children(listed) if listed.type == "arguments" else [listed]
+        arguments = list_code_children(listed) if listed.type == "arguments" else [listed]
         start = function.start_byte
         callee = self.source[start : min(function.end_byte, start + _CALLEE_BYTES_MAX)].decode(errors="replace")
         if arguments and (special := self._lower_special_call(node, callee, arguments)) is not None:
@@ -146,7 +146,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         value = builder.call(constructor, self.lower_each(node.child_by_field_name("arguments")), node)
         if types:
             return self.apply_type(name, types, node)
-        if name in MAPPING_TYPES | SEQUENCE_TYPES and not code_children(node.child_by_field_name("arguments")):
+        if name in MAPPING_TYPES | SEQUENCE_TYPES and not list_code_children(node.child_by_field_name("arguments")):
             return builder.sequence(name, [])
         return value
 
@@ -160,7 +160,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
                     framework = self.builder.attribute(self.builder.constant("JSX"), "handler", attribute)
                     self.builder.call(framework, [pairs[-1][1]], attribute)
             else:
-                pairs += [(None, self.lower_last(spread)) for spread in code_children(attribute)]
+                pairs += [(None, self.lower_last(spread)) for spread in list_code_children(attribute)]
         name = self.field_text(node, "name")
         if name[:1].isupper() or "." in name:
             self.builder.call(self.lower_field(node, "name"), [self.builder.mapping("Object", pairs)], node)
@@ -194,11 +194,11 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
     def _lower_key(self, key: Node) -> int:
         if key.type == "number":
             return self.lower_number(key)
-        return self.builder.constant("string", self.string_value(key))
+        return self.builder.constant("string", self.read_unquoted(key))
 
     def _lower_member(self, member: Node, this: str) -> tuple[Node, int]:
         key = member.child_by_field_name("key") or member.child_by_field_name("name") or member
-        name = self.string_value(key)
+        name = self.read_unquoted(key)
         if member.type == "pair":
             return key, self.lower_named(member.child_by_field_name("value"), name, member, key, this)
         if member.type == "method_definition":
@@ -232,16 +232,16 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         """Add an object literal's members to a constructor function's class. Any other value becomes its base."""
         name = prototype.removesuffix(_PROTOTYPE)
         if source.type == "call_expression" and self.field_text(source, "function") == "Object.create":
-            source = next(iter(code_children(source.children[-1])), source)
+            source = next(iter(list_code_children(source.children[-1])), source)
         extended = self.lower_dotted_name(name, source)
         with self.builder.extension(name, extended):
             if source.type != "object":
                 self.builder.add_base(self.lower(source))
             else:
-                for member in code_children(source):
+                for member in list_code_children(source):
                     key, value = self._lower_member(member, "instance")
-                    if self.string_value(key) != "constructor":
-                        self.builder.bind(self.string_value(key), value)
+                    if self.read_unquoted(key) != "constructor":
+                        self.builder.bind(self.read_unquoted(key), value)
         return self.builder.instance(extended)
 
     def _lower_special_call(self, node: Node, callee: str, arguments: list[Node]) -> int | None:
@@ -249,7 +249,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         first = arguments[0]
         if callee in ("require", "import") and first.type == "string":
             self.is_module = True
-            return self.builder.import_module(self.string_value(first), node)
+            return self.builder.import_module(self.read_unquoted(first), node)
         if callee == "Object.create" or (callee == "Object.assign" and first.type == "object"):
             return self.builder.mapping("Object", [(None, self.lower(argument)) for argument in arguments])
         if callee in (*_SETS_BASE, "Object.assign") and len(arguments) == 2:

@@ -7,7 +7,7 @@ from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.keys import join_names
-from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.comments import read_doc_comment
 from cortex.code.languages.doc_types import lower_doc_type, read_doc_types
@@ -162,7 +162,7 @@ class PhpLowering(ExpressionLowering):
         with builder.function(kind, name, node, node.child_by_field_name("name"), body, flags) as value:
             self._set_metadata(builder.unit, node)
             doc_types = read_doc_types(builder.unit.docstring)
-            for parameter in code_children(node.child_by_field_name("parameters")):
+            for parameter in list_code_children(node.child_by_field_name("parameters")):
                 self._lower_parameter(parameter, doc_types)
             declared = self._lower_declared(node, "return_type", doc_types.get("", ""))
             builder.declare_result(declared, self.field_text(node, "return_type"))
@@ -214,7 +214,9 @@ class PhpLowering(ExpressionLowering):
     def _set_metadata(self, unit: Unit, node: Node) -> None:
         attributes = node.child_by_field_name("attributes")
         self.lower(attributes)
-        unit.decorators = tuple(self.text(one) for group in code_children(attributes) for one in code_children(group))
+        unit.decorators = tuple(
+            self.text(one) for group in list_code_children(attributes) for one in list_code_children(group)
+        )
         unit.docstring = read_doc_comment(self.source, node)
         unit.exported = "private" not in map(self.text, find_children(node, "visibility_modifier"))
 
@@ -240,7 +242,7 @@ class PhpLowering(ExpressionLowering):
         return self.builder.spread(self.lower_last(node))
 
     def on_array_creation_expression(self, node: Node) -> int:
-        elements = code_children(node)
+        elements = list_code_children(node)
         items = [self.lower_each(element) or [OPAQUE] for element in elements]
         if any(len(item) > 1 for item in items):
             return self.builder.mapping("array", [(item[0] if len(item) > 1 else OPAQUE, item[-1]) for item in items])
@@ -248,7 +250,7 @@ class PhpLowering(ExpressionLowering):
         if [bool(find_children(element, *_STRINGS)) for element in elements] != [False, True]:
             return array
         # `[$object, 'name']` may be a callable.
-        method = self.builder.attribute(items[0][0], self.string_value(elements[1]), node)
+        method = self.builder.attribute(items[0][0], self.read_unquoted(elements[1]), node)
         return method if self.text(elements[0]).endswith(("$this", "::class")) else self.builder.union([array, method])
 
     def on_function_call_expression(self, node: Node) -> int:
@@ -264,7 +266,7 @@ class PhpLowering(ExpressionLowering):
     on_nullsafe_member_call_expression = on_scoped_call_expression = on_member_call_expression
 
     def on_object_creation_expression(self, node: Node) -> int:
-        created = code_children(node)[0]
+        created = list_code_children(node)[0]
         arguments = find_children(created if created.type == "anonymous_class" else node, "arguments")
         cls = self.lower(created)
         return self._call(cls, arguments[0]) if arguments else self.builder.call(cls, [], node)
@@ -293,7 +295,7 @@ class PhpLowering(ExpressionLowering):
         return value if body else self.builder.union([condition, value])
 
     def on_match_block(self, node: Node) -> int:
-        return self.lower_alternatives(code_children(node))
+        return self.lower_alternatives(list_code_children(node))
 
     def on_if_statement(self, node: Node) -> None:
         self.lower_guarded(node, "body")
@@ -302,7 +304,7 @@ class PhpLowering(ExpressionLowering):
     on_else_if_clause = on_if_statement
 
     def on_foreach_statement(self, node: Node) -> None:
-        subject, target, *body = code_children(node)
+        subject, target, *body = list_code_children(node)
         value = self.lower(subject)
         with self.builder.block(loop=True):
             self._assign(target.children[-1] if target.type == "pair" else target, self.builder.subscript(value))
@@ -316,7 +318,7 @@ class PhpLowering(ExpressionLowering):
             self.lower_field(node, "body")
 
     def on_yield_expression(self, node: Node) -> None:
-        for child in code_children(node):
+        for child in list_code_children(node):
             is_item = child.type == "array_element_initializer"
             self.builder.add_yield(self.lower_last(child) if is_item else self.builder.subscript(self.lower(child)))
 
@@ -334,7 +336,7 @@ class PhpLowering(ExpressionLowering):
         for argument in find_children(arguments, "argument"):
             expression = argument.children[-1]
             if expression.type in _STRINGS and function.lstrip("\\") in _TAKE_NAMES:
-                value = self.builder.name(self.string_value(expression), expression)
+                value = self.builder.name(self.read_unquoted(expression), expression)
             else:
                 value = self.lower(expression)
             if keyword := self.field_text(argument, "name"):

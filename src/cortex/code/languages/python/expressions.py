@@ -7,7 +7,7 @@ from tree_sitter import Node
 from cortex.code.form import expressions as ex
 from cortex.code.form.builder import CONSTANT_LENGTH_MAX
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import Visibility
 from cortex.code.languages.python.annotations import AnnotationLowering
 
@@ -152,7 +152,9 @@ class PythonExpressions(Lowering):
         type_name = "tuple" if node.type == "expression_list" else node.type
         if _NUMBER_TABLE.fullmatch(self.source, node.start_byte, node.end_byte):
             return self.builder.sequence(type_name, [self.builder.spread(OPAQUE)])
-        return self.builder.sequence(type_name, [self.lower_item(child, child.type) for child in code_children(node)])
+        return self.builder.sequence(
+            type_name, [self.lower_item(child, child.type) for child in list_code_children(node)]
+        )
 
     on_tuple = on_set = on_expression_list = on_list
 
@@ -161,7 +163,7 @@ class PythonExpressions(Lowering):
             (self.lower_field(child, "key"), self.lower_field(child, "value"))
             if child.type == "pair"
             else (None, self.lower_last(child))
-            for child in code_children(node)
+            for child in list_code_children(node)
         ]
         return self.builder.mapping("dict", pairs)
 
@@ -193,7 +195,7 @@ class PythonExpressions(Lowering):
         return self.builder.element(iterable)
 
     def on_conditional_expression(self, node: Node) -> int:
-        children = code_children(node)
+        children = list_code_children(node)
         if len(children) != 3:
             return self.lower_last(node)
         first, condition, second = children
@@ -234,7 +236,7 @@ class PythonExpressions(Lowering):
             self.narrow(condition.child_by_field_name("right"))
             condition = condition.child_by_field_name("left")
         if condition is not None and self.source.startswith(b"isinstance(", condition.start_byte):
-            arguments = code_children(condition.child_by_field_name("arguments"))
+            arguments = list_code_children(condition.child_by_field_name("arguments"))
             if len(arguments) == 2:
                 self.narrow_variable(self.text(arguments[0]), arguments[1])
 
@@ -273,9 +275,9 @@ class PythonExpressions(Lowering):
             keys = [self.lower(key) for key in target.children_by_field_name("subscript")]
             self.builder.store_item(owner, keys[0] if len(keys) == 1 else OPAQUE, value)
         elif target_type in _UNPACKING:
-            self._unpack(code_children(target), value, visibility)
+            self._unpack(list_code_children(target), value, visibility)
         else:
-            for inner in code_children(target)[:1]:
+            for inner in list_code_children(target)[:1]:
                 self.assign_target(inner, value, visibility)
 
     def _unpack(self, targets: list[Node], value: int, visibility: Visibility) -> None:
@@ -313,7 +315,7 @@ class PythonExpressions(Lowering):
         if isinstance(function, ex.AttributeExpr) and function.name in _MUTATORS:
             self._lower_mutation(function, arguments, keywords)
         elif isinstance(function, ex.NameExpr | ex.AttributeExpr) and function.name == "cast" and len(arguments) == 2:
-            return self.builder.declared(self.lower_annotation(code_children(argument_list)[0]), call)
+            return self.builder.declared(self.lower_annotation(list_code_children(argument_list)[0]), call)
         elif isinstance(function, ex.NameExpr) and not keywords:
             return self._lower_builtin(function.name, arguments, node) or call
         return call

@@ -9,10 +9,10 @@ from typing import NamedTuple
 from tree_sitter import Node
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.form.builder import DOCSTRING_LENGTH_MAX, SIGNATURE_LENGTH_MAX
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag
 from cortex.code.languages.python.annotations import TYPE_CONSTRUCTORS, AnnotationLowering
 from cortex.code.languages.python.expressions import PythonExpressions
@@ -103,20 +103,20 @@ class PythonLowering(PythonExpressions):
                 self.declared_types[self.builder.scope_index, self.text(target)] = declared
 
     def _is_enum_member(self, name: str) -> bool:
-        bases = [last_name(self.builder.expressions.__getitem__, base) for base in self.builder.scope.bases]
+        bases = [find_last_name(self.builder.expressions.__getitem__, base) for base in self.builder.scope.bases]
         return not name.startswith("_") and any(base.endswith(("Enum", "Flag")) for base in bases)
 
     def _lower_alias(self, assignment: Node, right: Node, value: int) -> int:
         """Return the type that a top-level assignment defines, or OPAQUE if it does not define one."""
         builder = self.builder
-        head = last_name(builder.expressions.__getitem__, value)
+        head = find_last_name(builder.expressions.__getitem__, value)
         if self.field_text(assignment, "type").endswith("TypeAlias") or (
             right.type == "subscript" and head in TYPE_CONSTRUCTORS
         ):
             return builder.type_of(AnnotationLowering(builder, right).lower_text(self.text(right)))
         if head != "TypeVar":
             return OPAQUE
-        arguments = code_children(right.child_by_field_name("arguments"))
+        arguments = list_code_children(right.child_by_field_name("arguments"))
         bounds = [one.child_by_field_name("value") for one in arguments if self.field_text(one, "name") == "bound"]
         self.type_variables[self.field_text(assignment, "left")] = self.lower_annotation(bounds[0] if bounds else None)
         return value
@@ -172,11 +172,13 @@ class PythonLowering(PythonExpressions):
 
     def on_global_statement(self, node: Node) -> None:
         if self.builder.scope_index:
-            self.outer_scopes.update({(self.builder.scope_index, self.text(name)): 0 for name in code_children(node)})
+            self.outer_scopes.update(
+                {(self.builder.scope_index, self.text(name)): 0 for name in list_code_children(node)}
+            )
 
     def on_nonlocal_statement(self, node: Node) -> None:
         builder = self.builder
-        for name in map(self.text, code_children(node)):
+        for name in map(self.text, list_code_children(node)):
             outer = builder.scope.parent
             while outer and name not in builder.scopes[outer].bindings:
                 outer = builder.scopes[outer].parent
@@ -196,7 +198,7 @@ class PythonLowering(PythonExpressions):
         if (
             condition is not None
             and condition.type == "not_operator"
-            and any(one.type in _EXITS for one in code_children(body))
+            and any(one.type in _EXITS for one in list_code_children(body))
         ):
             self.narrow(condition.child_by_field_name("argument"))
 
@@ -234,17 +236,17 @@ class PythonLowering(PythonExpressions):
     def on_with_item(self, node: Node) -> None:
         item = node.child_by_field_name("value") or node
         if item.type == "parenthesized_expression":
-            item = next(iter(code_children(item)), item)
+            item = next(iter(list_code_children(item)), item)
         context = self.lower(item.named_child(0) if item.type == "as_pattern" else item) if item != node else OPAQUE
         # The grammar reads `a if b else c as x` as `a if b else (c as x)`.
         while item.type == "conditional_expression":
-            item = code_children(item)[-1]
+            item = list_code_children(item)[-1]
         self.assign_target(item.child_by_field_name("alias"), self.builder.call(context, (), node, kind="enter"))
 
     def on_match_statement(self, node: Node) -> None:
         subjects = [self.lower(one) for one in node.children_by_field_name("subject")]
         subject = subjects[0] if len(subjects) == 1 else self.builder.sequence("tuple", subjects)
-        for clause in code_children(node.child_by_field_name("body")):
+        for clause in list_code_children(node.child_by_field_name("body")):
             self.builder.count_branch()
             with self.builder.block():
                 if (matched := self._lower_pattern(clause, subject)) != subject and subject:
@@ -260,7 +262,7 @@ class PythonLowering(PythonExpressions):
 
     def _lower_pattern(self, pattern: Node, subject: int) -> int:
         """Bind a pattern's captures, and return the subject's value as narrowed by the match."""
-        builder, children = self.builder, code_children(pattern)
+        builder, children = self.builder, list_code_children(pattern)
         match pattern.type, children:
             case ("dotted_name" | "splat_pattern", [name]):
                 self.assign_target(name, subject if pattern.type == "dotted_name" else OPAQUE)
@@ -280,7 +282,7 @@ class PythonLowering(PythonExpressions):
         return subject
 
     def _lower_mapping_pattern(self, pattern: Node, subject: int) -> None:
-        for before, child in pairwise([pattern, *code_children(pattern)]):
+        for before, child in pairwise([pattern, *list_code_children(pattern)]):
             key = self.lower(before) if before.type == "string" else OPAQUE
             self._lower_pattern(child, self.builder.subscript(subject, key))
 
@@ -297,12 +299,12 @@ class PythonLowering(PythonExpressions):
 
     def _lower_class_pattern(self, name: Node, fields: list[Node]) -> int:
         instance = self.lower_annotation(name)
-        for field in (inner for outer in fields for inner in code_children(outer)):
+        for field in (inner for outer in fields for inner in list_code_children(outer)):
             if field.type != "keyword_pattern":
                 self._lower_pattern(field, OPAQUE)
                 continue
             attribute = self.builder.attribute(instance, self.text(field.named_child(0)), field)
-            for pattern in code_children(field)[1:]:
+            for pattern in list_code_children(field)[1:]:
                 self._lower_pattern(pattern, attribute)
         return instance
 
@@ -341,7 +343,7 @@ class PythonLowering(PythonExpressions):
         for child in node.named_children:
             if child.type == "decorator":
                 value = self.lower_last(child)
-                decorators.append(_Decorator(child, value, last_name(self.builder.expressions.__getitem__, value)))
+                decorators.append(_Decorator(child, value, find_last_name(self.builder.expressions.__getitem__, value)))
             elif child.type == "function_definition":
                 self._lower_function(child, node, decorators)
             elif child.type == "class_definition":
@@ -393,7 +395,7 @@ class PythonLowering(PythonExpressions):
     def _lower_class(self, node: Node, statement: Node, decorators: Sequence[_Decorator]) -> None:
         builder, name_node = self.builder, node.child_by_field_name("name")
         bases, bases_text = (
-            code_children(node.child_by_field_name("superclasses")),
+            list_code_children(node.child_by_field_name("superclasses")),
             self.field_text(node, "superclasses"),
         )
         flags: list[ScopeFlag] = ["structural"] if "Protocol" in _WORD.findall(bases_text) else []
@@ -415,7 +417,7 @@ class PythonLowering(PythonExpressions):
         if base.type != "subscript":
             return self.lower(base)
         generic = self.lower_field(base, "value")
-        if last_name(self.builder.expressions.__getitem__, generic) in ("Generic", "Protocol"):
+        if find_last_name(self.builder.expressions.__getitem__, generic) in ("Generic", "Protocol"):
             return generic
         return self.builder.instance(
             generic, [self.lower_annotation(one) for one in base.children_by_field_name("subscript")]
@@ -449,7 +451,7 @@ class PythonLowering(PythonExpressions):
     def _declare_type_parameters(self, node: Node, header: str) -> None:
         """Declare the type parameters in brackets, and any `TypeVar` in the header that no outer scope declares."""
         builder = self.builder
-        for parameter in code_children(node.child_by_field_name("type_parameters")):
+        for parameter in list_code_children(node.child_by_field_name("type_parameters")):
             name, _, bound = self.text(parameter).partition(":")
             builder.type_parameter(
                 name.strip("* "), AnnotationLowering(builder, parameter).lower_text(bound) if bound else OPAQUE
@@ -463,7 +465,7 @@ class PythonLowering(PythonExpressions):
 
     def _lower_defaults(self, function: Node) -> list[tuple[Node, int | None]]:
         """Return the parameters with their lowered defaults, which are evaluated in the enclosing scope."""
-        parameters = code_children(function.child_by_field_name("parameters"))
+        parameters = list_code_children(function.child_by_field_name("parameters"))
         return [
             (one, self.lower_field(one, "value") if one.type.endswith("default_parameter") else None)
             for one in parameters

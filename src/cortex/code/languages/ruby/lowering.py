@@ -10,7 +10,7 @@ from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.keys import join_names
-from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag
 from cortex.code.languages.comments import read_doc_comment
 from cortex.code.languages.expression_lowering import LOGICAL_OPERATORS, ExpressionLowering, find_children
@@ -94,7 +94,7 @@ class RubyLowering(ExpressionLowering):
     on_singleton_method = on_method
 
     def on_alias(self, node: Node) -> None:
-        self.alias_method(code_children(node))
+        self.alias_method(list_code_children(node))
 
     def on_assignment(self, node: Node) -> int:
         left, right = node.children[0], node.children[-1]
@@ -129,7 +129,7 @@ class RubyLowering(ExpressionLowering):
         if target.type == "identifier":
             self.body.variables.add(name)
             builder.bind(name, value, "file")
-        elif target.type in ("instance_variable", "class_variable") and builder.enclosing_type():
+        elif target.type in ("instance_variable", "class_variable") and builder.find_enclosing_type():
             builder.store(self.on_self(target), name, value, target)
         elif target.type == "call":
             owner, setter = self.lower_field(target, "receiver"), self.field_text(target, "method") + "="
@@ -139,14 +139,14 @@ class RubyLowering(ExpressionLowering):
             builder.store_item(owner, indexes[0] if indexes else OPAQUE, value)
             builder.call(builder.attribute(owner, "[]=", target), [*indexes, value], target, kind="operator")
         else:
-            for position, part in enumerate(code_children(target)):
+            for position, part in enumerate(list_code_children(target)):
                 self.assign(part, builder.element(value, position))
 
     def define_method(self, name: str, node: Node, definition: Node) -> None:
         """Lower the method `node`, whose parameters and body are those of `definition`."""
         builder, outer = self.builder, self.body
         is_singleton = outer.is_singleton or node.type == "singleton_method"
-        kind = "constructor" if name == "initialize" else "method" if builder.enclosing_type() else "function"
+        kind = "constructor" if name == "initialize" else "method" if builder.find_enclosing_type() else "function"
         flags: list[ScopeFlag] = ["class_method"] if is_singleton else []
         header = [child for child in node.children if child.type not in ("body_statement", "comment", "end", ";")]
         body = definition.child_by_field_name("body")
@@ -163,7 +163,7 @@ class RubyLowering(ExpressionLowering):
         self.bind_merged(name, value)
 
     def lower_callable(self, definition: Node) -> None:
-        for parameter in code_children(definition.child_by_field_name("parameters")):
+        for parameter in list_code_children(definition.child_by_field_name("parameters")):
             name = self.field_text(parameter, "name") or self.text(parameter)
             default = parameter.child_by_field_name("value")
             self.builder.parameter(
@@ -181,7 +181,7 @@ class RubyLowering(ExpressionLowering):
             self.builder.bind(alias, self.builder.attribute(self.builder.receiver(), original, names[1]))
 
     def read_symbol_name(self, node: Node | None) -> str:
-        return self.string_value(node).lstrip(":\"'")
+        return self.read_unquoted(node).lstrip(":\"'")
 
     def _lower_class(self, node: Node, name_node: Node, body: Node | None, superclass: int) -> None:
         builder = self.builder
@@ -251,7 +251,9 @@ class RubyLowering(ExpressionLowering):
         return self.builder.spread(self.lower_last(node))
 
     def on_hash(self, node: Node) -> int:
-        pairs = [(self.lower_field(pair, "key") or None, self._lower_pair_value(pair)) for pair in code_children(node)]
+        pairs = [
+            (self.lower_field(pair, "key") or None, self._lower_pair_value(pair)) for pair in list_code_children(node)
+        ]
         return self.builder.mapping("Hash", pairs)
 
     def on_element_reference(self, node: Node) -> int:
@@ -282,7 +284,7 @@ class RubyLowering(ExpressionLowering):
     def on_rescue(self, node: Node) -> int:
         classes = self.lower_each(node.child_by_field_name("exceptions")) or [OPAQUE]
         with self.builder.block():
-            for variable in code_children(node.child_by_field_name("variable")):
+            for variable in list_code_children(node.child_by_field_name("variable")):
                 self.assign(variable, self.builder.instance(self.builder.union(classes)))
             return self.lower_field(node, "body")
 
@@ -313,7 +315,7 @@ class RubyLowering(ExpressionLowering):
     def on_call(self, node: Node) -> int:
         receiver, block = node.child_by_field_name("receiver"), node.child_by_field_name("block")
         name = self.field_text(node, "method") or "call"
-        arguments = code_children(node.child_by_field_name("arguments"))
+        arguments = list_code_children(node.child_by_field_name("arguments"))
         if receiver is None or (receiver.type == "constant" and self.text(receiver) == "RSpec"):
             if block is not None and name in ("lambda", "proc"):
                 return self.on_lambda(block)
@@ -349,7 +351,7 @@ class RubyLowering(ExpressionLowering):
         if name == "super" and owner is None:
             return builder.attribute(builder.receiver("super"), self.body.method, node)
         if owner is None and (
-            name in KERNEL_METHODS or not builder.enclosing_type() or self._is_lexically_visible(name)
+            name in KERNEL_METHODS or not builder.find_enclosing_type() or self._is_lexically_visible(name)
         ):
             return builder.name(name, node)
         owner = self.on_self(node) if owner is None else owner
@@ -386,7 +388,7 @@ class RubyLowering(ExpressionLowering):
     def _lower_inline_block(self, block: Node, owner: int, method: str) -> int:
         builder = self.builder
         item = builder.subscript(owner) if method in _ITERATORS else owner if method in ("tap", "then") else OPAQUE
-        parameters = code_children(block.child_by_field_name("parameters"))
+        parameters = list_code_children(block.child_by_field_name("parameters"))
         # With two parameters, `each` yields the key and value of a hash.
         item_position = int(len(parameters) == 2 and not method.startswith("each_with"))
         with builder.block(loop=True), self.use_body(replace(self.body, variables=set(self.body.variables))):
@@ -401,7 +403,9 @@ class RubyLowering(ExpressionLowering):
         builder = self.builder
         if name in ("require", "require_relative", "autoload") and arguments and arguments[-1].type == "string":
             self.lower(arguments[-1])
-            builder.import_module(("./" if name == "require_relative" else "") + self.string_value(arguments[-1]), node)
+            builder.import_module(
+                ("./" if name == "require_relative" else "") + self.read_unquoted(arguments[-1]), node
+            )
             return True
         return builder.scope.kind == "class" and self._declare_members(node, name, arguments)
 

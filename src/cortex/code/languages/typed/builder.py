@@ -44,11 +44,11 @@ class TypedBuilder(FormBuilder):
 
     def call_base_constructor(self, node: Node) -> None:
         """Add the implicit base constructor call at the start of a constructor."""
-        owner = self.enclosing_type()
+        owner = self.find_enclosing_type()
         if owner is not None and self.scopes[owner].bases:
             self.call(self.receiver("super"), [], node, kind="operator")
 
-    def hand_over(self, value: int, node: Node) -> None:
+    def mark_escaped(self, value: int, node: Node) -> None:
         """Mark a value as passed to unanalyzed code. If it is a function or class, it is possibly called from here."""
         self.call(OPAQUE, [value], node, kind="operator")
 

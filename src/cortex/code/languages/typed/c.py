@@ -7,12 +7,12 @@ from typing import ClassVar
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import code_children
+from cortex.code.form.lowering import list_code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.c_declarators import Declarator, read_declarator, split_qualifiers
 from cortex.code.languages.typed.lowering import TypedLowering, extend_unit, lower_literal
-from cortex.code.languages.typed.nodes import field_of, find_child, first_child, last_child
+from cortex.code.languages.typed.nodes import find_child, first_child, get_field, last_child
 from cortex.code.languages.typed.reparsing import FragmentParser
 from cortex.code.units import Unit
 
@@ -46,13 +46,13 @@ class CLowering(TypedLowering):
     # Expressions and types. A pointer is treated as the value that it points to.
 
     def split_member(self, node: Node) -> tuple[Node | None, Node | None]:
-        return field_of(node, "argument"), field_of(node, "field")
+        return get_field(node, "argument"), get_field(node, "field")
 
     def apply_layers(self, base: int, layers: Sequence[Node]) -> int:
         """Apply a declarator's layers (pointers, arrays, parameter lists) to the type `base`."""
         for layer in layers:
             if layer.type.endswith("function_declarator"):
-                base = self.builder.function_type(self.lower_each(field_of(layer, "parameters")), base)
+                base = self.builder.function_type(self.lower_each(get_field(layer, "parameters")), base)
             elif base == self.builder.constant("char") and not layer.type.endswith("reference_declarator"):
                 base = self.builder.constant("char*")
             elif base == self.builder.constant("void"):
@@ -65,14 +65,14 @@ class CLowering(TypedLowering):
         return base
 
     def on_type_descriptor(self, node: Node) -> int:
-        return self.apply_layers(self.lower_type_field(node), read_declarator(field_of(node, "declarator")).layers)
+        return self.apply_layers(self.lower_type_field(node), read_declarator(get_field(node, "declarator")).layers)
 
     def declare_parameters(self, function: Node | None) -> None:
-        parameters = field_of(function, "parameters")
-        for parameter in code_children(parameters):
+        parameters = get_field(function, "parameters")
+        for parameter in list_code_children(parameters):
             if self.text(parameter) in ("void", "..."):
                 continue
-            declarator, default = field_of(parameter, "declarator"), field_of(parameter, "default_value")
+            declarator, default = get_field(parameter, "declarator"), get_field(parameter, "default_value")
             name = parameter if parameter.type == "identifier" else read_declarator(declarator).name
             before, _, after = self.text(parameter).partition("=")[0].rpartition(self.text(name) or "=")
             self.declare_parameter(
@@ -87,23 +87,23 @@ class CLowering(TypedLowering):
             self.declare_parameter(rest, None, "rest")
 
     def on_lambda_expression(self, node: Node) -> int:
-        for capture in find_children(field_of(node, "captures"), "lambda_capture_initializer"):
-            self.declare_local(field_of(capture, "left"), self.lower_field(capture, "right"))
-        with self.builder.function("lambda", "", node, None, field_of(node, "body")) as function:
-            self.declare_parameters(field_of(node, "declarator"))
+        for capture in find_children(get_field(node, "captures"), "lambda_capture_initializer"):
+            self.declare_local(get_field(capture, "left"), self.lower_field(capture, "right"))
+        with self.builder.function("lambda", "", node, None, get_field(node, "body")) as function:
+            self.declare_parameters(get_field(node, "declarator"))
             self.lower_field(node, "body")
         return function
 
     def on_call_expression(self, node: Node) -> int:
-        function = field_of(node, "function")
+        function = get_field(node, "function")
         if (
             function
             and function.type == "parenthesized_expression"
             and (pointer := find_child(function, "pointer_expression"))
         ):
-            function = field_of(pointer, "argument")
-        name, types = self.simple_name(function), self.lower_type_arguments(function)
-        arguments = self.lower_each(field_of(node, "arguments"))
+            function = get_field(pointer, "argument")
+        name, types = self.read_simple_name(function), self.lower_type_arguments(function)
+        arguments = self.lower_each(get_field(node, "arguments"))
         if types and name.endswith("_cast"):
             return types[0]
         if types and name in _FACTORIES:
@@ -120,11 +120,11 @@ class CLowering(TypedLowering):
     def on_new_expression(self, node: Node) -> int:
         self.lower_field(node, "placement")
         self.lower_field(node, "declarator")
-        return self.construct(self.lower_type_field(node), self.lower_each(field_of(node, "arguments")), node)
+        return self.construct(self.lower_type_field(node), self.lower_each(get_field(node, "arguments")), node)
 
     def on_compound_literal_expression(self, node: Node) -> int:
-        declared, type_node = self.lower_type_field(node), field_of(node, "type")
-        items = self.initialize(field_of(node, "value"), declared, field_of(type_node, "type") or type_node)
+        declared, type_node = self.lower_type_field(node), get_field(node, "type")
+        items = self.initialize(get_field(node, "value"), declared, get_field(type_node, "type") or type_node)
         return self.construct(declared, items, node)
 
     def initialize(self, braces: Node | None, owner: int, type_node: Node | None) -> list[int]:
@@ -132,8 +132,8 @@ class CLowering(TypedLowering):
 
         The struct may be declared in another file, so items without a designator are stored by their position.
         """
-        items, type_name = [], self.simple_name(field_of(type_node, "name") or type_node)
-        for position, item in enumerate(code_children(braces)):
+        items, type_name = [], self.read_simple_name(get_field(type_node, "name") or type_node)
+        for position, item in enumerate(list_code_children(braces)):
             field = last_child(find_child(item, "field_designator"))
             value = last_child(item) if item.type == "initializer_pair" else item
             if value is not None and value.type == "initializer_list":
@@ -150,7 +150,7 @@ class CLowering(TypedLowering):
         return items
 
     def on_field_expression(self, node: Node) -> int:
-        owner, name = self.lower_field(node, "argument"), field_of(node, "field")
+        owner, name = self.lower_field(node, "argument"), get_field(node, "field")
         if name is not None and name.type == "qualified_identifier":
             return self.lower_path(name)
         if name is not None and name.type == "dependent_name":
@@ -174,13 +174,13 @@ class CLowering(TypedLowering):
         element = self.builder.element(self.lower_field(node, "right"))
         with self.builder.block(loop=True):
             self.declare_bindings(
-                read_declarator(field_of(node, "declarator")).name, self.lower_type_field(node) or element
+                read_declarator(get_field(node, "declarator")).name, self.lower_type_field(node) or element
             )
             self.lower_field(node, "body")
 
     def declare_bindings(self, name: Node | None, value: int) -> None:
         """Declare a local variable, or the variables of `auto [a, b]`."""
-        parts = code_children(name)
+        parts = list_code_children(name)
         for position, part in enumerate(parts):
             self.declare_local(part, self.builder.element(value, position))
         if not parts:
@@ -188,12 +188,12 @@ class CLowering(TypedLowering):
 
     def on_catch_clause(self, node: Node) -> None:
         with self.builder.block():
-            for parameter in code_children(field_of(node, "parameters")):
-                self.declare_local(read_declarator(field_of(parameter, "declarator")).name, self.lower(parameter))
+            for parameter in list_code_children(get_field(node, "parameters")):
+                self.declare_local(read_declarator(get_field(parameter, "declarator")).name, self.lower(parameter))
             self.lower_field(node, "body")
 
     def on_case_statement(self, node: Node) -> None:
-        if field_of(node, "value"):
+        if get_field(node, "value"):
             self.builder.count_branch()
         self.lower_block(node)
 
@@ -218,14 +218,14 @@ class CLowering(TypedLowering):
     # Declarations
 
     def read_modifiers(self, node: Node) -> list[str]:
-        function = read_declarator(field_of(node, "declarator")).function
+        function = read_declarator(get_field(node, "declarator")).function
         words = find_children(node, "storage_class_specifier") + find_children(function, "virtual_specifier")
         return [self.text(word) for word in words]
 
     def find_annotations(self, node: Node) -> list[Node]:
         return find_children(node, "attribute_declaration", "attribute_specifier")
 
-    def visibility_of(self, node: Node) -> Visibility:
+    def get_visibility(self, node: Node) -> Visibility:
         if node.type.startswith("preproc_"):
             return "file"
         is_global = self.builder.scope.namespace is not None
@@ -247,13 +247,13 @@ class CLowering(TypedLowering):
         self.builder.import_module(self.field_text(node, "path").strip('"'), node)
 
     def on_preproc_def(self, node: Node) -> None:
-        if body := field_of(node, "value"):
+        if body := get_field(node, "value"):
             with self.builder.top_level():
-                self.declare(node, field_of(node, "name"), OPAQUE, self._lower_macro_body(body), "constant")
+                self.declare(node, get_field(node, "name"), OPAQUE, self._lower_macro_body(body), "constant")
 
     def on_preproc_function_def(self, node: Node) -> None:
-        body = field_of(node, "value")
-        with self.builder.top_level(), self.define_function("macro", node, field_of(node, "name"), body):
+        body = get_field(node, "value")
+        with self.builder.top_level(), self.define_function("macro", node, get_field(node, "name"), body):
             self.declare_parameters(node)
             self.builder.add_return(self._lower_macro_body(body) if body else OPAQUE)
 
@@ -262,20 +262,20 @@ class CLowering(TypedLowering):
             return self.builder.constant("int")
         fragment = self._fragments.parse(body)
         with self.builder.block():
-            match code_children(first_child(fragment)):
+            match list_code_children(first_child(fragment)):
                 case [statement] if statement.type == "expression_statement":
                     return self.lower_last(statement)
             return self.lower(fragment)
 
     def on_struct_specifier(self, node: Node) -> int:
-        tag, body, parent = field_of(node, "name"), field_of(node, "body"), node.parent
+        tag, body, parent = get_field(node, "name"), get_field(node, "body"), node.parent
         if body is None:
             return self.lower_type(tag)
-        declared = read_declarator(field_of(parent, "declarator")).name
+        declared = read_declarator(get_field(parent, "declarator")).name
         alias = declared if parent and parent.type == "type_definition" else None
         if tag is None and (declared is None or (alias is None and node.type == "enum_specifier")):
             return self.lower(body)
-        name = self.simple_name(tag or alias) or f"<{self.text(declared)}>"
+        name = self.read_simple_name(tag or alias) or f"<{self.text(declared)}>"
         kind = _TYPE_KINDS.get(node.type, "struct")
         with (
             self.enter_qualifiers(tag),
@@ -295,12 +295,12 @@ class CLowering(TypedLowering):
     def _declare_class_header(self, node: Node) -> None:
         if node.type == "class_specifier":
             self._private_scopes.add(self.builder.scope.unit)
-        for field in find_children(field_of(node, "body"), "field_declaration"):
+        for field in find_children(get_field(node, "body"), "field_declaration"):
             for name in find_children(field, "field_identifier"):
                 self._field_types[self.builder.scope_index, self.text(name)] = find_child(
                     field, "type_identifier", "qualified_identifier", "template_type"
                 )
-        for base in code_children(find_child(node, "base_class_clause")):
+        for base in list_code_children(find_child(node, "base_class_clause")):
             if base.type != "access_specifier":
                 self.builder.add_base(self.lower_type(base))
 
@@ -331,13 +331,13 @@ class CLowering(TypedLowering):
     def on_enumerator(self, node: Node) -> None:
         self.lower_field(node, "value")
         value = self.builder.own_instance() if self.builder.unit.kind == "enum" else OPAQUE
-        self.declare(node, field_of(node, "name"), value, kind="constant")
+        self.declare(node, get_field(node, "name"), value, kind="constant")
 
     def on_type_definition(self, node: Node) -> None:
-        base, type_node = self.lower_type_field(node), field_of(node, "type")
+        base, type_node = self.lower_type_field(node), get_field(node, "type")
         declarators = [read_declarator(child) for child in node.children_by_field_name("declarator")]
-        tag = field_of(type_node, "name") if type_node and type_node.type.endswith("_specifier") else None
-        names_the_body = tag is None and field_of(type_node, "body") is not None
+        tag = get_field(type_node, "name") if type_node and type_node.type.endswith("_specifier") else None
+        names_the_body = tag is None and get_field(type_node, "body") is not None
         for declarator in declarators[names_the_body:]:
             if self.text(declarator.name) != self.text(tag):
                 self.declare(
@@ -349,19 +349,19 @@ class CLowering(TypedLowering):
                 )
 
     def on_function_definition(self, node: Node) -> None:
-        declarator = read_declarator(field_of(node, "declarator"))
-        body = field_of(node, "body") or find_child(node, "try_statement")
+        declarator = read_declarator(get_field(node, "declarator"))
+        body = get_field(node, "body") or find_child(node, "try_statement")
         if declarator.function is None or declarator.name is None or self.builder.unit.kind == "macro":
             self.lower_children(body)
         elif not find_child(node, "delete_method_clause"):
             self._define(node, declarator, body)
 
     def _define(self, node: Node, declarator: Declarator, body: Node | None) -> None:
-        name_node, type_node = self.find_last_part(declarator.name), field_of(node, "type")
-        name = self.simple_name(name_node)
+        name_node, type_node = self.find_last_part(declarator.name), get_field(node, "type")
+        name = self.read_simple_name(name_node)
         if name.startswith("operator"):
-            name = name.partition("(")[0] if field_of(name_node, "declarator") else name.replace(" ", "")
-        is_prototype = node.type != "function_definition" and not field_of(node, "default_value")
+            name = name.partition("(")[0] if get_field(name_node, "declarator") else name.replace(" ", "")
+        is_prototype = node.type != "function_definition" and not get_field(node, "default_value")
         flags: list[ScopeFlag] = ["declaration"] if is_prototype else []
         with self.enter_qualifiers(declarator.name):
             is_constructor = type_node is None and name == self.builder.scope.name.rpartition(".")[2]
@@ -394,7 +394,7 @@ class CLowering(TypedLowering):
         if not owners:
             yield
             return
-        with self.builder.extension(".".join(map(self.simple_name, qualifiers)), owners[-1]):
+        with self.builder.extension(".".join(map(self.read_simple_name, qualifiers)), owners[-1]):
             for owner in owners:
                 self.builder.import_all(owner)
             if qualifiers[-1].type == "template_type":
@@ -417,25 +417,25 @@ class CLowering(TypedLowering):
                 self._declare_variable(node, declarator, base)
             elif self.has_classes:
                 # The grammar cannot tell `Lock lock(mutex);` from a prototype.
-                parameters = code_children(field_of(declarator.function, "parameters"))
+                parameters = list_code_children(get_field(declarator.function, "parameters"))
                 self.declare_local(
                     declarator.name, self._create_variable(node, base, list(map(self._lower_as_argument, parameters)))
                 )
 
     def _create_variable(self, node: Node, declared: int, arguments: list[int]) -> int:
         if self.has_classes and self.builder.scope.kind == "function":
-            self.builder.call_operator(declared, "~" + self.simple_name(field_of(node, "type")), [], node)
+            self.builder.call_operator(declared, "~" + self.read_simple_name(get_field(node, "type")), [], node)
         return self.construct(declared, arguments, node)
 
     def _lower_as_argument(self, parameter: Node) -> int:
-        value, declarator = self.lower_path(field_of(parameter, "type")), field_of(parameter, "declarator")
-        if inner := field_of(declarator, "parameters"):
-            return self.builder.invoke(value, list(map(self._lower_as_argument, code_children(inner))), parameter)
+        value, declarator = self.lower_path(get_field(parameter, "type")), get_field(parameter, "declarator")
+        if inner := get_field(declarator, "parameters"):
+            return self.builder.invoke(value, list(map(self._lower_as_argument, list_code_children(inner))), parameter)
         return OPAQUE if declarator else value
 
     def _declare_variable(self, node: Node, declarator: Declarator, base: int) -> None:
-        declared, type_node = self.apply_layers(base, declarator.layers), field_of(node, "type")
-        source = declarator.value or field_of(node, "value") or field_of(node, "default_value")
+        declared, type_node = self.apply_layers(base, declarator.layers), get_field(node, "type")
+        source = declarator.value or get_field(node, "value") or get_field(node, "default_value")
         is_extern = "extern" in self.read_modifiers(node)
         if source is not None and source.type not in ("initializer_list", "argument_list"):
             value = self.lower(source)
@@ -452,7 +452,7 @@ class CLowering(TypedLowering):
                 self._create_variable(node, declared, items)
         if self.has_classes and node.type == "field_declaration" and not declarator.layers:
             # A field of class type is constructed implicitly, by an unknown constructor.
-            self.builder.hand_over(self.builder.class_of(declared), node)
+            self.builder.mark_escaped(self.builder.class_of(declared), node)
         if declarator.name and declarator.name.type == "structured_binding_declarator":
             self.declare_bindings(declarator.name, value)
         else:

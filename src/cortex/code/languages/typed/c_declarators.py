@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from tree_sitter import Node
 
-from cortex.code.languages.typed.nodes import field_of, first_child, last_child
+from cortex.code.languages.typed.nodes import first_child, get_field, last_child
 
 _LAYERS = ("function_declarator", "pointer_declarator", "reference_declarator", "array_declarator")
 
@@ -23,16 +23,16 @@ class Declarator(NamedTuple):
 
 
 def read_declarator(node: Node | None) -> Declarator:
-    layers, value = [], field_of(node, "value")
+    layers, value = [], get_field(node, "value")
     while node is not None and node.type.endswith("_declarator") and node.type != "structured_binding_declarator":
         if node.type.endswith(_LAYERS):
             layers.append(node)
         if node.type.endswith(("parenthesized_declarator", "reference_declarator", "variadic_declarator")):
             node = last_child(node)
         else:
-            node = first_child(node) if node.type == "attributed_declarator" else field_of(node, "declarator")
+            node = first_child(node) if node.type == "attributed_declarator" else get_field(node, "declarator")
     # The parameters of `operator bool()` are part of its name's node.
-    if conversion := field_of(split_qualifiers(node)[1], "declarator"):
+    if conversion := get_field(split_qualifiers(node)[1], "declarator"):
         layers += read_declarator(conversion).layers
     return Declarator(node, layers, value)
 
@@ -41,7 +41,7 @@ def split_qualifiers(name: Node | None) -> tuple[list[Node], Node | None]:
     """Split `a::b::c` into the qualifiers `[a, b]` and the name `c`."""
     qualifiers = []
     while name is not None and name.type == "qualified_identifier":
-        if qualifier := field_of(name, "scope"):
+        if qualifier := get_field(name, "scope"):
             qualifiers.append(qualifier)
-        name = field_of(name, "name")
+        name = get_field(name, "name")
     return qualifiers, name

@@ -4,10 +4,10 @@ from typing import ClassVar
 
 from tree_sitter import Node
 
-from cortex.code.form.lowering import code_children
+from cortex.code.form.lowering import list_code_children
 from cortex.code.languages.typed.c import CLowering
 from cortex.code.languages.typed.lowering import extend_unit
-from cortex.code.languages.typed.nodes import field_of, find_child, first_child, last_child
+from cortex.code.languages.typed.nodes import find_child, first_child, get_field, last_child
 
 _TEST_MACROS = frozenset({"TEST", "TEST_F", "TEST_P", "TYPED_TEST", "TYPED_TEST_P"})
 
@@ -24,7 +24,7 @@ class CppLowering(CLowering):
             self.builder.invoke(self.builder.name(name, node), [left, right], node, kind="operator")
 
     def on_namespace_definition(self, node: Node) -> None:
-        name, body = self.field_text(node, "name").replace("::", "."), field_of(node, "body")
+        name, body = self.field_text(node, "name").replace("::", "."), get_field(node, "body")
         if name and not find_child(node, "inline"):
             with self.builder.namespace(name, node, body, shared=True):
                 self.lower(body)
@@ -43,14 +43,14 @@ class CppLowering(CLowering):
         if find_child(node, "namespace", "enum"):
             self.builder.import_all(self.lower_path(target))
         elif self.builder.scope.kind != "class":
-            self.builder.bind(self.simple_name(target), self.lower_path(target), "file")
+            self.builder.bind(self.read_simple_name(target), self.lower_path(target), "file")
 
     def on_alias_declaration(self, node: Node) -> None:
-        self.declare_alias(node, field_of(node, "name"), field_of(node, "type"), self._template_parameters)
+        self.declare_alias(node, get_field(node, "name"), get_field(node, "type"), self._template_parameters)
 
     def on_template_declaration(self, node: Node) -> None:
-        for parameter in code_children(field_of(node, "parameters")):
-            name = field_of(parameter, "declarator") or find_child(parameter, "type_identifier")
+        for parameter in list_code_children(get_field(node, "parameters")):
+            name = get_field(parameter, "declarator") or find_child(parameter, "type_identifier")
             self._template_parameters.append(self.text(name))
         self._template = node
         self.lower(last_child(node))
@@ -73,7 +73,7 @@ class CppLowering(CLowering):
             self.lower_block(node)
             return
         with self.builder.function(
-            "test", self.name_test(macro, first_child(field_of(call, "arguments"))), node, None, node
+            "test", self.name_test(macro, first_child(get_field(call, "arguments"))), node, None, node
         ):
             extend_unit(self.builder.unit, call)
             self.lower_children(node)
@@ -84,17 +84,17 @@ class CppLowering(CLowering):
     def on_field_initializer(self, node: Node) -> None:
         name, arguments = first_child(node), self.lower_each(last_child(node))
         # The name is either a base class or a field. A field's type is known only if this file declares it.
-        if name is not None and self.simple_name(name)[:1].isupper():
+        if name is not None and self.read_simple_name(name)[:1].isupper():
             self.construct(self.lower_named_type(name), arguments, node)
-        elif field_type := self._field_types.get((self.builder.enclosing_type(), self.text(name))):
+        elif field_type := self._field_types.get((self.builder.find_enclosing_type(), self.text(name))):
             self.construct(self.lower_type(field_type), arguments, node)
         if len(arguments) == 1:
             self.builder.store(self.builder.receiver(), self.text(name), arguments[0], node)
 
     def on_function_definition(self, node: Node) -> None:
-        header, body = field_of(node, "declarator"), field_of(node, "body")
-        match code_children(field_of(header, "parameters")):
-            case [suite, name] if self.text(field_of(header, "declarator")) in _TEST_MACROS:
+        header, body = get_field(node, "declarator"), get_field(node, "body")
+        match list_code_children(get_field(header, "parameters")):
+            case [suite, name] if self.text(get_field(header, "declarator")) in _TEST_MACROS:
                 with (
                     self.builder.extension(self.text(suite), self.lower_name(suite)),
                     self.builder.function("test", self.text(name), node, name, body),

@@ -6,11 +6,11 @@ from typing import ClassVar
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import code_children
+from cortex.code.form.lowering import list_code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag
 from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
-from cortex.code.languages.typed.nodes import child_after, field_of, find_child, first_child, last_child
+from cortex.code.languages.typed.nodes import find_child, find_child_after, first_child, get_field, last_child
 from cortex.code.units import Unit
 
 _SUMMARY_TAG = re.compile(r"</?(?:summary|remarks|para)>")
@@ -46,11 +46,11 @@ class CSharpLowering(TypedLowering):
 
     def split_member(self, node: Node) -> tuple[Node | None, Node | None]:
         if node.type in ("member_access_expression", "member_binding_expression"):
-            return field_of(node, "expression"), field_of(node, "name")
+            return get_field(node, "expression"), get_field(node, "name")
         return None, None
 
     def on_attribute(self, node: Node) -> None:
-        self.builder.name(self.simple_name(field_of(node, "name")) + "Attribute", node)
+        self.builder.name(self.read_simple_name(get_field(node, "name")) + "Attribute", node)
         self.lower_children(node)
 
     def on_using_directive(self, node: Node) -> None:
@@ -65,19 +65,19 @@ class CSharpLowering(TypedLowering):
             self.builder.import_name(name, node, alias)
 
     def on_namespace_declaration(self, node: Node) -> None:
-        body = field_of(node, "body")
+        body = get_field(node, "body")
         with self.builder.namespace(self.field_text(node, "name"), node, body or find_child(node, ";"), shared=True):
-            for child in code_children(node)[1:]:
+            for child in list_code_children(node)[1:]:
                 self.lower(child)
 
     def on_class_declaration(self, node: Node) -> None:
-        body = field_of(node, "body")
-        with self.define_type(_TYPE_KINDS.get(node.type, "class"), node, field_of(node, "name"), body):
+        body = get_field(node, "body")
+        with self.define_type(_TYPE_KINDS.get(node.type, "class"), node, get_field(node, "name"), body):
             self._declare_generics(node)
             bases = find_child(node, "base_list")
-            for base in code_children(bases):
+            for base in list_code_children(bases):
                 if base.type != "argument_list":
-                    self.builder.add_base(self.lower_type(field_of(base, "type") or base))
+                    self.builder.add_base(self.lower_type(get_field(base, "type") or base))
             if parameters := find_child(node, "parameter_list"):
                 self._define_primary_constructor(parameters, bases)
             self.lower_children(body)
@@ -90,32 +90,32 @@ class CSharpLowering(TypedLowering):
             if arguments := find_child(bases, "argument_list") or find_child(first_child(bases), "argument_list"):
                 self._call(self.builder.receiver("super"), arguments, arguments)
         for parameter in find_children(parameters, "parameter"):
-            self.declare(parameter, field_of(parameter, "name"), self.lower_type_field(parameter))
+            self.declare(parameter, get_field(parameter, "name"), self.lower_type_field(parameter))
 
     def on_enum_member_declaration(self, node: Node) -> None:
         self.lower_field(node, "value")
-        self.declare(node, field_of(node, "name"), self.builder.own_instance(), kind="constant")
+        self.declare(node, get_field(node, "name"), self.builder.own_instance(), kind="constant")
 
     def on_delegate_declaration(self, node: Node) -> None:
-        generics = [self.field_text(one, "name") for one in code_children(find_child(node, "type_parameter_list"))]
-        self.declare_alias(node, field_of(node, "name"), field_of(node, "parameters"), generics)
+        generics = [self.field_text(one, "name") for one in list_code_children(find_child(node, "type_parameter_list"))]
+        self.declare_alias(node, get_field(node, "name"), get_field(node, "parameters"), generics)
 
     def on_parameter_list(self, node: Node) -> int:
         """Lower the type of a delegate."""
         parameters = [self.lower_type_field(one) for one in find_children(node, "parameter")]
-        return self.builder.function_type(parameters, self.lower_type(field_of(node.parent, "type")))
+        return self.builder.function_type(parameters, self.lower_type(get_field(node.parent, "type")))
 
     def on_method_declaration(self, node: Node) -> None:
-        body, parameters = field_of(node, "body"), field_of(node, "parameters")
+        body, parameters = get_field(node, "body"), get_field(node, "parameters")
         modifiers = self.read_modifiers(node)
         kind = "constructor" if node.type == "constructor_declaration" else self.function_kind
         flags: list[ScopeFlag] = ["declaration"] if body is None and "partial" in modifiers else []
         if (first := first_child(parameters)) and "this" in self.read_modifiers(first):
             flags.append("extension")
-        with self.define_function(kind, node, field_of(node, "name"), body, flags, self._get_special_name(node)):
+        with self.define_function(kind, node, get_field(node, "name"), body, flags, self._get_special_name(node)):
             self._declare_generics(node)
             self._declare_parameters(parameters)
-            self.declare_result(field_of(node, "returns") or field_of(node, "type"))
+            self.declare_result(get_field(node, "returns") or get_field(node, "type"))
             if initializer := find_child(node, "constructor_initializer"):
                 callee = self.builder.receiver("super" if find_child(initializer, "base") else "class")
                 self._call(callee, last_child(initializer), initializer)
@@ -134,23 +134,23 @@ class CSharpLowering(TypedLowering):
         return INDEXER if node.type == "indexer_declaration" else ""
 
     def on_property_declaration(self, node: Node) -> None:
-        accessors, value, name = field_of(node, "accessors"), field_of(node, "value"), field_of(node, "name")
-        bodies = [body for accessor in code_children(accessors) if (body := field_of(accessor, "body"))]
+        accessors, value, name = get_field(node, "accessors"), get_field(node, "value"), get_field(node, "name")
+        bodies = [body for accessor in list_code_children(accessors) if (body := get_field(accessor, "body"))]
         is_abstract = self.builder.unit.kind == "interface" or "abstract" in self.read_modifiers(node)
         if name and accessors and not bodies and not is_abstract:
             self._declare_initialized(node, name, self.lower_type_field(node), value)
             return
         flags: list[ScopeFlag] = ["property", "setter"] if name else []
         with self.define_function("property", node, name, accessors or value, flags, self._get_special_name(node)):
-            self._declare_parameters(field_of(node, "parameters"))
-            self.declare_result(field_of(node, "type"))
+            self._declare_parameters(get_field(node, "parameters"))
+            self.declare_result(get_field(node, "type"))
             if bodies:
                 self.builder.bind("value", self.builder.scope.declared_result)
             for body in [*bodies, value]:
                 self.lower(body)
 
     def on_lambda_expression(self, node: Node) -> int:
-        parameters, body = field_of(node, "parameters"), last_child(node)
+        parameters, body = get_field(node, "parameters"), last_child(node)
         with self.builder.function("lambda", "", node, None, body) as function:
             if parameters and parameters.type == "implicit_parameter":
                 self.declare_parameter(parameters, None)
@@ -159,10 +159,10 @@ class CSharpLowering(TypedLowering):
         return function
 
     def _declare_generics(self, node: Node) -> None:
-        parameters = code_children(find_child(node, "type_parameter_list"))
+        parameters = list_code_children(find_child(node, "type_parameter_list"))
         bounds: dict[str, list[Node]] = {self.field_text(parameter, "name"): [] for parameter in parameters}
         for clause in find_children(node, "type_parameter_constraints_clause"):
-            types = [field_of(constraint, "type") for constraint in code_children(clause)]
+            types = [get_field(constraint, "type") for constraint in list_code_children(clause)]
             bounds[self.text(first_child(clause))] = [bound for bound in types if bound]
         self.declare_type_parameters(bounds)
 
@@ -170,24 +170,24 @@ class CSharpLowering(TypedLowering):
         for parameter in find_children(parameters, "parameter"):
             kind: ParameterKind = "receiver" if "this" in self.read_modifiers(parameter) else "positional"
             self.declare_parameter(
-                field_of(parameter, "name"), field_of(parameter, "type"), kind, child_after(parameter, "=")
+                get_field(parameter, "name"), get_field(parameter, "type"), kind, find_child_after(parameter, "=")
             )
-        if rest := field_of(parameters, "type"):
-            self.declare_parameter(field_of(parameters, "name"), rest, "rest", declared=self.lower_type_field(rest))
+        if rest := get_field(parameters, "type"):
+            self.declare_parameter(get_field(parameters, "name"), rest, "rest", declared=self.lower_type_field(rest))
 
     def on_field_declaration(self, node: Node) -> None:
         declaration = find_child(node, "variable_declaration") or node
         declared = self.lower_type_field(declaration)
         for declarator in find_children(declaration, "variable_declarator"):
-            name = field_of(declarator, "name")
-            self._declare_initialized(node, name, declared, child_after(declarator, "="))
+            name = get_field(declarator, "name")
+            self._declare_initialized(node, name, declared, find_child_after(declarator, "="))
             if name and find_child(node, "using"):
                 self.builder.call_operator(self.lower_name(name), "Dispose", [], name)
 
     def on_using_statement(self, node: Node) -> None:
         with self.builder.block():
             self.on_field_declaration(node)
-            for child in code_children(node):
+            for child in list_code_children(node):
                 if child.type != "variable_declaration":
                     self.builder.call_operator(self.lower(child), "Dispose", [], child)
 
@@ -208,11 +208,11 @@ class CSharpLowering(TypedLowering):
     def on_foreach_statement(self, node: Node) -> None:
         element = self.builder.element(self.lower_field(node, "right"))
         with self.builder.block(loop=True):
-            self._declare_pattern(field_of(node, "left"), self.lower_type_field(node) or element)
+            self._declare_pattern(get_field(node, "left"), self.lower_type_field(node) or element)
             self.lower_field(node, "body")
 
     def on_assignment_expression(self, node: Node) -> int:
-        target = field_of(node, "left")
+        target = get_field(node, "left")
         if target is None or target.type != "declaration_expression":
             return super().on_assignment_expression(node)
         self._declare_pattern(last_child(target), self.lower_field(node, "right"))
@@ -221,20 +221,20 @@ class CSharpLowering(TypedLowering):
     def _declare_pattern(self, node: Node | None, value: int) -> None:
         if node is not None and node.type == "identifier":
             self.declare_local(node, value)
-        for position, part in enumerate(code_children(node)):
+        for position, part in enumerate(list_code_children(node)):
             self._declare_pattern(part, self.builder.element(value, position))
 
     def on_from_clause(self, node: Node) -> None:
-        self.declare_local(field_of(node, "name"), self.builder.element(self.lower(last_child(node))))
+        self.declare_local(get_field(node, "name"), self.builder.element(self.lower(last_child(node))))
 
     def on_declaration_pattern(self, node: Node) -> int:
         declared = self.lower_type_field(node)
         self.lower(find_child(node, "property_pattern_clause"))
-        self.declare_local(field_of(node, "name"), declared)
+        self.declare_local(get_field(node, "name"), declared)
         return declared
 
     def on_invocation_expression(self, node: Node) -> int:
-        function, arguments = field_of(node, "function"), field_of(node, "arguments")
+        function, arguments = get_field(node, "function"), get_field(node, "arguments")
         target, member = self.split_member(function) if function else (None, None)
         if member is None:
             if self.text(function) == "nameof":
@@ -245,22 +245,22 @@ class CSharpLowering(TypedLowering):
         value = self._call(self.lower_path(member, owner), arguments, member, member)
         output = find_child(last_child(arguments), "declaration_expression")
         if output and self.text(member) in ("TryGetValue", "TryRemove") and self.field_text(output, "type") == "var":
-            self.declare_local(field_of(output, "name"), self.builder.subscript(owner))
+            self.declare_local(get_field(output, "name"), self.builder.subscript(owner))
         return value
 
     def _call(self, callee: int, arguments: Node | None, node: Node, name: Node | None = None) -> int:
-        passed = [(self.field_text(one, "name"), self.lower(last_child(one))) for one in code_children(arguments)]
+        passed = [(self.field_text(one, "name"), self.lower(last_child(one))) for one in list_code_children(arguments)]
         return self.builder.call_with_names(callee, passed, node, self.lower_type_arguments(name))
 
     def on_object_creation_expression(self, node: Node) -> int:
-        created = field_of(node, "type")
+        created = get_field(node, "type")
         if created is not None and created.type == "array_type":
             return self.lower_each(node)[0]
         return self._create(node, self.builder.mark_type(self.lower_path(created)))
 
     def _create(self, node: Node, created: int) -> int:
-        value = self._call(created, find_child(node, "argument_list"), node, field_of(node, "type"))
-        for item in code_children(find_child(node, "initializer_expression")):
+        value = self._call(created, find_child(node, "argument_list"), node, get_field(node, "type"))
+        for item in list_code_children(find_child(node, "initializer_expression")):
             if item.type == "assignment_expression":
                 self.builder.store(value, self.field_text(item, "left"), self.lower_field(item, "right"), item)
             else:
@@ -272,15 +272,15 @@ class CSharpLowering(TypedLowering):
         return self.lower(last_child(node))
 
     def on_member_binding_expression(self, node: Node) -> int:
-        return self.lower_path(field_of(node, "name"), self._before_question_mark)
+        return self.lower_path(get_field(node, "name"), self._before_question_mark)
 
     def on_element_access_expression(self, node: Node) -> int:
         owner = self.lower_field(node, "expression")
-        return self.builder.read_item(owner, INDEXER, self.lower_each(field_of(node, "subscript")), node)
+        return self.builder.read_item(owner, INDEXER, self.lower_each(get_field(node, "subscript")), node)
 
     def on_as_expression(self, node: Node) -> int:
         self.lower_field(node, "left")
-        return self.lower_type(field_of(node, "right"))
+        return self.lower_type(get_field(node, "right"))
 
     def on_array_type(self, node: Node) -> int:
         self.lower_field(node, "rank")

@@ -5,10 +5,10 @@ from typing import ClassVar
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import code_children
+from cortex.code.form.lowering import list_code_children
 from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
-from cortex.code.languages.typed.nodes import field_of, find_child, first_child, last_child
+from cortex.code.languages.typed.nodes import find_child, first_child, get_field, last_child
 
 _TYPE_KINDS = {
     "interface_declaration": "interface",
@@ -39,7 +39,7 @@ class JavaLowering(TypedLowering):
         return find_children(find_child(node, "modifiers"), "annotation", "marker_annotation")
 
     def split_member(self, node: Node) -> tuple[Node | None, Node | None]:
-        return field_of(node, "object"), field_of(node, "field")
+        return get_field(node, "object"), get_field(node, "field")
 
     def lower_path(self, node: Node | None, owner: int | None = None) -> int:
         if node is not None and node.type == "scoped_type_identifier":
@@ -57,37 +57,37 @@ class JavaLowering(TypedLowering):
             self.builder.import_name(name, node)
 
     def on_class_declaration(self, node: Node) -> None:
-        body = field_of(node, "body")
-        with self.define_type(_TYPE_KINDS.get(node.type, "class"), node, field_of(node, "name"), body):
+        body = get_field(node, "body")
+        with self.define_type(_TYPE_KINDS.get(node.type, "class"), node, get_field(node, "name"), body):
             self.lower_field(node, "type_parameters")
             for clause in find_children(node, "superclass", "super_interfaces", "extends_interfaces"):
                 for base in self.lower_each(find_child(clause, "type_list") or clause):
                     self.builder.add_base(base)
-            for component in find_children(field_of(node, "parameters"), "formal_parameter"):
+            for component in find_children(get_field(node, "parameters"), "formal_parameter"):
                 declared = self.lower_type_field(component)
-                self.declare(component, field_of(component, "name"), declared)
+                self.declare(component, get_field(component, "name"), declared)
                 self.builder.bind(self.field_text(component, "name"), self.builder.generated_function(declared))
             if node.type == "enum_declaration":
                 self.builder.add_enum_functions()
             self.lower_children(body)
 
     def on_type_parameters(self, node: Node) -> None:
-        for parameter in code_children(node):
+        for parameter in list_code_children(node):
             name = self.text(find_child(parameter, "type_identifier"))
-            self.declare_type_parameters({name: code_children(find_child(parameter, "type_bound"))})
+            self.declare_type_parameters({name: list_code_children(find_child(parameter, "type_bound"))})
 
     def on_enum_constant(self, node: Node) -> None:
-        self.builder.invoke(self.builder.receiver("class"), self.lower_each(field_of(node, "arguments")), node)
-        self.declare_enum_constant(node, field_of(node, "name"), field_of(node, "body"))
+        self.builder.invoke(self.builder.receiver("class"), self.lower_each(get_field(node, "arguments")), node)
+        self.declare_enum_constant(node, get_field(node, "name"), get_field(node, "body"))
 
     def on_method_declaration(self, node: Node) -> None:
-        body = field_of(node, "body")
+        body = get_field(node, "body")
         kind = "constructor" if node.type.endswith("constructor_declaration") else "method"
         is_compact = node.type == "compact_constructor_declaration"
-        with self.define_function(kind, node, field_of(node, "name"), body):
+        with self.define_function(kind, node, get_field(node, "name"), body):
             self.lower_field(node, "type_parameters")
-            self.lower(field_of(node.parent.parent if is_compact and node.parent else node, "parameters"))
-            self.declare_result(field_of(node, "type"))
+            self.lower(get_field(node.parent.parent if is_compact and node.parent else node, "parameters"))
+            self.declare_result(get_field(node, "type"))
             self.lower(find_child(node, "throws"))
             if kind == "constructor" and not find_child(body, "explicit_constructor_invocation"):
                 self.builder.call_base_constructor(node)
@@ -96,19 +96,19 @@ class JavaLowering(TypedLowering):
     def on_formal_parameter(self, node: Node) -> None:
         if self.builder.scope.kind == "function":
             declared = self._add_dimensions(node, self.lower_type_field(node))
-            self.declare_parameter(field_of(node, "name"), field_of(node, "type"), declared=declared)
+            self.declare_parameter(get_field(node, "name"), get_field(node, "type"), declared=declared)
 
     def on_spread_parameter(self, node: Node) -> None:
-        element = next((child for child in code_children(node) if child.type != "modifiers"), None)
-        self.declare_parameter(field_of(last_child(node), "name"), element, "rest")
+        element = next((child for child in list_code_children(node) if child.type != "modifiers"), None)
+        self.declare_parameter(get_field(last_child(node), "name"), element, "rest")
 
     def on_lambda_expression(self, node: Node) -> int:
-        parameters, body = field_of(node, "parameters"), field_of(node, "body")
+        parameters, body = get_field(node, "parameters"), get_field(node, "body")
         with self.builder.function("lambda", "", node, None, body) as function:
             if parameters is None or parameters.type == "formal_parameters":
                 self.lower(parameters)
             else:
-                for name in code_children(parameters) or [parameters]:
+                for name in list_code_children(parameters) or [parameters]:
                     self.declare_parameter(name, None)
             self.lower_body(body)
         return function
@@ -118,32 +118,32 @@ class JavaLowering(TypedLowering):
         kind = "constant" if {"static", "final"} <= set(self.read_modifiers(node)) else ""
         for declarator in node.children_by_field_name("declarator"):
             value = self.lower_field(declarator, "value")
-            self.declare(node, field_of(declarator, "name"), self._add_dimensions(declarator, declared), value, kind)
+            self.declare(node, get_field(declarator, "name"), self._add_dimensions(declarator, declared), value, kind)
             self._declare_lombok_getter(node, self.field_text(declarator, "name"), declared)
 
     def _declare_lombok_getter(self, node: Node, name: str, declared: int) -> None:
         annotations = {*self.builder.unit.decorators, *(word.lstrip("@") for word in self.read_modifiers(node))}
         if node.type == "field_declaration" and not annotations.isdisjoint({"Getter", "Data", "Value"}):
-            self.builder.bind(name_accessor("get", name), self.builder.generated_function(declared))
+            self.builder.bind(make_accessor_name("get", name), self.builder.generated_function(declared))
 
     def on_resource(self, node: Node) -> None:
         value = self.builder.declared(self.lower_type_field(node), self.lower(last_child(node)))
-        self.declare_local(field_of(node, "name"), value)
+        self.declare_local(get_field(node, "name"), value)
         self.builder.call_operator(value, "close", [], node)
 
     def on_enhanced_for_statement(self, node: Node) -> None:
         element = self.builder.element(self.lower_field(node, "value"))
         with self.builder.block(loop=True):
-            self.declare_local(field_of(node, "name"), self.lower_type_field(node) or element)
+            self.declare_local(get_field(node, "name"), self.lower_type_field(node) or element)
             self.lower_field(node, "body")
 
     def on_catch_formal_parameter(self, node: Node) -> None:
-        self.declare_local(field_of(node, "name"), self.builder.join(self.lower_each(find_child(node, "catch_type"))))
+        self.declare_local(get_field(node, "name"), self.builder.join(self.lower_each(find_child(node, "catch_type"))))
 
     def on_instanceof_expression(self, node: Node) -> int:
         self.lower_field(node, "left")
         self.lower_field(node, "pattern")
-        self.declare_local(field_of(node, "name"), self.lower_field(node, "right"))
+        self.declare_local(get_field(node, "name"), self.lower_field(node, "right"))
         return self.builder.constant("bool")
 
     def on_type_pattern(self, node: Node) -> None:
@@ -159,9 +159,9 @@ class JavaLowering(TypedLowering):
         return self.lower_member(node)
 
     def on_method_invocation(self, node: Node) -> int:
-        target, name = field_of(node, "object"), field_of(node, "name")
+        target, name = get_field(node, "object"), get_field(node, "name")
         callee = self.lower_path(name, self.lower(target) if target else None)
-        return self.builder.invoke(callee, self.lower_each(field_of(node, "arguments")), name or node)
+        return self.builder.invoke(callee, self.lower_each(get_field(node, "arguments")), name or node)
 
     def on_method_reference(self, node: Node) -> int:
         owner = self.lower(first_child(node))
@@ -169,15 +169,15 @@ class JavaLowering(TypedLowering):
 
     def on_explicit_constructor_invocation(self, node: Node) -> None:
         callee = self.builder.receiver("class" if self.field_text(node, "constructor") == "this" else "super")
-        self.builder.invoke(callee, self.lower_each(field_of(node, "arguments")), node)
+        self.builder.invoke(callee, self.lower_each(get_field(node, "arguments")), node)
 
     def on_object_creation_expression(self, node: Node) -> int:
-        type_node = field_of(node, "type")
+        type_node = get_field(node, "type")
         outer = None if node.children[0].type == "new" else self.lower(node.children[0])
         created, types = self.builder.mark_type(self.lower_path(type_node, outer)), self.lower_type_arguments(type_node)
-        value = self.builder.invoke(created, self.lower_each(field_of(node, "arguments")), node, types)
+        value = self.builder.invoke(created, self.lower_each(get_field(node, "arguments")), node, types)
         if body := find_child(node, "class_body"):
-            name = self.simple_name(type_node).rpartition(".")[2]
+            name = self.read_simple_name(type_node).rpartition(".")[2]
             return self.define_anonymous_class(name, [self.builder.instance(created, types)], body)
         return value
 
@@ -223,5 +223,5 @@ class JavaLowering(TypedLowering):
     on_module_declaration = TypedLowering.skip
 
 
-def name_accessor(verb: str, name: str) -> str:
+def make_accessor_name(verb: str, name: str) -> str:
     return verb + name[:1].upper() + name[1:]

@@ -5,12 +5,12 @@ from typing import ClassVar
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE, TRAILING_ARGUMENT
-from cortex.code.form.lowering import code_children
+from cortex.code.form.lowering import list_code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.expression_lowering import find_children
-from cortex.code.languages.typed.java import name_accessor
+from cortex.code.languages.typed.java import make_accessor_name
 from cortex.code.languages.typed.lowering import TypedLowering, extend_unit, lower_literal
-from cortex.code.languages.typed.nodes import child_after, field_of, find_child, first_child, last_child
+from cortex.code.languages.typed.nodes import find_child, find_child_after, first_child, get_field, last_child
 from cortex.code.units import Unit
 
 TYPES = ("user_type", "nullable_type", "function_type", "parenthesized_type", "non_nullable_type")
@@ -59,12 +59,12 @@ class KotlinLowering(TypedLowering):
         if find_child(node, "::"):
             return self.builder.mark_called(member)
         return self.builder.declared(
-            self.builder.call_operator(owner, name_accessor("get", self.text(name)), [], name), member
+            self.builder.call_operator(owner, make_accessor_name("get", self.text(name)), [], name), member
         )
 
     def store_member(self, owner: int, name: Node, value: int) -> None:
         super().store_member(owner, name, value)
-        self.builder.call_operator(owner, name_accessor("set", self.text(name)), [value], name)
+        self.builder.call_operator(owner, make_accessor_name("set", self.text(name)), [value], name)
 
     def on_assignment(self, node: Node) -> None:
         if find_child(node, "="):
@@ -79,7 +79,7 @@ class KotlinLowering(TypedLowering):
             node, function = function, first_child(function)
         # The grammar reads `!done()` as a call of `!done`.
         while function and function.type == "unary_expression":
-            function = field_of(function, "argument")
+            function = get_field(function, "argument")
         name = self.find_last_part(function)
         if trailing and function and self.text(name) in _SCOPE_FUNCTIONS:
             return self._lower_scope_function(node, function, trailing)
@@ -95,7 +95,7 @@ class KotlinLowering(TypedLowering):
         """Lower the arguments in a node's parentheses to (name, value) pairs. Positional ones have no name."""
         return [
             (self.text(first_child(argument)) if find_child(argument, "=") else "", self.lower(last_child(argument)))
-            for argument in code_children(find_child(node, "value_arguments"))
+            for argument in list_code_children(find_child(node, "value_arguments"))
         ]
 
     def _lower_scope_function(self, node: Node, function: Node, block: Node) -> int:
@@ -121,7 +121,7 @@ class KotlinLowering(TypedLowering):
     def on_lambda_literal(self, node: Node) -> int:
         with self.builder.function("lambda", "", node) as function:
             self.builder.import_all(self.builder.lambda_receiver())
-            parameters = code_children(find_child(node, "lambda_parameters"))
+            parameters = list_code_children(find_child(node, "lambda_parameters"))
             for parameter in parameters:
                 if parameter.type == "variable_declaration":
                     self.declare_parameter(first_child(parameter), find_child(parameter, *TYPES))
@@ -137,7 +137,7 @@ class KotlinLowering(TypedLowering):
         if node is not None and node.type == "variable_declaration":
             self.declare_local(find_child(node, "identifier"), self.lower(find_child(node, *TYPES)) or value)
             return
-        for position, part in enumerate(code_children(node)):
+        for position, part in enumerate(list_code_children(node)):
             component = self.builder.call_operator(value, f"component{position + 1}", [], part)
             self.declare_pattern(part, self.builder.declared(component, self.builder.element(value, position)))
 
@@ -146,7 +146,7 @@ class KotlinLowering(TypedLowering):
         return self.lower_path(find_child(node, "identifier"), self.lower(owner) if owner else None)
 
     def on_infix_expression(self, node: Node) -> int:
-        match code_children(node):
+        match list_code_children(node):
             case [left, name, right] if self.text(name) == "to":
                 return self.builder.sequence("tuple", [self.lower(left), self.lower(right)])
             case [left, name, right]:
@@ -158,15 +158,15 @@ class KotlinLowering(TypedLowering):
         return self.builder.read_item(owner, "get", keys, node)
 
     def on_for_statement(self, node: Node | None) -> None:
-        element = self.builder.element(self.lower(child_after(node, "in")))
+        element = self.builder.element(self.lower(find_child_after(node, "in")))
         with self.builder.block(loop=True):
             self.declare_pattern(find_child(node, "variable_declaration", "multi_variable_declaration"), element)
-            self.lower(child_after(node, ")"))
+            self.lower(find_child_after(node, ")"))
 
     def on_if_expression(self, node: Node) -> int:
-        condition, otherwise = field_of(node, "condition"), child_after(node, "else")
+        condition, otherwise = get_field(node, "condition"), find_child_after(node, "else")
         with self.builder.block():
-            values = [self.lower(child) for child in code_children(node) if child != otherwise]
+            values = [self.lower(child) for child in list_code_children(node) if child != otherwise]
         if condition and find_child(condition, "!is"):
             self._narrow(first_child(condition), self.lower(last_child(condition)))
         return self.builder.join([*values[1:], self.lower(otherwise)])
@@ -230,7 +230,7 @@ class KotlinLowering(TypedLowering):
     # Declarations
 
     def read_modifiers(self, node: Node) -> list[str]:
-        return [self.text(modifier) for modifier in code_children(find_child(node, "modifiers"))]
+        return [self.text(modifier) for modifier in list_code_children(find_child(node, "modifiers"))]
 
     def find_annotations(self, node: Node) -> list[Node]:
         annotations, stray = [], _find_stray_annotations(node)
@@ -247,7 +247,7 @@ class KotlinLowering(TypedLowering):
     def is_exported(self, node: Node, unit: Unit) -> bool:
         return {"private", "internal"}.isdisjoint(self.read_modifiers(node))
 
-    def visibility_of(self, node: Node) -> Visibility:
+    def get_visibility(self, node: Node) -> Visibility:
         return "file" if self.builder.scope.kind == "module" and "private" in self.read_modifiers(node) else "scope"
 
     def on_package_header(self, node: Node) -> None:
@@ -264,16 +264,16 @@ class KotlinLowering(TypedLowering):
         if find_child(node, "*"):
             self.builder.import_all(self.builder.import_module(name, node))
         else:
-            self.builder.import_name(name, node, self.text(child_after(node, "as")))
+            self.builder.import_name(name, node, self.text(find_child_after(node, "as")))
 
     def on_type_alias(self, node: Node) -> None:
-        self.declare_alias(node, field_of(node, "type"), last_child(node), self._read_generics(node))
+        self.declare_alias(node, get_field(node, "type"), last_child(node), self._read_generics(node))
 
     def on_class_declaration(self, node: Node) -> None:
         body, modifiers = find_child(node, "class_body", "enum_class_body"), self.read_modifiers(node)
         kind = "interface" if find_child(node, "interface") else "enum" if "enum" in modifiers else "class"
         name = self.field_text(node, "name") or "Companion"
-        with self.define_type(kind, node, field_of(node, "name"), body, name) as definition:
+        with self.define_type(kind, node, get_field(node, "name"), body, name) as definition:
             self.declare_type_parameters(self._read_generics(node))
             bases = self._lower_bases(node)
             for base in bases:
@@ -292,14 +292,14 @@ class KotlinLowering(TypedLowering):
             self.builder.forward_members(self.builder.instance(definition))
 
     def _define_primary_constructor(self, node: Node, constructor: Node, bases: list[int]) -> None:
-        parameters = code_children(find_child(constructor, "class_parameters"))
+        parameters = list_code_children(find_child(constructor, "class_parameters"))
         with self.define_function("constructor", constructor, None, None, name=self.builder.scope.name):
             values = [
                 self.declare_parameter(
                     find_child(parameter, "identifier"),
                     find_child(parameter, *TYPES),
                     "rest" if "vararg" in self.read_modifiers(parameter) else "positional",
-                    child_after(parameter, "="),
+                    find_child_after(parameter, "="),
                 )
                 for parameter in parameters
             ]
@@ -318,7 +318,9 @@ class KotlinLowering(TypedLowering):
     def _declare_property(self, node: Node, name: Node | None, declared: int, value: int) -> None:
         self.declare(node, name, declared, value, "constant" if "const" in self.read_modifiers(node) else "")
         if self.builder.scope.kind == "class" and not self.builder.block_index:
-            self.builder.bind(name_accessor("get", self.text(name)), self.builder.generated_function(declared or value))
+            self.builder.bind(
+                make_accessor_name("get", self.text(name)), self.builder.generated_function(declared or value)
+            )
 
     def _lower_bases(self, node: Node) -> list[int]:
         return [self.lower(find_child(clause, *TYPES)) for clause in _list_base_clauses(node)]
@@ -327,7 +329,7 @@ class KotlinLowering(TypedLowering):
         for clause, base in zip(_list_base_clauses(node), bases, strict=True):
             if clause.type == "constructor_invocation":
                 self.builder.call_with_names(self.builder.class_of(base), self.lower_arguments(clause), clause)
-            self.lower(child_after(clause, "by"))
+            self.lower(find_child_after(clause, "by"))
 
     def on_object_literal(self, node: Node) -> int:
         base = self.text(find_child(node, "delegation_specifiers"))
@@ -350,7 +352,7 @@ class KotlinLowering(TypedLowering):
             self.lower(body)
 
     def on_function_declaration(self, node: Node) -> None:
-        name, body = field_of(node, "name"), find_child(node, "function_body")
+        name, body = get_field(node, "name"), find_child(node, "function_body")
         receiver = _find_receiver_type(node, name)
         flags: list[ScopeFlag] = ["extension"] if receiver else []
         if "expect" in self.read_modifiers(node):
@@ -358,7 +360,7 @@ class KotlinLowering(TypedLowering):
         with self.define_function(self.function_kind, node, name, body, flags):
             self._declare_receiver(node, receiver)
             self._declare_parameters(node)
-            self.declare_result(child_after(node, ":"))
+            self.declare_result(find_child_after(node, ":"))
             self.lower(body)
 
     def on_anonymous_function(self, node: Node) -> int:
@@ -376,7 +378,7 @@ class KotlinLowering(TypedLowering):
 
     def on_property_declaration(self, node: Node) -> None:
         variable = find_child(node, "variable_declaration")
-        value = self.lower(child_after(node, "=") or find_child(node, "property_delegate"))
+        value = self.lower(find_child_after(node, "=") or find_child(node, "property_delegate"))
         if variable is None:
             self.declare_pattern(find_child(node, "multi_variable_declaration"), value)
             return
@@ -407,7 +409,7 @@ class KotlinLowering(TypedLowering):
     def _read_generics(self, node: Node) -> dict[str, list[Node]]:
         bounds: dict[str, list[Node]] = {}
         for group in find_children(node, "type_parameters", "type_constraints"):
-            for parameter in code_children(group):
+            for parameter in list_code_children(group):
                 name = self.text(find_child(parameter, "identifier"))
                 bounds.setdefault(name, []).extend(find_children(parameter, *TYPES))
         return bounds
@@ -422,7 +424,7 @@ class KotlinLowering(TypedLowering):
 
     def _declare_parameters(self, node: Node) -> None:
         """Declare a function's parameters. The grammar makes modifiers and defaults siblings of each parameter."""
-        parts = code_children(find_child(node, "function_value_parameters"))
+        parts = list_code_children(find_child(node, "function_value_parameters"))
         for before, part, after in zip([None, *parts], parts, [*parts[1:], None], strict=False):
             if part.type == "parameter":
                 is_rest = before is not None and before.type == "parameter_modifiers" and "vararg" in self.text(before)
@@ -440,7 +442,7 @@ def _find_receiver_type(node: Node, name: Node | None) -> Node | None:
 
 
 def _list_base_clauses(node: Node) -> list[Node]:
-    specifiers = code_children(find_child(node, "delegation_specifiers"))
+    specifiers = list_code_children(find_child(node, "delegation_specifiers"))
     return [find_child(one, "constructor_invocation", "explicit_delegation") or one for one in specifiers]
 
 

@@ -7,12 +7,12 @@ from typing import ClassVar
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE, ConstantExpr
-from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag, Visibility
 from cortex.code.languages.comments import read_doc_comment
 from cortex.code.languages.expression_lowering import ExpressionLowering
 from cortex.code.languages.typed.builder import TypedBuilder
-from cortex.code.languages.typed.nodes import field_of, first_child
+from cortex.code.languages.typed.nodes import first_child, get_field
 from cortex.code.units import Unit
 
 CONSTRUCTOR = "<init>"
@@ -82,7 +82,7 @@ class TypedLowering(ExpressionLowering):
         for annotation in annotations:
             self.lower(annotation)
 
-    def visibility_of(self, node: Node) -> Visibility:
+    def get_visibility(self, node: Node) -> Visibility:
         return "scope"
 
     @property
@@ -111,7 +111,7 @@ class TypedLowering(ExpressionLowering):
             if self.builder.unit.signature.startswith("("):
                 self.builder.unit.signature = name + self.builder.unit.signature
             yield
-        self.builder.bind(CONSTRUCTOR if kind == "constructor" else name, function, self.visibility_of(node))
+        self.builder.bind(CONSTRUCTOR if kind == "constructor" else name, function, self.get_visibility(node))
 
     @contextmanager
     def define_type(
@@ -123,7 +123,7 @@ class TypedLowering(ExpressionLowering):
         with self.builder.type_definition(kind, name, node, name_node, body, flags) as definition:
             self.describe(self.builder.unit, node)
             yield definition
-        self.builder.bind(name, definition, self.visibility_of(node))
+        self.builder.bind(name, definition, self.get_visibility(node))
 
     def define_anonymous_class(self, base_name: str, bases: Sequence[int], body: Node) -> int:
         """Lower a class that is named after its base, such as `<Runnable>`, and return its instance."""
@@ -145,7 +145,7 @@ class TypedLowering(ExpressionLowering):
             builder.bind(name, value, "block")
         else:
             kind = kind or ("field" if builder.scope.kind == "class" else "variable")
-            self.describe(builder.variable(kind, name, value, node, name_node, self.visibility_of(node)), node)
+            self.describe(builder.variable(kind, name, value, node, name_node, self.get_visibility(node)), node)
 
     def declare_local(self, name_node: Node | None, value: int) -> None:
         """Declare the variable of a pattern or loop."""
@@ -207,7 +207,7 @@ class TypedLowering(ExpressionLowering):
         index: int | None = builder.scope_index
         while index is not None and (index, name) not in self._variable_types:
             index = builder.scopes[index].parent
-        owner = builder.enclosing_type()
+        owner = builder.find_enclosing_type()
         if owner is not None and index in (None, owner):
             # An undeclared name may be a field that is inherited, or declared in another file or on a later line.
             builder.store(builder.receiver(), name, value, name_node)
@@ -219,7 +219,7 @@ class TypedLowering(ExpressionLowering):
         scope, declared = builder.scopes[index], self._variable_types[index, name]
         bindings = scope.bindings[name]
         if len(bindings) > ASSIGNMENTS_MAX:
-            builder.hand_over(value, name_node)
+            builder.mark_escaped(value, name_node)
         elif not isinstance(builder.expressions[declared], ConstantExpr):
             builder.assign(name, builder.declared(declared, value) if declared else builder.join([previous, value]))
             if scope.kind != "function":
@@ -230,7 +230,7 @@ class TypedLowering(ExpressionLowering):
         return None, None
 
     def on_assignment_expression(self, node: Node) -> int:
-        target, value = field_of(node, "left"), self.lower_field(node, "right")
+        target, value = get_field(node, "left"), self.lower_field(node, "right")
         owner, name = self.split_member(target) if target else (None, None)
         if name is not None:
             self.store_member(self.lower(owner), name, value)
@@ -254,9 +254,9 @@ class TypedLowering(ExpressionLowering):
         if node.type in self.generic_names:
             return self.lower_path(first_child(node), owner)
         if fields := self.qualified_names.get(node.type):
-            qualifier = field_of(node, fields[0])
+            qualifier = get_field(node, fields[0])
             owner = self.lower_path(qualifier, owner) if qualifier else self.builder.shared_namespace()
-            return self.lower_path(field_of(node, fields[1]), owner)
+            return self.lower_path(get_field(node, fields[1]), owner)
         name = self.text(node)
         if owner is not None:
             return self.builder.attribute(owner, name, node)
@@ -267,21 +267,21 @@ class TypedLowering(ExpressionLowering):
     def find_last_part(self, node: Node | None) -> Node | None:
         """Find the last part of a dotted name or member access, including its type arguments."""
         while node is not None and (fields := self.qualified_names.get(node.type)):
-            node = field_of(node, fields[1])
+            node = get_field(node, fields[1])
         return node and (self.split_member(node)[1] or node)
 
-    def simple_name(self, node: Node | None) -> str:
+    def read_simple_name(self, node: Node | None) -> str:
         """Return a name without its qualifier and type arguments."""
         node = self.find_last_part(node)
         if node is not None and node.type in self.generic_names:
-            return self.simple_name(first_child(node))
+            return self.read_simple_name(first_child(node))
         return self.text(node)
 
     def lower_type_arguments(self, node: Node | None) -> list[int]:
         node = self.find_last_part(node)
         if node is None or node.type not in self.generic_names:
             return []
-        return [self.lower_type(child) for child in code_children(node.children[-1]) if child.type != "lifetime"]
+        return [self.lower_type(child) for child in list_code_children(node.children[-1]) if child.type != "lifetime"]
 
     def lower_named_type(self, node: Node) -> int:
         return self.builder.instance(self.builder.mark_type(self.lower_path(node)), self.lower_type_arguments(node))
@@ -296,7 +296,7 @@ class TypedLowering(ExpressionLowering):
 
     def lower_type_field(self, node: Node) -> int:
         """Lower the node's `type` field. This handles pointers, references and nullable types."""
-        return self.lower_type(field_of(node, "type"))
+        return self.lower_type(get_field(node, "type"))
 
     def lower_builtin_type(self, node: Node) -> int:
         return OPAQUE if self.text(node) == "object" else self.builder.constant(self.text(node))

@@ -2,7 +2,7 @@
 
 from tree_sitter import Node
 
-from cortex.code.form.lowering import code_children
+from cortex.code.form.lowering import list_code_children
 
 
 def find_child(node: Node | None, *types: str) -> Node | None:
@@ -16,22 +16,22 @@ def find_child(node: Node | None, *types: str) -> Node | None:
 
 def first_child(node: Node | None) -> Node | None:
     """Return the first named child that is not a comment."""
-    return next(iter(code_children(node)), None)
+    return next(iter(list_code_children(node)), None)
 
 
 def last_child(node: Node | None) -> Node | None:
     """Return the last named child that is not a comment."""
-    return next(reversed(code_children(node)), None)
+    return next(reversed(list_code_children(node)), None)
 
 
-def child_after(node: Node | None, token: str) -> Node | None:
+def find_child_after(node: Node | None, token: str) -> Node | None:
     """Find the first named child after a token, such as the value after `=`."""
     mark = find_child(node, token)
     if mark is None:
         return None
-    return next((child for child in code_children(node) if child.start_byte >= mark.end_byte), None)
+    return next((child for child in list_code_children(node) if child.start_byte >= mark.end_byte), None)
 
 
-def field_of(node: Node | None, name: str) -> Node | None:
+def get_field(node: Node | None, name: str) -> Node | None:
     """Return the child in a field, or None if the node or the field is missing."""
     return None if node is None else node.child_by_field_name(name)

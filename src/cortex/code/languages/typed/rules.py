@@ -167,7 +167,7 @@ class CppRules(TypedRules):
     def _list_includes(self, path: str) -> list[str]:
         if path not in self._includes:
             form = Form(encoded) if (encoded := self.tree.read_form(path)) else None
-            imports = map(form.expression, form.listed(keys.IMPORTS)) if form else ()
+            imports = map(form.expression, form.list_by_key(keys.IMPORTS)) if form else ()
             headers = [self.find_module(path, one.specifier) for one in imports if isinstance(one, ImportExpr)]
             self._includes[path] = [header for header in headers if header]
         return self._includes[path]

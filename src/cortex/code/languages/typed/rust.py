@@ -6,11 +6,11 @@ from typing import ClassVar
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import code_children
+from cortex.code.form.lowering import list_code_children
 from cortex.code.form.scopes import FormScope, ScopeFlag
 from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.lowering import TypedLowering, extend_unit
-from cortex.code.languages.typed.nodes import field_of, find_child, first_child, last_child
+from cortex.code.languages.typed.nodes import find_child, first_child, get_field, last_child
 from cortex.code.languages.typed.reparsing import FragmentParser
 from cortex.code.units import Unit
 
@@ -43,15 +43,15 @@ class RustLowering(TypedLowering):
     # Expressions, patterns and types. A reference is treated as the value that it points to.
 
     def split_member(self, node: Node) -> tuple[Node | None, Node | None]:
-        return (field_of(node, "value"), field_of(node, "field")) if node.type == "field_expression" else (None, None)
+        return (get_field(node, "value"), get_field(node, "field")) if node.type == "field_expression" else (None, None)
 
     def on_field_expression(self, node: Node) -> int:
         owner, name = self.lower_field(node, "value"), self.field_text(node, "field")
-        member = self.lower_path(field_of(node, "field"), owner)
+        member = self.lower_path(get_field(node, "field"), owner)
         return self.builder.declared(member, self.builder.element(owner, int(name[:3]))) if name.isdecimal() else member
 
     def on_call_expression(self, node: Node) -> int:
-        function, arguments = field_of(node, "function"), field_of(node, "arguments")
+        function, arguments = get_field(node, "function"), get_field(node, "arguments")
         if function and function.type == "identifier" and (wrapper := _WRAPPING_VARIANTS.get(self.text(function))):
             return self.builder.collection(wrapper, self.builder.join(self.lower_each(arguments)))
         types = self.lower_type_arguments(function)
@@ -61,8 +61,8 @@ class RustLowering(TypedLowering):
         return self.builder.invoke(callee, self.lower_each(arguments), self.find_last_part(function) or node, types)
 
     def on_macro_invocation(self, node: Node) -> int:
-        name = self.simple_name(field_of(node, "macro"))
-        qualifier = field_of(field_of(node, "macro"), "path")
+        name = self.read_simple_name(get_field(node, "macro"))
+        qualifier = get_field(get_field(node, "macro"), "path")
         macro = (
             self.builder.attribute(self.lower_path(qualifier), name + "!", node)
             if qualifier
@@ -83,26 +83,26 @@ class RustLowering(TypedLowering):
         )
         # Items in a macro belong to the scope around it, so no block is opened for its braces.
         while fragment and fragment.type in ("source_file", "expression_statement", "block"):
-            parts = [part for part in code_children(fragment) if part.type != "empty_statement"]
+            parts = [part for part in list_code_children(fragment) if part.type != "empty_statement"]
             if len(parts) != 1:
                 return self.lower_last(fragment)
             fragment = parts[0]
         return self.lower(fragment)
 
     def on_closure_expression(self, node: Node) -> int:
-        body = field_of(node, "body")
+        body = get_field(node, "body")
         with self.builder.function("lambda", "", node, None, body) as function:
-            for parameter in _list_patterns(field_of(node, "parameters")):
+            for parameter in _list_patterns(get_field(node, "parameters")):
                 self.declare_pattern_parameter(parameter)
-            self.declare_result(field_of(node, "return_type"))
+            self.declare_result(get_field(node, "return_type"))
             self.lower_body(body)
         return function
 
     def declare_pattern_parameter(self, node: Node) -> None:
         """Declare a parameter, and the variables that it is destructured into."""
         is_typed = node.type == "parameter"
-        pattern = field_of(node, "pattern") if is_typed else node
-        value = self.declare_parameter(pattern, field_of(node, "type") if is_typed else None)
+        pattern = get_field(node, "pattern") if is_typed else node
+        value = self.declare_parameter(pattern, get_field(node, "type") if is_typed else None)
         if pattern and pattern.type != "identifier":
             self._declare_pattern(pattern, value)
 
@@ -111,7 +111,7 @@ class RustLowering(TypedLowering):
         self.lower_field(node, "alternative")
         if "_>" not in self.field_text(node, "type"):
             value = self.builder.declared(declared, value)
-        pattern, before = field_of(node, "pattern"), node.prev_sibling
+        pattern, before = get_field(node, "pattern"), node.prev_sibling
         if pattern and before and before.type == "attribute_item" and self.text(pattern) in self.builder.scope.bindings:
             # Under `#[cfg]`, this is an alternative to the earlier declaration.
             value = self.builder.join([self.lower_name(pattern), value])
@@ -137,30 +137,30 @@ class RustLowering(TypedLowering):
                 | "captured_pattern"
                 | "slice_pattern"
             ):
-                for part in code_children(node):
+                for part in list_code_children(node):
                     self._declare_pattern(part, self.builder.element(value) if node.type == "slice_pattern" else value)
             case _:
                 self.lower(node)
 
     def _declare_fields(self, pattern: Node, value: int) -> None:
         """Declare the variables of a struct pattern. Enum variant fields are bound under names like `Circle.radius`."""
-        path, parts = field_of(pattern, "type"), _list_patterns(pattern)[1:]
+        path, parts = get_field(pattern, "type"), _list_patterns(pattern)[1:]
         if self.text(path) in _WRAPPING_VARIANTS and parts:
             self._declare_pattern(parts[0], self.builder.element(value))
             return
-        named, qualifier = self.lower_path(path), field_of(path, "path")
-        names_enum = self.simple_name(qualifier)[:1].isupper()
+        named, qualifier = self.lower_path(path), get_field(path, "path")
+        names_enum = self.read_simple_name(qualifier)[:1].isupper()
         enum = self.builder.instance(self.lower_path(qualifier)) if names_enum else value
         for position, part in enumerate(parts):
-            name = field_of(part, "name") if part.type == "field_pattern" else None
+            name = get_field(part, "name") if part.type == "field_pattern" else None
             key, field = self.text(name) or str(position), OPAQUE
             if self.text(path) != "Err":
                 # A bare name is that of a struct, or of an imported variant.
                 of_struct = OPAQUE if names_enum else self.builder.attribute(self.builder.instance(named), key, part)
                 field = self.builder.declared(
-                    of_struct, self.builder.attribute(enum, f"{self.simple_name(path)}.{key}", part)
+                    of_struct, self.builder.attribute(enum, f"{self.read_simple_name(path)}.{key}", part)
                 )
-            self._declare_pattern(field_of(part, "pattern") or name or part, field)
+            self._declare_pattern(get_field(part, "pattern") or name or part, field)
 
     def on_if_expression(self, node: Node) -> int:
         with self.builder.block():
@@ -170,28 +170,28 @@ class RustLowering(TypedLowering):
 
     def on_match_expression(self, node: Node) -> int:
         subject, values = self.lower_field(node, "value"), list[int]()
-        for arm in find_children(field_of(node, "body"), "match_arm"):
+        for arm in find_children(get_field(node, "body"), "match_arm"):
             if values:
                 self.builder.count_branch()
             with self.builder.block():
-                pattern = field_of(arm, "pattern")
+                pattern = get_field(arm, "pattern")
                 self._declare_pattern(next(iter(_list_patterns(pattern)), None), subject)
-                self.lower(field_of(pattern, "condition"))
+                self.lower(get_field(pattern, "condition"))
                 values.append(self.lower_field(arm, "value"))
         return self.builder.join(values)
 
     def on_for_expression(self, node: Node) -> None:
         element = self.builder.element(self.lower_field(node, "value"))
         with self.builder.block(loop=True):
-            self._declare_pattern(field_of(node, "pattern"), element)
+            self._declare_pattern(get_field(node, "pattern"), element)
             self.lower_field(node, "body")
 
     def on_struct_expression(self, node: Node) -> int:
-        value = self.builder.invoke(self.lower_path(field_of(node, "name")), [], node)
-        for field in code_children(field_of(node, "body")):
+        value = self.builder.invoke(self.lower_path(get_field(node, "name")), [], node)
+        for field in list_code_children(get_field(node, "body")):
             stored = self.lower(last_child(field))
             if field.type != "base_field_initializer":
-                self.builder.store(value, self.text(field_of(field, "field") or last_child(field)), stored, field)
+                self.builder.store(value, self.text(get_field(field, "field") or last_child(field)), stored, field)
         return value
 
     def on_try_expression(self, node: Node) -> int:
@@ -216,13 +216,13 @@ class RustLowering(TypedLowering):
 
     def on_function_type(self, node: Node) -> int:
         return self.builder.function_type(
-            self.lower_each(field_of(node, "parameters")), self.lower_field(node, "return_type")
+            self.lower_each(get_field(node, "parameters")), self.lower_field(node, "return_type")
         )
 
     def on_scoped_identifier(self, node: Node) -> int:
-        qualifier = field_of(node, "path")
+        qualifier = get_field(node, "path")
         return (
-            self.lower_path(field_of(node, "name"), self.lower_path(qualifier)) if qualifier else self.lower_path(node)
+            self.lower_path(get_field(node, "name"), self.lower_path(qualifier)) if qualifier else self.lower_path(node)
         )
 
     on_let_condition = on_let_declaration
@@ -248,7 +248,7 @@ class RustLowering(TypedLowering):
         return [self.text(find_child(node, "visibility_modifier"))]
 
     def find_annotations(self, node: Node) -> list[Node]:
-        return [attribute for item in self._find_attribute_items(node) for attribute in code_children(item)]
+        return [attribute for item in self._find_attribute_items(node) for attribute in list_code_children(item)]
 
     def _find_attribute_items(self, node: Node) -> list[Node]:
         items, previous = [], node.prev_sibling
@@ -276,7 +276,7 @@ class RustLowering(TypedLowering):
             text = self.text(node)
             if node.type == "bracketed_type":
                 inner = first_child(node)
-                return self.builder.class_of(self.lower_type(field_of(inner, "type") or inner))
+                return self.builder.class_of(self.lower_type(get_field(inner, "type") or inner))
             if text == "Self" or _MODULE_PATH.fullmatch(text):
                 return self._lower_segments(text.removeprefix("::").split("::"), node)
         return super().lower_path(node, owner)
@@ -287,7 +287,7 @@ class RustLowering(TypedLowering):
     def on_type_identifier(self, node: Node) -> int:
         if self.text(node) != "Self":
             return self.lower_named_type(node)
-        return self.builder.scopes[self.builder.enclosing_type() or 0].extends or self.builder.receiver()
+        return self.builder.scopes[self.builder.find_enclosing_type() or 0].extends or self.builder.receiver()
 
     def _lower_segments(self, segments: list[str], node: Node) -> int:
         """Lower a path that starts at a module, a crate or a type."""
@@ -323,17 +323,17 @@ class RustLowering(TypedLowering):
         return modules
 
     def on_use_declaration(self, node: Node) -> None:
-        self._use(field_of(node, "argument") or node, [])
+        self._use(get_field(node, "argument") or node, [])
 
     def _use(self, node: Node, prefix: list[str]) -> None:
         path = {"use_list": None, "use_wildcard": first_child(node)}.get(node.type, node)
         if node.type in ("scoped_use_list", "use_as_clause"):
-            path = field_of(node, "path")
+            path = get_field(node, "path")
         segments = [*prefix, *self.text(path).replace("::", " ").split()]
         if len(segments) > 1 and segments[-1] == "self":
             segments.pop()
         if node.type.endswith("use_list"):
-            for item in code_children(field_of(node, "list") or node):
+            for item in list_code_children(get_field(node, "list") or node):
                 self._use(item, segments)
         elif segments and node.type == "use_wildcard":
             self.builder.import_all(self._lower_segments(segments, node))
@@ -348,7 +348,7 @@ class RustLowering(TypedLowering):
         self.builder.bind(self.field_text(node, "alias") or name, self.builder.import_module(name, node))
 
     def on_mod_item(self, node: Node) -> None:
-        name, body = self.field_text(node, "name"), field_of(node, "body")
+        name, body = self.field_text(node, "name"), get_field(node, "body")
         if body is None:
             specifier = "::".join(["self", *(scope.name for scope in reversed(self._list_enclosing_modules())), name])
             for attribute in self.find_annotations(node):
@@ -362,10 +362,10 @@ class RustLowering(TypedLowering):
         self.builder.bind(name, module)
 
     def on_struct_item(self, node: Node) -> None:
-        body = field_of(node, "body")
-        with self.define_type(_TYPE_KINDS.get(node.type, "struct"), node, field_of(node, "name"), body):
+        body = get_field(node, "body")
+        with self.define_type(_TYPE_KINDS.get(node.type, "struct"), node, get_field(node, "name"), body):
             self.declare_type_parameters(self._read_generics(node))
-            for base in filter(None, self.lower_each(field_of(node, "bounds"))):
+            for base in filter(None, self.lower_each(get_field(node, "bounds"))):
                 self.builder.add_base(base)
             derived = " ".join(self.builder.unit.decorators)
             for trait, function in (("Default", "default"), ("Clone", "clone"), ("Parser", "parse")):
@@ -378,29 +378,29 @@ class RustLowering(TypedLowering):
             self.builder.bind(f"{prefix}{position}", self.lower_type(field))
 
     def on_enum_variant(self, node: Node) -> None:
-        body, prefix, value = field_of(node, "body"), self.field_text(node, "name") + ".", self.builder.own_instance()
+        body, prefix, value = get_field(node, "body"), self.field_text(node, "name") + ".", self.builder.own_instance()
         if body is not None:
             value = self.builder.generated_function(value)
             self.on_ordered_field_declaration_list(body, prefix)
             for field in find_children(body, "field_declaration"):
                 self.builder.bind(prefix + self.field_text(field, "name"), self.lower_type_field(field))
-        self.declare(node, field_of(node, "name"), value, kind="constant")
+        self.declare(node, get_field(node, "name"), value, kind="constant")
 
     def on_const_item(self, node: Node) -> None:
         kind = "constant" if node.type == "const_item" else ""
-        self.declare(node, field_of(node, "name"), self.lower_type_field(node), self.lower_field(node, "value"), kind)
+        self.declare(node, get_field(node, "name"), self.lower_type_field(node), self.lower_field(node, "value"), kind)
 
     def on_type_item(self, node: Node) -> None:
-        aliased = field_of(node, "type") or field_of(node, "bounds")
-        self.declare_alias(node, field_of(node, "name"), aliased, self._read_generics(node))
+        aliased = get_field(node, "type") or get_field(node, "bounds")
+        self.declare_alias(node, get_field(node, "name"), aliased, self._read_generics(node))
         if self.field_text(node, "name") == "Target" and self.builder.scope.kind == "extension":
             self.builder.forward_members(self.lower_type(aliased))
 
     def on_impl_item(self, node: Node) -> None:
-        target, trait = field_of(node, "type"), field_of(node, "trait")
+        target, trait = get_field(node, "type"), get_field(node, "trait")
         while target is not None and target.type in ("reference_type", "dynamic_type"):
-            target = field_of(target, "type") or field_of(target, "trait")
-        with self.builder.extension(self.simple_name(target), OPAQUE):
+            target = get_field(target, "type") or get_field(target, "trait")
+        with self.builder.extension(self.read_simple_name(target), OPAQUE):
             self.declare_type_parameters(self._read_generics(node))
             self.builder.scope.extends = self.lower_type(target)
             if trait is not None:
@@ -408,31 +408,31 @@ class RustLowering(TypedLowering):
             self.lower_field(node, "body")
 
     def on_function_item(self, node: Node) -> None:
-        owner, body = self.builder.scope, field_of(node, "body")
-        parameters = find_children(field_of(node, "parameters"), "parameter", "self_parameter")
+        owner, body = self.builder.scope, get_field(node, "body")
+        parameters = find_children(get_field(node, "parameters"), "parameter", "self_parameter")
         receiver = find_child(parameters[0], "self") if parameters else None
         implements_trait = owner.kind == "extension" and bool(owner.bases)
         # A trait can be implemented for an external type, so its methods must be findable by name alone.
         flags: list[ScopeFlag] = ["static"] if receiver is None else ["extension"] if implements_trait else []
         if implements_trait:
             flags.append("override")
-        with self.define_function(self.function_kind, node, field_of(node, "name"), body, flags):
+        with self.define_function(self.function_kind, node, get_field(node, "name"), body, flags):
             self.builder.unit.exported |= implements_trait
             self.declare_type_parameters(self._read_generics(node))
             if receiver is not None:
                 self.declare_parameter(receiver, None, "receiver", declared=owner.extends)
             for parameter in parameters[receiver is not None :]:
                 self.declare_pattern_parameter(parameter)
-            self.declare_result(field_of(node, "return_type"))
+            self.declare_result(get_field(node, "return_type"))
             if body is not None:
                 self.lower_return(body)
 
     def on_macro_definition(self, node: Node) -> None:
-        name = field_of(node, "name")
+        name = get_field(node, "name")
         with self.builder.function("macro", self.text(name), node, name, find_child(node, "{", "(")) as macro:
             self.describe(self.builder.unit, node)
             for rule in find_children(node, "macro_rule"):
-                self.lower_tokens(field_of(rule, "right"))
+                self.lower_tokens(get_field(rule, "right"))
         self.builder.bind(self.text(name) + "!", macro)
 
     def _read_generics(self, node: Node) -> dict[str, list[Node]]:
@@ -441,7 +441,7 @@ class RustLowering(TypedLowering):
             for parameter in find_children(group, "type_parameter", "where_predicate"):
                 name = self.text(first_child(parameter))
                 if name.isidentifier() and name != "Self":
-                    bounds.setdefault(name, []).extend(code_children(field_of(parameter, "bounds")))
+                    bounds.setdefault(name, []).extend(list_code_children(get_field(parameter, "bounds")))
         return bounds
 
     on_enum_item = on_union_item = on_trait_item = on_struct_item

@@ -23,7 +23,7 @@ class MergeContext(Protocol):
 
     def merge_elements(self, elements: Three[ListElement], *, in_statement: bool = False) -> bytes: ...
 
-    def settle(self, refusal: Unmergeable, places: Places) -> VersionName:
+    def choose_winner(self, refusal: Unmergeable, places: Places) -> VersionName:
         """Record a conflict and return the version that wins it. A merge that must be clean raises the refusal."""
 
 

@@ -3,7 +3,7 @@
 from itertools import pairwise
 
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.diff import merge_lines, settle_lines
+from cortex.code.merge.diff import merge_lines, merge_lines_preferring
 from cortex.code.merge.tokens import strip_layout
 from cortex.code.merge.tree.children import merge_children
 from cortex.code.merge.tree.context import Places, refuse_node
@@ -52,7 +52,7 @@ class TreeMerger:
         trailing = _merge_attached(elements.map(lambda each: each.main.source[each.main.end : each.end]))
         return self._merge_leading(elements) + main + trailing
 
-    def settle(self, refusal: Unmergeable, places: Places) -> VersionName:
+    def choose_winner(self, refusal: Unmergeable, places: Places) -> VersionName:
         raise refusal
 
     def _apply_rules(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
@@ -160,7 +160,7 @@ class SettlingMerger(TreeMerger):
         except Unmergeable:
             return self._merge_or_take_winner(nodes, in_statement=in_statement)
 
-    def settle(self, refusal: Unmergeable, places: Places) -> VersionName:
+    def choose_winner(self, refusal: Unmergeable, places: Places) -> VersionName:
         self.refusals.append((refusal, places))
         return self._winner
 
@@ -168,10 +168,10 @@ class SettlingMerger(TreeMerger):
         try:
             return self._apply_rules(nodes, in_statement=in_statement)
         except Unmergeable as refusal:
-            winner = self.settle(refusal, nodes.map(lambda node: [node]))
+            winner = self.choose_winner(refusal, nodes.map(lambda node: [node]))
         texts = nodes.map(lambda node: node.text)
         # A clean line merge would hide the conflict, so in that case the whole node is the conflict.
-        return settle_lines(texts, winner) if merge_lines(texts) is None else texts.get(winner)
+        return merge_lines_preferring(texts, winner) if merge_lines(texts) is None else texts.get(winner)
 
 
 def _has_independent_children(nodes: Three[MergeNode]) -> bool:

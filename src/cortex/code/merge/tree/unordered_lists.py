@@ -54,7 +54,9 @@ def _combine(
             return MergedElement(_unite_imports(ours, theirs), gap)
         return MergedElement(survivor.text, gap, survivor.remark)
     except Unmergeable as refusal:
-        winner = versions.get(context.settle(refusal, versions.map(lambda element: [element] if element else [])))
+        winner = versions.get(
+            context.choose_winner(refusal, versions.map(lambda element: [element] if element else []))
+        )
         return copy_element(winner) if winner else None
 
 
@@ -91,7 +93,7 @@ def _choose_winning_keys(
     context: MergeContext, refusal: Unmergeable, keyed: Three[KeyedElements], keys: Three[list[ElementKey]]
 ) -> VersionName:
     elements = ([version[key] for key in chosen] for version, chosen in zip(keyed, keys, strict=True))
-    return context.settle(refusal, Three(*elements))
+    return context.choose_winner(refusal, Three(*elements))
 
 
 def _check_replacements(

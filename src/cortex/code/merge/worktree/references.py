@@ -8,7 +8,7 @@ from contextlib import closing
 from typing import NamedTuple
 
 from cortex.code.answers.changes import find_dangling_uses, list_unit_changes
-from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.context import JobContext
 from cortex.code.index.view import IndexedTree
 from cortex.code.merge.results import Side
@@ -110,7 +110,7 @@ def _find_lost_edges(
         for number, line in enumerate(map(str.strip, result.read_lines(file.path)), 1):
             for edge in before[line] if line in new_lines[file.path] else ():
                 if edge.target and edge.certainty == "certain" and _is_lost(side, edge, before[line], after[line]):
-                    source = after[line][0].source if after[line] else file_unit(file.path)
+                    source = after[line][0].source if after[line] else make_file_unit_id(file.path)
                     if not _is_replaced(result, side, edge.target, after[line]) and not result.partial:
                         yield _BrokenUse(source, number, user, side.locate(edge.target).address)
 

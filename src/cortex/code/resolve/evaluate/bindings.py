@@ -3,14 +3,14 @@
 from collections.abc import Sequence
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import access_path
+from cortex.code.form.access_paths import split_access_path
 from cortex.code.form.encoding import Form
 from cortex.code.form.scopes import END_OF_FILE, FormBlock, FormScope, NameBinding
 
 _NAMING = (ex.NameExpr, ex.AttributeExpr, ex.DefinitionExpr, ex.ImportExpr, ex.DeclaredExpr)
 
 
-def enclosing_blocks(form: Form, block: int) -> dict[int, FormBlock]:
+def find_enclosing_blocks(form: Form, block: int) -> dict[int, FormBlock]:
     """Return a block and the blocks that enclose it, excluding the scope's body."""
     blocks = {}
     while block:
@@ -19,14 +19,14 @@ def enclosing_blocks(form: Form, block: int) -> dict[int, FormBlock]:
     return blocks
 
 
-def reaching_bindings(
+def find_reaching_bindings(
     form: Form, bindings: Sequence[NameBinding], position: int = END_OF_FILE, block: int = 0
 ) -> list[int]:
     """Find the assignments that reach a position.
 
     These are the earlier ones back to the last unconditional one, plus later ones in an enclosing loop.
     """
-    blocks = enclosing_blocks(form, block)
+    blocks = find_enclosing_blocks(form, block)
     earlier, later, last_certain = [], [], -1
     for binding in reversed(bindings):
         encloses = not binding.block or binding.block in blocks
@@ -46,37 +46,37 @@ def reaching_bindings(
     return earlier + [index for index in later if index < loop_end]
 
 
-def final_bindings(form: Form, scope: FormScope, name: str, *, overloads: bool) -> list[int]:
+def find_final_bindings(form: Form, scope: FormScope, name: str, *, overloads: bool) -> list[int]:
     """Find the assignments that determine a member's value after the scope's body has run."""
     bindings = [binding for binding in scope.bindings.get(name, ()) if binding.visibility == "scope"]
     if overloads or len(bindings) < 2:
         return [binding.expression for binding in bindings]
     # A setter does not replace the getter with the same name.
-    setters = [binding for binding in bindings if "setter" in defined_flags(form, binding.expression)]
+    setters = [binding for binding in bindings if "setter" in get_definition_flags(form, binding.expression)]
     others = [binding for binding in bindings if binding not in setters]
-    return reaching_bindings(form, others) + [binding.expression for binding in setters]
+    return find_reaching_bindings(form, others) + [binding.expression for binding in setters]
 
 
-def assigned_expression(form: Form, binding: int) -> ex.Expression:
+def get_assigned_expression(form: Form, binding: int) -> ex.Expression:
     assignment = form.expression(binding)
     return form.expression(assignment.value) if isinstance(assignment, ex.AssignExpr | ex.StoreExpr) else assignment
 
 
-def defined_flags(form: Form, binding: int) -> tuple[str, ...]:
+def get_definition_flags(form: Form, binding: int) -> tuple[str, ...]:
     """Return the flags of the function or class that an assignment defines, if any."""
-    value = assigned_expression(form, binding)
+    value = get_assigned_expression(form, binding)
     return form.scope(value.scope).flags if isinstance(value, ex.DefinitionExpr) else ()
 
 
 def find_latest_store(form: Form, owner: int, step: str) -> int | None:
     """Find the store to `owner.a` or `owner["a"]` that has certainly run in this scope since `owner` was assigned."""
-    path = access_path(form.expression, owner)
+    path = split_access_path(form.expression, owner)
     if path is None:
         return None
     variable, steps = path
     bindings = form.scope(variable.scope).bindings
     stores = [store for store in bindings.get("".join(steps) + step, ()) if store.expression < owner]
-    if not stores or (stores[-1].block and stores[-1].block not in enclosing_blocks(form, variable.block)):
+    if not stores or (stores[-1].block and stores[-1].block not in find_enclosing_blocks(form, variable.block)):
         return None
     latest = stores[-1].expression
     for length in range(1, len(steps) + 1):
@@ -85,7 +85,7 @@ def find_latest_store(form: Form, owner: int, step: str) -> int | None:
     return latest
 
 
-def reads_top_level(form: Form, use: ex.NameExpr) -> bool:
+def is_top_level_name(form: Form, use: ex.NameExpr) -> bool:
     """Check whether a name read in a function can only come from the file's top level, ignoring class members.
 
     The top level must bind the name at most once.
@@ -111,6 +111,6 @@ def is_computed_variable(form: Form, use: ex.NameExpr) -> bool:
     bindings = scope.bindings.get(use.name) if scope.kind == "function" else None
     if not bindings or bindings[-1].visibility == "block":
         return False
-    value = assigned_expression(form, bindings[-1].expression)
+    value = get_assigned_expression(form, bindings[-1].expression)
     is_decorated = isinstance(value, ex.CallExpr) and value.kind == "decorate"
     return not is_decorated and not isinstance(value, _NAMING)

@@ -5,15 +5,15 @@ from itertools import chain
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.form.encoding import Form
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import is_computed_variable, reads_top_level
-from cortex.code.resolve.evaluate.calls import names_own_class
+from cortex.code.resolve.evaluate.bindings import is_computed_variable, is_top_level_name
+from cortex.code.resolve.evaluate.calls import is_own_class_call
 from cortex.code.resolve.evaluate.classes import (
     find_owners,
     list_ancestors,
-    list_common_heirs,
+    list_common_descendants,
     list_descendants,
     list_few_descendants,
     list_parts,
@@ -60,7 +60,7 @@ def is_constructor(solver: Solver, definition: Definition) -> bool:
 @structure_query
 def _list_constructed_classes(solver: Solver, definition: Definition) -> tuple[v.ClassValue, ...]:
     form, scope = solver.form(definition.path), solver.scope(definition)
-    consumers = map(form.expression, form.consumers(scope.start))
+    consumers = map(form.expression, form.list_consumers(scope.start))
     names = {scope.name, *[one.name for one in consumers if isinstance(one, ex.AssignExpr)]}
     is_named = not names.isdisjoint(solver.rules(definition.path).constructors)
     return list_declaring_classes(solver, definition) if is_named else ()
@@ -127,7 +127,7 @@ def _find_related_files(solver: Solver, method: Definition) -> set[str] | None:
 
 
 def _list_uses(solver: Solver, path: str, name: str, wants_all: bool) -> Sequence[int]:
-    return solver.form(path).uses(name) if wants_all else _list_traceable_uses(solver, path, name)
+    return solver.form(path).list_uses(name) if wants_all else _list_traceable_uses(solver, path, name)
 
 
 def _refers_to_other_constructor(solver: Solver, path: str, name: str, definition: Definition) -> bool:
@@ -142,7 +142,7 @@ def _refers_to_other_constructor(solver: Solver, path: str, name: str, definitio
     uses = _list_super_uses(solver, path, name) if constructed else ()
     # In a class that derives from both, `super` may resolve to this constructor.
     return bool(uses) and not any(
-        select_definition(members, definition) or list_common_heirs(solver, constructed[0], cls)
+        select_definition(members, definition) or list_common_descendants(solver, constructed[0], cls)
         for cls, members in uses
     )
 
@@ -151,7 +151,7 @@ def _refers_to_other_constructor(solver: Solver, path: str, name: str, definitio
 def _list_super_uses(solver: Solver, path: str, name: str) -> tuple[tuple[v.ClassValue, Values], ...]:
     """List the class and values of each `super().name` in a file. Return () if any use is unknown or not `super`."""
     form, uses = solver.form(path), []
-    for use in map(form.expression, form.uses(name)):
+    for use in map(form.expression, form.list_uses(name)):
         owners = solver.evaluate(path, use.owner) if isinstance(use, ex.AttributeExpr) else v.NOTHING
         if len(owners) != 1 or not isinstance(owner := next(iter(owners)), v.SuperValue):
             return ()
@@ -174,7 +174,7 @@ def _refers_to_other_function(solver: Solver, path: str, name: str, definition: 
 def _find_top_level_functions(solver: Solver, path: str, name: str) -> tuple[tuple[str, int], ...]:
     """Resolve a top-level name to (path, scope) pairs. Return () unless all of its values are free functions."""
     form = solver.form(path)
-    first = next((index for index in form.listed(name) if _is_top_level_read(form, index)), None)
+    first = next((index for index in form.list_by_key(name) if _is_top_level_read(form, index)), None)
     values = v.NOTHING if first is None else solver.evaluate(path, first)
     functions = [
         (one.path, one.scope)
@@ -201,12 +201,12 @@ def _list_remaining_uses(solver: Solver, path: str, name: str, wants_all: bool) 
 
 def _is_top_level_read(form: Form, index: int) -> bool:
     use = form.expression(index)
-    return isinstance(use, ex.NameExpr) and reads_top_level(form, use)
+    return isinstance(use, ex.NameExpr) and is_top_level_name(form, use)
 
 
 @structure_query
 def _list_traceable_uses(solver: Solver, path: str, name: str) -> tuple[int, ...]:
-    uses = [(index, solver.form(path).expression(index)) for index in solver.form(path).uses(name)]
+    uses = [(index, solver.form(path).expression(index)) for index in solver.form(path).list_uses(name)]
     return tuple(
         index
         for index, use in uses
@@ -222,7 +222,7 @@ def find_definition_uses(
     if not is_local(solver, definition):
         return find_uses(solver, definition.path, scope.name, guesses=guesses, only_of=definition if filtered else None)
     parent = form.scope(scope.parent or 0)
-    return ((definition.path, use) for use in form.uses(scope.name) if parent.start <= use < parent.end)
+    return ((definition.path, use) for use in form.list_uses(scope.name) if parent.start <= use < parent.end)
 
 
 class CallSearch:
@@ -273,7 +273,7 @@ class CallSearch:
             form = solver.form(path)
             if isinstance(form.expression(use), ignored):
                 continue
-            consumers = [(index, form.expression(index)) for index in form.consumers(use)]
+            consumers = [(index, form.expression(index)) for index in form.list_consumers(use)]
             calls = [index for index, one in consumers if isinstance(one, ex.CallExpr) and one.callee == use]
             yield from ((path, index) for index in ([use] if is_accessor else calls))
             if (
@@ -289,7 +289,7 @@ class CallSearch:
         solver, read = self.solver, self.solver.form(path).expression
         if isinstance(definition, v.ClassValue) and (self.flow.is_full or isinstance(consumer, ex.AttributeExpr)):
             return False
-        if isinstance(consumer, ex.CallExpr) and last_name(read, consumer.callee) in solver.rules(path).type_tests:
+        if isinstance(consumer, ex.CallExpr) and find_last_name(read, consumer.callee) in solver.rules(path).type_tests:
             return False
         expression = read(use)
         if (
@@ -358,8 +358,8 @@ def _list_own_constructor_calls(solver: Solver, cls: v.ClassValue) -> tuple[Site
         for index, call in solver.form(part.path).read_scope(part.scope)
         if isinstance(call, ex.CallExpr)
         and (
-            names_own_class(solver, part.path, call)
-            or last_name(solver.form(part.path).expression, call.callee) in solver.rules(part.path).constructors
+            is_own_class_call(solver, part.path, call)
+            or find_last_name(solver.form(part.path).expression, call.callee) in solver.rules(part.path).constructors
         )
     )
 

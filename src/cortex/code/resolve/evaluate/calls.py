@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import infer_type_arguments, read_argument
 from cortex.code.resolve.evaluate.functions import (
@@ -101,7 +101,7 @@ def _call_function(solver: Solver, path: str, call: ex.CallExpr, function: v.Fun
 
 
 def _construct(solver: Solver, path: str, call: ex.CallExpr, cls: v.ClassValue) -> v.InstanceValue:
-    if names_own_class(solver, path, call):
+    if is_own_class_call(solver, path, call):
         return v.InstanceValue(cls, "receiver")
     instance = v.InstanceValue(cls, "constructed")
     if call.type_arguments:
@@ -115,10 +115,10 @@ def _construct(solver: Solver, path: str, call: ex.CallExpr, cls: v.ClassValue) 
     return replace(instance, arguments=tuple(arguments))
 
 
-def names_own_class(solver: Solver, path: str, call: ex.CallExpr) -> bool:
+def is_own_class_call(solver: Solver, path: str, call: ex.CallExpr) -> bool:
     """Check whether a call instantiates the receiver's class without naming it, as `cls()` does."""
     read = solver.form(path).expression
     return (
         isinstance(read(call.callee), ex.ReceiverExpr)
-        or last_name(read, call.callee) in solver.rules(path).own_class_names
+        or find_last_name(read, call.callee) in solver.rules(path).own_class_names
     )

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags, final_bindings
+from cortex.code.resolve.evaluate.bindings import find_final_bindings, get_assigned_expression, get_definition_flags
 from cortex.code.resolve.evaluate.modules import list_aliases
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query
 from cortex.code.resolve.evaluate.values import (
@@ -39,10 +39,10 @@ def list_types(values: Values) -> list[AbstractValue]:
     return sorted(types, key=repr)
 
 
-def listed_scopes(solver: Solver, key: str, asking_path: str) -> Iterator[ScopeValue]:
+def find_scopes_by_key(solver: Solver, key: str, asking_path: str) -> Iterator[ScopeValue]:
     """Yield the scope of each definition indexed under a key."""
-    for path, index in solver.listed(key, asking_path):
-        definition = assigned_expression(solver.form(path), index)
+    for path, index in solver.find_sites(key, asking_path):
+        definition = get_assigned_expression(solver.form(path), index)
         if isinstance(definition, ex.DefinitionExpr):
             yield ScopeValue(path, definition.scope)
 
@@ -51,7 +51,7 @@ def _list_partial_definitions(solver: Solver, part: ScopeValue) -> list[ScopeVal
     scope = solver.scope(part)
     if "partial" not in scope.flags:
         return [part]
-    parts = listed_scopes(solver, keys.DEFINITION + scope.name, part.path)
+    parts = find_scopes_by_key(solver, keys.DEFINITION + scope.name, part.path)
     return [one for one in parts if _describe_part(solver, one) == _describe_part(solver, part)] or [part]
 
 
@@ -74,7 +74,7 @@ def find_owners(solver: Solver, path: str, scope_index: int) -> tuple[ClassValue
 def list_parts(solver: Solver, cls: ClassValue) -> tuple[ScopeValue, ...]:
     """List the scopes that define a class's members: its bodies and its extensions."""
     key = keys.EXTENSION + solver.scope(cls).name
-    extensions = listed_scopes(solver, key, cls.path) if solver.rules(cls.path).has_extensions else ()
+    extensions = find_scopes_by_key(solver, key, cls.path) if solver.rules(cls.path).has_extensions else ()
     return (
         *_list_partial_definitions(solver, ScopeValue(cls.path, cls.scope)),
         *[one for one in extensions if cls in find_owners(solver, one.path, one.scope)],
@@ -120,7 +120,7 @@ def list_subclasses(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
     candidates = {
         owner
         for name in list_aliases(solver, cls.path, solver.scope(cls).name)
-        for part in listed_scopes(solver, keys.BASE + name, cls.path)
+        for part in find_scopes_by_key(solver, keys.BASE + name, cls.path)
         for owner in find_owners(solver, part.path, part.scope)
     }
     return tuple(one for one in sorted(candidates) if cls in list_bases(solver, one))
@@ -141,7 +141,7 @@ def _walk_family(solver: Solver, cls: ClassValue) -> Iterator[ClassValue]:
 
 
 @structure_query
-def list_common_heirs(solver: Solver, first: ClassValue, second: ClassValue) -> tuple[ClassValue, ...]:
+def list_common_descendants(solver: Solver, first: ClassValue, second: ClassValue) -> tuple[ClassValue, ...]:
     """List the classes that are, or derive from, both classes. Only the smaller hierarchy is read completely."""
     family = _list_small_family(solver, first) or _list_small_family(solver, second)
     if not family:
@@ -167,11 +167,11 @@ def _list_small_family(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...
     return tuple(family)
 
 
-def list_heirs_defining(solver: Solver, cls: ClassValue, name: str) -> tuple[ClassValue, ...]:
+def list_subclasses_defining(solver: Solver, cls: ClassValue, name: str) -> tuple[ClassValue, ...]:
     """List the subclasses that may define a method. A large hierarchy is searched by the method's name."""
     if (few := list_few_descendants(solver, cls)) is not None:
         return few
-    methods = listed_scopes(solver, keys.DEFINITION + name, cls.path)
+    methods = find_scopes_by_key(solver, keys.DEFINITION + name, cls.path)
     owners = {owner for one in methods for owner in find_owners(solver, one.path, solver.scope(one).parent or 0)}
     return tuple(one for one in sorted(owners) if cls in list_ancestors(solver, one)[1:])
 
@@ -183,12 +183,12 @@ def find_own_bindings(solver: Solver, cls: ClassValue, name: str) -> list[Site]:
     for part in list_parts(solver, cls):
         form, scope = solver.form(part.path), solver.scope(part)
         if name in scope.bindings:
-            sites += [(part.path, index) for index in final_bindings(form, scope, name, overloads=overloads)]
+            sites += [(part.path, index) for index in find_final_bindings(form, scope, name, overloads=overloads)]
         if name in scope.stores and not solver.rules(cls.path).static_types:
             sites += [(part.path, index) for index in scope.stores[name]]
     if len(sites) < 2:
         return sites
-    return [site for site in sites if "declaration" not in defined_flags(solver.form(site[0]), site[1])] or sites
+    return [site for site in sites if "declaration" not in get_definition_flags(solver.form(site[0]), site[1])] or sites
 
 
 @structure_query
@@ -233,12 +233,12 @@ def has_same_parameters(first: list[Values], second: list[Values]) -> bool:
 def _erase(declared: Values) -> list[AbstractValue | str]:
     """Strip type arguments and packages from types. Case is ignored, because Kotlin's `Int` is Java's `int`."""
     types = list_types(frozenset(OutsideValue(one.type) if isinstance(one, ConstantValue) else one for one in declared))
-    return [keys.last_word(one.name).lower() if isinstance(one, OutsideValue) else one for one in types]
+    return [keys.get_last_word(one.name).lower() if isinstance(one, OutsideValue) else one for one in types]
 
 
 def _describe_overload(solver: Solver, binding: Site) -> list[Values] | None:
     path, index = binding
-    value = assigned_expression(solver.form(path), index)
+    value = get_assigned_expression(solver.form(path), index)
     if not isinstance(value, ex.DefinitionExpr):
         return None
     return [solver.evaluate(path, parameter.declared) for parameter in solver.form(path).scope(value.scope).parameters]

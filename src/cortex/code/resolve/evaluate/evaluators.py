@@ -1,7 +1,7 @@
 """The evaluator of each kind of expression."""
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import find_latest_store
 from cortex.code.resolve.evaluate.calls import evaluate_call
@@ -114,7 +114,7 @@ def _find_created_subclasses(solver: Solver, path: str, value: int, declared: Va
     """Find the `Circle` in `Shape shape = new Circle()`, because its methods are the ones that run."""
     read, classes = solver.form(path).expression, {one.type for one in declared if isinstance(one, v.InstanceValue)}
     is_instance = isinstance(read(value), ex.InstanceExpr)
-    if not classes or not (is_instance or last_name(read, value)[:1].isupper()):
+    if not classes or not (is_instance or find_last_name(read, value)[:1].isupper()):
         return NOTHING
     return frozenset(
         one

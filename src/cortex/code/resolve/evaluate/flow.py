@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.evaluate.arguments import list_arguments, match_arguments
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
@@ -49,7 +49,7 @@ class ValueFlow:
             self.solver.check_deadline()
             path, index, ahead = self._pending.popleft()
             form = self.solver.form(path)
-            for consumer in form.consumers(index):
+            for consumer in form.list_consumers(index):
                 expression = form.expression(consumer)
                 if not isinstance(expression, ex.CallExpr):
                     self._follow(path, index, consumer, ahead)
@@ -94,7 +94,11 @@ class ValueFlow:
         if isinstance(variable, ex.NameExpr):
             function = form.scope(variable.scope)
             for position in [at for at, one in enumerate(function.parameters) if one.name == variable.name]:
-                calls = [form.expression(index) for use in form.uses(function.name) for index in form.consumers(use)]
+                calls = [
+                    form.expression(index)
+                    for use in form.list_uses(function.name)
+                    for index in form.list_consumers(use)
+                ]
                 containers += [
                     one
                     for call in calls
@@ -104,7 +108,7 @@ class ValueFlow:
         for index in containers:
             use = form.expression(index)
             scope = use.scope if isinstance(use, ex.NameExpr) and use.name in form.scope(use.scope).bindings else 0
-            self._follow_name(path, last_name(form.expression, index), scope, ahead)
+            self._follow_name(path, find_last_name(form.expression, index), scope, ahead)
 
     def _follow_result(self, path: str, scope: int, ahead: int) -> None:
         """Continue from the function that returns the value. For an implicitly called method, also from its class."""
@@ -153,7 +157,7 @@ class ValueFlow:
         form = self.solver.form(path)
         scope = form.scope(scope_index)
         if scope.kind == "function":
-            uses = [(path, use) for use in form.uses(name) if scope.start <= use < scope.end]
+            uses = [(path, use) for use in form.list_uses(name) if scope.start <= use < scope.end]
         elif (name, ahead) in self._searched:
             return
         else:
@@ -163,7 +167,9 @@ class ValueFlow:
             else:
                 self._searched.add((name, ahead))
             uses = [
-                (file, use) for file in dict.fromkeys([path, *files]) for use in self.solver.form(file).listed(name)
+                (file, use)
+                for file in dict.fromkeys([path, *files])
+                for use in self.solver.form(file).list_by_key(name)
             ]
         for file, use in uses:
             self.add(file, use, ahead)
@@ -171,5 +177,5 @@ class ValueFlow:
 
 def _is_library_call(solver: Solver, path: str, call: ex.CallExpr, targets: Values) -> bool:
     names = [one.name for one in targets if isinstance(one, OutsideValue)]
-    names.append("." + last_name(solver.form(path).expression, call.callee))
+    names.append("." + find_last_name(solver.form(path).expression, call.callee))
     return any(name in solver.rules(path).library_results for name in names)

@@ -2,7 +2,7 @@
 
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import reaching_bindings
+from cortex.code.resolve.evaluate.bindings import find_reaching_bindings
 from cortex.code.resolve.evaluate.generics import specialise
 from cortex.code.resolve.evaluate.members import find_defined_member
 from cortex.code.resolve.evaluate.solver import Solver, structure_query, value_query
@@ -116,7 +116,7 @@ def list_returned_parameters(solver: Solver, path: str, scope_index: int) -> tup
     for index in scope.returns:
         use = form.expression(index)
         if isinstance(use, ex.NameExpr):
-            reaching = reaching_bindings(form, scope.bindings.get(use.name, ()), index, use.block)
+            reaching = find_reaching_bindings(form, scope.bindings.get(use.name, ()), index, use.block)
             parameter = form.expression(reaching[0]) if len(reaching) == 1 else None
             if isinstance(parameter, ex.ParameterExpr) and scope.parameters[parameter.position].kind == "positional":
                 returned.append((index, parameter.position))

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.languages.rules import LibraryResult
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.containers import read_elements, read_items
@@ -21,7 +21,7 @@ def find_library_result(
     """Return the result of a call whose callee is external or unknown."""
     results = solver.rules(path).library_results
     name = callee.name if isinstance(callee, v.OutsideValue) else ""
-    generic = last_name(solver.form(path).expression, call.callee) if call.type_arguments else ""
+    generic = find_last_name(solver.form(path).expression, call.callee) if call.type_arguments else ""
     if shape := solver.rules(path).library_types.get(generic):
         instance = build_library_type(generic, shape, tuple(solver.evaluate(path, one) for one in call.type_arguments))
         if v.is_specific(instance):

@@ -97,11 +97,11 @@ def _list_item_stores(solver: Solver, path: str, literal: int) -> tuple[int, ...
     form = solver.form(path)
     holders, stores = [literal], set()
     for holder in holders:
-        for index in form.consumers(holder):
+        for index in form.list_consumers(holder):
             following = [index] if isinstance(form.expression(index), _ENCLOSING) else []
             for name, extent in _list_bound_names(solver, path, holder, index):
-                stores.update([one for one in form.listed(keys.ITEM_STORE + name) if one in extent])
-                following += [one for one in form.uses(name) if one in extent]
+                stores.update([one for one in form.list_by_key(keys.ITEM_STORE + name) if one in extent])
+                following += [one for one in form.list_uses(name) if one in extent]
             holders.extend([one for one in following[: _HOLDERS_MAX - len(holders)] if one not in holders])
     return tuple(sorted(stores))
 
@@ -120,7 +120,7 @@ def _list_bound_names(solver: Solver, path: str, value: int, consumer: int) -> l
     if not isinstance(expression, ex.CallExpr) or value not in expression.arguments:
         return []
     callee, position = form.expression(expression.callee), expression.arguments.index(value)
-    definitions = form.listed(keys.DEFINITION + callee.name) if isinstance(callee, ex.NameExpr) else []
+    definitions = form.list_by_key(keys.DEFINITION + callee.name) if isinstance(callee, ex.NameExpr) else []
     scopes = [form.scope(one.scope) for one in map(form.expression, definitions) if isinstance(one, ex.DefinitionExpr)]
     return [
         (one.name, range(scope.start, scope.end))

@@ -5,14 +5,14 @@ import re
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags
+from cortex.code.resolve.evaluate.bindings import get_assigned_expression, get_definition_flags
 from cortex.code.resolve.evaluate.classes import (
     find_class_bindings,
     find_owners,
+    find_scopes_by_key,
     list_ancestors,
     list_few_descendants,
     list_types,
-    listed_scopes,
 )
 from cortex.code.resolve.evaluate.generics import specialise
 from cortex.code.resolve.evaluate.modules import find_module_member, find_namespace_member
@@ -103,7 +103,7 @@ def _find_builtin_member(
     rules = solver.rules(path)
     if owner == v.NULL:
         return NOTHING
-    is_undescribed = rules.library_types and keys.last_word(owner.type) not in rules.library_types
+    is_undescribed = rules.library_types and keys.get_last_word(owner.type) not in rules.library_types
     if is_undescribed and isinstance(owner, v.CollectionValue) and owner.elements <= v.UNKNOWNS:
         # An external generic type without a description may return or wrap one of its type arguments.
         return UNKNOWN
@@ -137,7 +137,7 @@ def _find_outside_member(solver: Solver, owner: v.AbstractValue, type_name: str,
     if solver.rules(path).static_types:
         extensions = [
             v.BindingValue(part.path, binding.expression, owner)
-            for part in listed_scopes(solver, keys.EXTENSION + _NAME_SEPARATOR.split(type_name)[-1], path)
+            for part in find_scopes_by_key(solver, keys.EXTENSION + _NAME_SEPARATOR.split(type_name)[-1], path)
             for binding in solver.scope(part).bindings.get(name, ())
             if not find_owners(solver, part.path, part.scope)
         ]
@@ -172,7 +172,7 @@ def _choose_by_receiver(solver: Solver, owner: _Object, sites: tuple[Site, ...])
     """Choose between a class method and an instance method with the same name, as in Ruby and JavaScript."""
     if len(sites) < 2 or isinstance(owner, v.SuperValue) or solver.rules(sites[0][0]).overloads:
         return sites
-    of_class = tuple(site for site in sites if "class_method" in defined_flags(solver.form(site[0]), site[1]))
+    of_class = tuple(site for site in sites if "class_method" in get_definition_flags(solver.form(site[0]), site[1]))
     of_instance = tuple(site for site in sites if site not in of_class)
     return (of_class if isinstance(owner, v.ClassValue) else of_instance) or sites
 
@@ -182,7 +182,7 @@ def find_foreign_base(solver: Solver, cls: v.ClassValue) -> v.AbstractValue | No
 
 
 def _is_null_assignment(solver: Solver, binding: Site) -> bool:
-    value = assigned_expression(solver.form(binding[0]), binding[1])
+    value = get_assigned_expression(solver.form(binding[0]), binding[1])
     return isinstance(value, ex.ConstantExpr) and value.type == "null"
 
 
@@ -192,7 +192,7 @@ def _find_stores(
     """Find assignments to `owner.name` from outside the owner, in the owner's file or in `asking_path`."""
     sites = []
     for path in sorted({owner.path, asking_path}):
-        for index in solver.form(path).listed(keys.STORE + name):
+        for index in solver.form(path).list_by_key(keys.STORE + name):
             store = solver.form(path).expression(index)
             assert isinstance(store, ex.StoreExpr)
             if owner in [

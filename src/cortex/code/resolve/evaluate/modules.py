@@ -6,10 +6,10 @@ from itertools import takewhile
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.form.scopes import END_OF_FILE
 from cortex.code.languages.rules import LanguageRules
-from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags, final_bindings
+from cortex.code.resolve.evaluate.bindings import find_final_bindings, get_assigned_expression, get_definition_flags
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import (
     NOTHING,
@@ -77,10 +77,10 @@ def _read_export_list(solver: Solver, module: ModuleValue) -> tuple[str | int | 
     """Return the names in a module's export list, with None for computed ones."""
     form, variable = solver.form(module.module), module.rules.export_list
     first, *others = form.scope(0).bindings[variable]
-    value = assigned_expression(form, first.expression)
+    value = get_assigned_expression(form, first.expression)
     if isinstance(value, ex.DeclaredExpr):
         value = form.expression(value.value)
-    if others or form.uses(variable) or not isinstance(value, ex.SequenceExpr):
+    if others or form.list_uses(variable) or not isinstance(value, ex.SequenceExpr):
         return (None,)
     return tuple(
         item.value if isinstance(item, ex.ConstantExpr) else None for item in map(form.expression, value.items)
@@ -113,7 +113,7 @@ def _find_own_member(solver: Solver, module: ModuleValue | ScopeValue, name: str
     return frozenset(
         BindingValue(scope.path, binding)
         for scope in scopes
-        for binding in final_bindings(
+        for binding in find_final_bindings(
             solver.form(scope.path), solver.scope(scope), name, overloads=solver.rules(scope.path).overloads
         )
         if not _is_self_import(solver, module, (scope.path, binding), name)
@@ -123,7 +123,7 @@ def _find_own_member(solver: Solver, module: ModuleValue | ScopeValue, name: str
 def _is_self_import(solver: Solver, module: ModuleValue | ScopeValue, binding: Site, name: str) -> bool:
     """Check whether a binding is `from . import name` in a package's own file, which refers to the submodule."""
     path, index = binding
-    value = assigned_expression(solver.form(path), index)
+    value = get_assigned_expression(solver.form(path), index)
     return isinstance(value, ex.ImportExpr) and value.name == name and find_module(solver, path, value) == module
 
 
@@ -159,15 +159,15 @@ def find_namespace_member(solver: Solver, namespace: str, name: str, asking_path
 @value_query
 def _choose_definitions(solver: Solver, full_name: str, asking_path: str) -> Values:
     """Choose the included or nearest definitions, because several programs in a repository may define one name."""
-    sites = list(solver.listed(keys.MEMBER + full_name, asking_path))
+    sites = list(solver.find_sites(keys.MEMBER + full_name, asking_path))
     included, key = solver.rules(asking_path).find_included_files(asking_path), keys.FILE_MEMBER + full_name
     sites += [
         (file, index)
         for file in solver.files_mentioning(key, asking_path)
         if file in included
-        for index in solver.form(file).listed(key)
+        for index in solver.form(file).list_by_key(key)
     ]
-    flags = {site: defined_flags(solver.form(site[0]), site[1]) for site in sites}
+    flags = {site: get_definition_flags(solver.form(site[0]), site[1]) for site in sites}
     sites = [site for site in sites if "declaration" not in flags[site]] or sites
     by_signature: dict[tuple[str, ...], list[Site]] = {}
     for site in sites:
@@ -182,14 +182,14 @@ def _choose_definitions(solver: Solver, full_name: str, asking_path: str) -> Val
 def _make_signature_key(solver: Solver, binding: Site) -> tuple[str, ...]:
     """Build a key that distinguishes overloads, without evaluating anything."""
     form = solver.form(binding[0])
-    value = assigned_expression(form, binding[1])
+    value = get_assigned_expression(form, binding[1])
     if not solver.rules(binding[0]).overloads or not isinstance(value, ex.DefinitionExpr):
         return ()
     scope = form.scope(value.scope)
     types = [
         builtin.type
         if isinstance(builtin := form.expression(one.declared), ex.ConstantExpr)
-        else last_name(form.expression, one.declared)
+        else find_last_name(form.expression, one.declared)
         for one in scope.parameters
     ]
     return scope.kind, str(scope.type_parameters), *types
@@ -207,7 +207,7 @@ def _keep_nearest(sites: list[Site], asking_path: str) -> list[Site]:
 def find_import_candidates(solver: Solver, path: str) -> Iterator[Site]:
     """Find the imports whose specifier may refer to a file."""
     for word in dict.fromkeys(solver.rules(path).import_words(path)):
-        yield from solver.listed(keys.IMPORT + word, path)
+        yield from solver.find_sites(keys.IMPORT + word, path)
 
 
 @structure_query
@@ -216,7 +216,7 @@ def list_aliases(solver: Solver, path: str, name: str) -> tuple[str, ...]:
     unnamed_exports = (solver.rules(path).default_export, solver.rules(path).module_value)
     pending = [(name, path if name in unnamed_exports else "")]
     for current, exporter in pending:
-        sites = _find_default_imports(solver, exporter) if exporter else solver.listed(keys.ALIAS + current, path)
+        sites = _find_default_imports(solver, exporter) if exporter else solver.find_sites(keys.ALIAS + current, path)
         for file, index in sites:
             assignment = solver.form(file).expression(index)
             if isinstance(assignment, ex.AssignExpr) and len(pending) < _ALIASES_MAX:
@@ -232,4 +232,4 @@ def _find_default_imports(solver: Solver, exporter: str) -> Iterator[Site]:
         if isinstance(statement, ex.ImportExpr) and statement.name in ("", solver.rules(path).default_export):
             module = find_module(solver, path, statement)
             if module is not None and exporter in module.rules.module_files(module.module):
-                yield from ((path, consumer) for consumer in solver.form(path).consumers(index))
+                yield from ((path, consumer) for consumer in solver.form(path).list_consumers(index))

@@ -4,7 +4,7 @@ from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.form.scopes import END_OF_FILE, FormScope
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import assigned_expression, reaching_bindings
+from cortex.code.resolve.evaluate.bindings import find_reaching_bindings, get_assigned_expression
 from cortex.code.resolve.evaluate.functions import evaluate_bindings, read_bindings
 from cortex.code.resolve.evaluate.generics import find_receivers
 from cortex.code.resolve.evaluate.members import find_defined_member, find_members
@@ -123,7 +123,7 @@ def _may_be_type(solver: Solver, candidate: v.AbstractValue) -> bool:
     if not isinstance(candidate, v.BindingValue):
         return True
     form = solver.form(candidate.path)
-    value = assigned_expression(form, candidate.expression)
+    value = get_assigned_expression(form, candidate.expression)
     if isinstance(value, ex.DefinitionExpr):
         return form.scope(value.scope).kind != "function"
     return isinstance(value, ex.TypeExpr | ex.TypeParameterExpr | ex.ImportExpr | ex.NameExpr | ex.AttributeExpr)
@@ -139,13 +139,13 @@ def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position
     if rules.overloads and scope.kind != "function":
         reaching = [binding.expression for binding in bindings]
     else:
-        reaching = reaching_bindings(form, bindings, position, block)
+        reaching = find_reaching_bindings(form, bindings, position, block)
     if not reaching and rules.hoisting:
-        later = reaching_bindings(form, bindings, END_OF_FILE, block)
+        later = find_reaching_bindings(form, bindings, END_OF_FILE, block)
         reaching = [
             one
             for one in later
-            if scope.kind != "function" or isinstance(assigned_expression(form, one), ex.DefinitionExpr)
+            if scope.kind != "function" or isinstance(get_assigned_expression(form, one), ex.DefinitionExpr)
         ]
     return reaching
 
@@ -160,7 +160,7 @@ def _find_in_type(solver: Solver, part: v.ScopeValue, index: int, use: ex.NameEx
         return NOTHING
     if solver.rules(path).implicit_receiver:
         return _find_implicit_member(solver, part, use.name)
-    reaching = reaching_bindings(solver.form(path), bindings, index, use.block) if in_body or use.is_type else []
+    reaching = find_reaching_bindings(solver.form(path), bindings, index, use.block) if in_body or use.is_type else []
     return frozenset(v.BindingValue(path, binding) for binding in reaching)
 
 
@@ -195,7 +195,7 @@ def _find_shared(solver: Solver, path: str, scope: FormScope, name: str, positio
 @value_query
 def _find_global(solver: Solver, path: str, name: str) -> Values:
     rules = solver.rules(path)
-    for implicit in rules.implicit_modules(path):
+    for implicit in rules.list_implicit_modules(path):
         if members := find_module_member(solver, v.ModuleValue(rules, implicit), name):
             return members
     if rules.shared_namespaces and (members := find_namespace_member(solver, "", name, path)):
@@ -211,7 +211,7 @@ def _find_global(solver: Solver, path: str, name: str) -> Values:
 def _find_without_import(solver: Solver, path: str, name: str) -> Values:
     """Look up a name that other files provide through a global import or as a macro."""
     rules = solver.rules(path)
-    for site in solver.listed(keys.GLOBAL_IMPORTS, path) if rules.shared_namespaces else ():
+    for site in solver.find_sites(keys.GLOBAL_IMPORTS, path) if rules.shared_namespaces else ():
         if members := _find_visible_members(solver, solver.evaluate(*site), name, path):
             return members
     return find_unimported(solver, rules, path, name)

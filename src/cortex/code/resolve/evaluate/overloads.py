@@ -1,7 +1,7 @@
 """Overload resolution by the number and types of a call's arguments."""
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.keys import last_word
+from cortex.code.form.keys import get_last_word
 from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import count_bound_parameters, match_arguments
@@ -53,7 +53,7 @@ def may_take_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionVa
     return is_enough and (count <= len(parameters) or any(one.kind == "rest" for one in parameters))
 
 
-def has_rival(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool:
+def is_overload_ambiguous(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool:
     """Check whether another overload with different parameters matches the call equally well."""
     return any(
         isinstance(other, v.FunctionValue)
@@ -168,5 +168,5 @@ def _rate_outside_argument(rules: LanguageRules, declared: v.AbstractValue, pass
 
 def _name_outside_type(rules: LanguageRules, value: v.AbstractValue) -> str:
     if isinstance(value, v.ConstantValue | v.LiteralValue | v.CollectionValue | v.TupleValue):
-        return rules.literal_type_name(last_word(value.type))
-    return rules.literal_type_name(last_word(value.name)) if isinstance(value, v.OutsideValue) else ""
+        return rules.literal_type_name(get_last_word(value.type))
+    return rules.literal_type_name(get_last_word(value.name)) if isinstance(value, v.OutsideValue) else ""

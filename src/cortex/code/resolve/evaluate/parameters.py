@@ -3,7 +3,7 @@
 from itertools import islice
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import last_name
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import infer_type_arguments, list_arguments, match_arguments, read_argument
 from cortex.code.resolve.evaluate.call_sites import (
@@ -97,7 +97,7 @@ def _list_entering_calls(solver: Solver, function: v.FunctionValue) -> tuple[Sit
 
 def _may_enter(solver: Solver, site: Site, function: v.FunctionValue) -> bool:
     targets = find_targets(solver, *site)
-    is_named = last_name(solver.form(site[0]).expression, site[1]) == solver.scope(function).name
+    is_named = find_last_name(solver.form(site[0]).expression, site[1]) == solver.scope(function).name
     return bool(select_definition(targets, function)) or (is_named and not targets.isdisjoint(UNKNOWNS))
 
 
@@ -126,7 +126,7 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
     """Infer a lambda parameter's type from where the lambda is passed, assigned or returned."""
     path, definition = function.path, solver.scope(function).start
     types = [_read_parameter_type(solver, one, position) for one in _find_declared_types(solver, path, definition)]
-    for index in solver.form(path).consumers(definition):
+    for index in solver.form(path).list_consumers(definition):
         call = solver.form(path).expression(index)
         if not isinstance(call, ex.CallExpr) or call.kind != "call" or definition not in list_arguments(call):
             continue
@@ -142,7 +142,7 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
 def _find_declared_types(solver: Solver, path: str, definition: int) -> Values:
     """Find the declared type of the variable that a function is assigned to, or of the result it is returned as."""
     form, declared = solver.form(path), []
-    for consumer in map(form.expression, form.consumers(definition)):
+    for consumer in map(form.expression, form.list_consumers(definition)):
         if isinstance(consumer, ex.DeclaredExpr):
             declared.append(consumer.declared)
         elif isinstance(consumer, ex.ReturnExpr):

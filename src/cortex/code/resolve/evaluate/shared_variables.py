@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from cortex.code.form import expressions as ex
 from cortex.code.form.encoding import Form
 from cortex.code.form.scopes import NameBinding
-from cortex.code.resolve.evaluate.bindings import enclosing_blocks, reaching_bindings
+from cortex.code.resolve.evaluate.bindings import find_enclosing_blocks, find_reaching_bindings
 
 
 def apply_call_order(form: Form, owner: int, index: int, use: ex.NameExpr, reaching: list[int]) -> list[int]:
@@ -23,7 +23,9 @@ def apply_call_order(form: Form, owner: int, index: int, use: ex.NameExpr, reach
     if form.scope(use.scope).parent != owner:
         return reaching
     calls = _list_calls(form, use.scope, owner)
-    return reaching + [one for position, block in calls for one in reaching_bindings(form, bindings, position, block)]
+    return reaching + [
+        one for position, block in calls for one in find_reaching_bindings(form, bindings, position, block)
+    ]
 
 
 def _list_replacements(form: Form, bindings: Sequence[NameBinding], index: int, use: ex.NameExpr) -> Iterator[int]:
@@ -37,16 +39,16 @@ def _list_replacements(form: Form, bindings: Sequence[NameBinding], index: int, 
             places = list(_list_calls(form, binding.writer, use.scope))
         else:
             continue
-        blocks = {0, *enclosing_blocks(form, use.block)}
+        blocks = {0, *find_enclosing_blocks(form, use.block)}
         yield from (position for position, block in places if position < index and block in blocks)
 
 
 def _list_calls(form: Form, function: int, caller: int) -> Iterator[tuple[int, int]]:
     """Yield the position and block of each call that the scope `caller` makes to a function by its bare name."""
-    for index in form.uses(form.scope(function).name):
+    for index in form.list_uses(form.scope(function).name):
         name = form.expression(index)
         if isinstance(name, ex.NameExpr) and name.scope == caller:
-            for position in form.consumers(index):
+            for position in form.list_consumers(index):
                 call = form.expression(position)
                 if isinstance(call, ex.CallExpr) and call.callee == index:
                     yield position, name.block

@@ -243,11 +243,11 @@ class Solver:
         """Return the sorted files that have a key and are in the same language family as `asking_path`."""
         return self._find_files(key, self.rules(asking_path).family)
 
-    def listed(self, key: str, asking_path: str) -> Iterator[Site]:
+    def find_sites(self, key: str, asking_path: str) -> Iterator[Site]:
         """Yield the expressions indexed under a key, in all files from `files_mentioning`."""
         for path in self.files_mentioning(key, asking_path):
             self.check_deadline()
-            for index in self.form(path).listed(key):
+            for index in self.form(path).list_by_key(key):
                 yield path, index
 
     @structure_query

@@ -1,7 +1,7 @@
 """Application of type arguments to classes, aliases and generic library types."""
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.keys import last_word
+from cortex.code.form.keys import get_last_word
 from cortex.code.languages.rules import LibraryShape
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.generics import instantiate, specialise
@@ -31,7 +31,7 @@ def _apply(solver: Solver, path: str, generic: v.AbstractValue, arguments: tuple
         filled = {v.TypeVariableValue("", ex.ALIAS_SCOPE, place, ex.OPAQUE): one for place, one in enumerate(padded)}
         return specialise(solver, generic.instances, None, filled)
     if isinstance(generic, v.OutsideValue):
-        shape = solver.rules(path).library_types.get(last_word(generic.name))
+        shape = solver.rules(path).library_types.get(get_last_word(generic.name))
         if arguments or shape == "consumer":
             return build_library_type(generic.name, shape, arguments)
     return instantiate(solver, path, only(generic), arguments)

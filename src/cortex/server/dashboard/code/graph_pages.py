@@ -20,14 +20,14 @@ _IMPORTS_MAX = 20_000
 
 async def show_unit(visit: WorkspaceVisit) -> Response:
     """Show the symbol that `name` refers to, with its overloads. If several symbols match, list them."""
-    listing = await visit.ask(questions.ShowCode(name=visit.read_text("name"), max_tokens=_SOURCE_TOKENS))
+    listing = await visit.run_job(questions.ShowCode(name=visit.read_text("name"), max_tokens=_SOURCE_TOKENS))
     if len({unit.address for unit in listing.units}) != 1:
         return visit.render("matches", listing=listing)
     unit = listing.units[-1]
     if not unit.qualified_name:
         return visit.redirect("file", path=unit.path)
-    incoming = await visit.ask(questions.FindCallers(name=unit.address, depth=2, limit=_EDGES_MAX))
-    outgoing = await visit.ask(questions.FindCallees(name=unit.address, depth=2, limit=_EDGES_MAX))
+    incoming = await visit.run_job(questions.FindCallers(name=unit.address, depth=2, limit=_EDGES_MAX))
+    outgoing = await visit.run_job(questions.FindCallees(name=unit.address, depth=2, limit=_EDGES_MAX))
     picture = lay_out_picture(
         replace(_describe_unit(visit, unit, "centre"), link="#edges"),
         _build_branches(visit, incoming.callers or []),
@@ -40,7 +40,7 @@ async def show_unit(visit: WorkspaceVisit) -> Response:
         sources=[(one, colour_source(one.source or "", one.path)) for one in listing.units],
         incoming=incoming,
         outgoing=outgoing,
-        impact=await visit.ask(questions.AssessImpact(name=unit.address, limit=_EDGES_MAX)),
+        impact=await visit.run_job(questions.AssessImpact(name=unit.address, limit=_EDGES_MAX)),
         picture=picture,
     )
 
@@ -48,7 +48,7 @@ async def show_unit(visit: WorkspaceVisit) -> Response:
 async def show_dependencies(visit: WorkspaceVisit) -> Response:
     """Show the imports into and out of a file or folder. For the whole tree, rank its files by imports."""
     path = visit.read_text("path")
-    report = await visit.ask(questions.ListDependencies(path=f"./{path}", limit=_IMPORTS_MAX))
+    report = await visit.run_job(questions.ListDependencies(path=f"./{path}", limit=_IMPORTS_MAX))
     imported = Counter(link.target for link in report.dependencies).most_common()
     importing = Counter(link.path for link in (report.dependents if path else report.dependencies)).most_common()
     picture = lay_out_picture(
@@ -62,8 +62,8 @@ async def show_dependencies(visit: WorkspaceVisit) -> Response:
 
 
 async def show_cycles(visit: WorkspaceVisit) -> Response:
-    calls = visit.request.chosen("of", "imports", "calls") == "calls"
-    return visit.render("cycles", report=await visit.ask(questions.FindCycles(calls=calls)))
+    calls = visit.request.get_choice("of", "imports", "calls") == "calls"
+    return visit.render("cycles", report=await visit.run_job(questions.FindCycles(calls=calls)))
 
 
 def _build_branches(visit: WorkspaceVisit, units: Sequence[RelatedUnit]) -> list[PictureNode]:

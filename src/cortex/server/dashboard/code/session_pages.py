@@ -13,7 +13,7 @@ from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.code.colouring import split_change
 from cortex.server.dashboard.code.visit import WorkspaceVisit
-from cortex.server.problems import status_of
+from cortex.server.problems import get_http_status
 
 _SESSIONS_PER_PAGE = 6
 _ITEMS_PER_SESSION = 8
@@ -22,7 +22,7 @@ _FILES_SHOWN = 100
 
 async def show_sessions(visit: WorkspaceVisit) -> Response:
     offset, with_ended = visit.read_number("offset") or 0, visit.read_text("state") == "all"
-    listing = await visit.ask(
+    listing = await visit.run_job(
         jobs.ListSessions(state="all" if with_ended else "open", offset=offset, limit=_SESSIONS_PER_PAGE)
     )
     return visit.render(
@@ -31,25 +31,25 @@ async def show_sessions(visit: WorkspaceVisit) -> Response:
         columns=[(session, *await _read_status(visit, session)) for session in listing.sessions],
         with_ended=with_ended,
         next_offset=offset + _SESSIONS_PER_PAGE,
-        locks=(await visit.ask(ListLocks())).locks,
+        locks=(await visit.run_job(ListLocks())).locks,
     )
 
 
 async def show_session(visit: WorkspaceVisit) -> Response:
     name = visit.read_text("session")
-    details = await visit.ask(jobs.ShowSession(session=name))
+    details = await visit.run_job(jobs.ShowSession(session=name))
     status, fault = await _read_status(visit, details.session, _FILES_SHOWN)
-    changes = None if fault else await visit.ask(jobs.DiffSession(session=name, limit=_FILES_SHOWN))
+    changes = None if fault else await visit.run_job(jobs.DiffSession(session=name, limit=_FILES_SHOWN))
     return visit.render("session", details=details, status=status, changes=changes, fault=fault)
 
 
 async def extend_session(visit: WorkspaceVisit) -> Response:
-    details = await visit.ask(jobs.ExtendSession(session=visit.read_text("session")))
+    details = await visit.run_job(jobs.ExtendSession(session=visit.read_text("session")))
     return visit.redirect("session", session=details.session.name)
 
 
 async def abandon_session(visit: WorkspaceVisit) -> Response:
-    details = await visit.ask(jobs.AbandonSession(session=visit.read_text("session")))
+    details = await visit.run_job(jobs.AbandonSession(session=visit.read_text("session")))
     return visit.redirect("session", session=details.session.name)
 
 
@@ -58,7 +58,7 @@ async def preview_merge(visit: WorkspaceVisit, fault: CortexError | None = None)
     job = jobs.PreviewMerge(
         session=visit.read_text("session"), strategy=_read_strategy(visit), patch=True, limit=_FILES_SHOWN
     )
-    return _render_merge(visit, await visit.ask(job), fault)
+    return _render_merge(visit, await visit.run_job(job), fault)
 
 
 async def merge_session(visit: WorkspaceVisit) -> Response:
@@ -70,7 +70,7 @@ async def merge_session(visit: WorkspaceVisit) -> Response:
         expected_result=visit.read_text("result"),
     )
     try:
-        merge = await visit.ask(job)
+        merge = await visit.run_job(job)
     except Conflict as error:
         return await preview_merge(visit, error)
     return _render_merge(visit, merge, None if merge.ok else Conflict("nothing was merged"))
@@ -83,14 +83,16 @@ async def resolve_conflict(visit: WorkspaceVisit) -> Response:
     text = form.get("text", "").replace("\r\n", "\n") if take == "text" else None
     conflict, strategy = visit.read_text("conflict"), _read_strategy(visit)
     try:
-        await visit.ask(jobs.ResolveConflict(session=name, strategy=strategy, conflict=conflict, take=take, text=text))
+        await visit.run_job(
+            jobs.ResolveConflict(session=name, strategy=strategy, conflict=conflict, take=take, text=text)
+        )
     except (Conflict, Invalid, NotFound) as error:
         return await preview_merge(visit, error)
     return visit.redirect("merge", session=name, strategy=strategy)
 
 
 async def release_lock(visit: WorkspaceVisit) -> Response:
-    await visit.ask(ReleaseLock(token=visit.read_number("token"), force=True))
+    await visit.run_job(ReleaseLock(token=visit.read_number("token"), force=True))
     return visit.redirect("sessions")
 
 
@@ -103,7 +105,7 @@ async def _read_status(
 ) -> tuple[SessionChanges | None, CortexError | None]:
     """Return a work session's changes or the error, so that one broken session does not hide the others."""
     try:
-        return await visit.ask(jobs.ShowSessionStatus(session=session.name, limit=limit)), None
+        return await visit.run_job(jobs.ShowSessionStatus(session=session.name, limit=limit)), None
     except CortexError as error:
         return None, error
 
@@ -111,11 +113,16 @@ async def _read_status(
 def _render_merge(visit: WorkspaceVisit, merge: SessionMerge, fault: CortexError | None) -> Response:
     drafts = {conflict.id: _choose_draft(conflict) for conflict in (*merge.conflicts, *merge.resolved)}
     return visit.render(
-        "merge", status_of(fault) if fault else 200, merge=merge, drafts=drafts, split_change=split_change, fault=fault
+        "merge",
+        get_http_status(fault) if fault else 200,
+        merge=merge,
+        drafts=drafts,
+        split_change=split_change,
+        fault=fault,
     )
 
 
 def _choose_draft(conflict: TreeConflict) -> str:
     """Return the initial text for editing, or "" if the page cannot show it exactly and would alter it."""
     text = conflict.proposal or conflict.theirs or conflict.ours or ""
-    return "" if conflict.abridged or rendering.plain(text) != text else text
+    return "" if conflict.abridged or rendering.reveal_invisible(text) != text else text

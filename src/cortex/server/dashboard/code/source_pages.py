@@ -23,13 +23,13 @@ async def show_search(visit: WorkspaceVisit) -> Response:
     if query := request.get_query_value("q"):
         search = SearchCode(
             query=query,
-            mode=cast("SearchMode", request.chosen("mode", *modes)),
+            mode=cast("SearchMode", request.get_choice("mode", *modes)),
             language=request.get_query_value("language"),
             path=request.get_query_value("path"),
             limit=_HITS_SHOWN,
         )
         try:
-            hits = await visit.ask(search)
+            hits = await visit.run_job(search)
         except (Invalid, NotFound) as error:
             fault = error
     return visit.render("search", hits=hits, fault=fault, modes=modes)
@@ -37,7 +37,7 @@ async def show_search(visit: WorkspaceVisit) -> Response:
 
 async def show_folder(visit: WorkspaceVisit) -> Response:
     path, offset = visit.read_text("path"), visit.read_number("offset") or 0
-    listing = await visit.ask(ListFiles(path=path or "/", offset=offset, limit=_ITEMS_PER_PAGE))
+    listing = await visit.run_job(ListFiles(path=path or "/", offset=offset, limit=_ITEMS_PER_PAGE))
     return visit.render("folder", path=path, listing=listing, next_offset=offset + _ITEMS_PER_PAGE)
 
 
@@ -45,9 +45,9 @@ async def show_file(visit: WorkspaceVisit) -> Response:
     line = max(1, visit.read_number("line") or 1)
     first = line - (line - 1) % _LINES_PER_PAGE
     last = first + _LINES_PER_PAGE - 1
-    file = await visit.ask(ReadFile(path=visit.read_text("path"), start_line=first, end_line=last))
+    file = await visit.run_job(ReadFile(path=visit.read_text("path"), start_line=first, end_line=last))
     outline = None
     if file.language and file.size and file.encoding == "utf-8":
-        outline = await visit.ask(ShowCode(name=f"./{file.path}", mode="outline", max_tokens=_OUTLINE_TOKENS))
+        outline = await visit.run_job(ShowCode(name=f"./{file.path}", mode="outline", max_tokens=_OUTLINE_TOKENS))
     lines = colour_source(file.content, file.path) if file.encoding == "utf-8" else []
     return visit.render("file", file=file, outline=outline, lines=lines, first=first, last=last)

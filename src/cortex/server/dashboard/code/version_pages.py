@@ -10,14 +10,14 @@ _VERSIONS_SHOWN = 100
 
 
 async def show_recent_versions(visit: WorkspaceVisit) -> Response:
-    history = await visit.ask(ShowFileHistory(all_trees=visit.tree is None, limit=_VERSIONS_SHOWN))
-    return visit.render("versions", history=history, status=await visit.ask(ShowVersionsStatus()))
+    history = await visit.run_job(ShowFileHistory(all_trees=visit.tree is None, limit=_VERSIONS_SHOWN))
+    return visit.render("versions", history=history, status=await visit.run_job(ShowVersionsStatus()))
 
 
 async def show_file_history(visit: WorkspaceVisit) -> Response:
     """Show a file's versions and the chosen version's diff. The oldest version is compared with the current one."""
     path, number = visit.read_text("path"), visit.read_number("version")
-    history = await visit.ask(ShowFileHistory(path=path, limit=_VERSIONS_SHOWN))
+    history = await visit.run_job(ShowFileHistory(path=path, limit=_VERSIONS_SHOWN))
     versions = [version for version in history.versions if version.path == path]
     chosen = next((version for version in versions if number in (None, version.version)), None)
     if chosen is None:
@@ -28,7 +28,7 @@ async def show_file_history(visit: WorkspaceVisit) -> Response:
     older, newer = (previous, chosen) if previous else (chosen, versions[0])
     differences = fault = None
     try:
-        differences = await visit.ask(DiffFiles(path=path, version=older.version, to_version=newer.version))
+        differences = await visit.run_job(DiffFiles(path=path, version=older.version, to_version=newer.version))
     except NotFound as error:  # one version's content was not stored
         fault = error
     return visit.render(
@@ -51,6 +51,6 @@ async def restore_version(visit: WorkspaceVisit) -> Response:
         source=visit.read_text("source") or None,
         expected_version=visit.read_number("expected"),
     )
-    if skipped := (await visit.ask(job)).skipped:
+    if skipped := (await visit.run_job(job)).skipped:
         raise Conflict(f"{path} was not restored: {'; '.join(skipped.values())}")
     return visit.redirect("history", path=path)

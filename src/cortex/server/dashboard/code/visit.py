@@ -24,7 +24,7 @@ class WorkspaceVisit:
     workspace: str
     tree: str | None
 
-    async def ask(self, job: WorkspaceJob[R]) -> R:
+    async def run_job(self, job: WorkspaceJob[R]) -> R:
         tree = {"tree": self.tree} if isinstance(job, TreeJob) else {}
         return await self.request.call(replace(job, workspace=self.workspace, **tree))
 
@@ -44,10 +44,10 @@ class WorkspaceVisit:
 
     def link(self, *page: str, **query: object) -> str:
         """Return the URL of a page of this workspace, in the same tree unless `query` names another."""
-        return rendering.link("code", self.workspace, *page, **{"tree": self.tree, **query})
+        return rendering.build_link("code", self.workspace, *page, **{"tree": self.tree, **query})
 
     def redirect(self, *page: str, **query: object) -> Response:
         return RedirectResponse(self.link(*page, **query), 303)
 
     def render(self, template: str, http_status: int = 200, **values: object) -> Response:
-        return rendering.page(f"code/{template}.html", http_status, request=self.request, visit=self, **values)
+        return rendering.render_page(f"code/{template}.html", http_status, request=self.request, visit=self, **values)

@@ -10,15 +10,15 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def show_workspaces(request: PageRequest) -> Response:
-    return rendering.page("code/workspaces.html", request=request, listing=await request.call(ListWorkspaces()))
+    return rendering.render_page("code/workspaces.html", request=request, listing=await request.call(ListWorkspaces()))
 
 
 async def show_workspace(visit: WorkspaceVisit) -> Response:
-    status = await visit.ask(ShowIndexStatus())
-    versions = await visit.ask(ShowVersionsStatus())
-    return visit.render("workspace", status=status, versions=versions, workspace=await visit.ask(ShowWorkspace()))
+    status = await visit.run_job(ShowIndexStatus())
+    versions = await visit.run_job(ShowVersionsStatus())
+    return visit.render("workspace", status=status, versions=versions, workspace=await visit.run_job(ShowWorkspace()))
 
 
 async def retry_quarantined(visit: WorkspaceVisit) -> Response:
-    await visit.ask(IndexCode(retry=True))
+    await visit.run_job(IndexCode(retry=True))
     return visit.redirect()

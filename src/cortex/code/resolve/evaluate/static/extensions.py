@@ -3,7 +3,7 @@
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.classes import find_owners, list_ancestors, list_types, listed_scopes
+from cortex.code.resolve.evaluate.classes import find_owners, find_scopes_by_key, list_ancestors, list_types
 from cortex.code.resolve.evaluate.members import find_foreign_base
 from cortex.code.resolve.evaluate.modules import find_namespace_member
 from cortex.code.resolve.evaluate.overloads import CONVERSION, MISMATCH, rate_argument
@@ -34,7 +34,7 @@ def find_extension_functions(solver: Solver, owners: Values, name: str, path: st
 def _list_extension_functions(solver: Solver, name: str, path: str) -> tuple[v.ScopeValue, ...]:
     """List the extension functions of a name, except those that are ordinary members of a class in the tree."""
     functions = []
-    for function in listed_scopes(solver, keys.RECEIVER + name, path):
+    for function in find_scopes_by_key(solver, keys.RECEIVER + name, path):
         parent = solver.scope(function).parent or 0
         if solver.form(function.path).scope(parent).kind != "extension" or not find_owners(
             solver, function.path, parent
@@ -68,7 +68,7 @@ def find_by_arguments(solver: Solver, path: str, callee: int, name: str) -> Valu
     """Find the functions of a name in the namespaces of a call's argument classes (argument-dependent lookup)."""
     calls = [
         one
-        for one in map(solver.form(path).expression, solver.form(path).consumers(callee))
+        for one in map(solver.form(path).expression, solver.form(path).list_consumers(callee))
         if isinstance(one, ex.CallExpr)
     ]
     namespaces = {
@@ -92,7 +92,7 @@ def find_stored_functions(solver: Solver, path: str, binding: int) -> Values:
     if not isinstance(field, ex.AssignExpr) or len(solver.files_mentioning(field.name, path)) > FOLLOWED_FILES_MAX:
         return NOTHING
     owners, stored = set(find_owners(solver, path, field.scope)), []
-    for file, index in solver.listed(field.name, path):
+    for file, index in solver.find_sites(field.name, path):
         store = solver.form(file).expression(index)
         if isinstance(store, ex.StoreExpr) and any(
             isinstance(one, v.ClassValue) and not owners.isdisjoint(list_ancestors(solver, one))

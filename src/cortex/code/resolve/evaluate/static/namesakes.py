@@ -5,8 +5,8 @@ from typing import Literal
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import assigned_expression
-from cortex.code.resolve.evaluate.classes import find_owners, has_same_parameters, listed_scopes
+from cortex.code.resolve.evaluate.bindings import get_assigned_expression
+from cortex.code.resolve.evaluate.classes import find_owners, find_scopes_by_key, has_same_parameters
 from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.members import find_defined_member
 from cortex.code.resolve.evaluate.overloads import list_parameter_types
@@ -41,7 +41,9 @@ def find_declared_function(solver: Solver, prototype: v.FunctionValue) -> v.Func
     namespace = solver.form(path).scope(scope.parent or 0).namespace
     owners = find_owners(solver, path, scope.parent or 0) if namespace is None else [v.NamespaceValue(namespace)]
     form = solver.form(path)
-    names = [one.name for one in map(form.expression, form.consumers(scope.start)) if isinstance(one, ex.AssignExpr)]
+    names = [
+        one.name for one in map(form.expression, form.list_consumers(scope.start)) if isinstance(one, ex.AssignExpr)
+    ]
     members = v.unite([find_defined_member(solver, owner, name, path) for owner in owners for name in names])
     use = ex.NameExpr(scope.name, 0, 0, 0, is_called=True)
     matches = [
@@ -70,7 +72,7 @@ def _find_role(solver: Solver, binding: v.AbstractValue) -> _Role:
     if not isinstance(binding, v.BindingValue):
         return "import"
     form = solver.form(binding.path)
-    match assigned_expression(form, binding.expression):
+    match get_assigned_expression(form, binding.expression):
         case ex.DefinitionExpr(scope=index):
             scope = form.scope(index)
             if scope.kind != "function":
@@ -94,7 +96,7 @@ def _find_qualified_definitions(solver: Solver, prototype: v.BindingValue) -> Va
     namespace = solver.form(prototype.path).scope(assignment.scope).namespace
     return frozenset(
         v.FunctionValue(one.path, one.scope)
-        for one in listed_scopes(solver, keys.DEFINITION + assignment.name, prototype.path)
+        for one in find_scopes_by_key(solver, keys.DEFINITION + assignment.name, prototype.path)
         if namespace
         and v.NamespaceValue(namespace)
         in solver.evaluate(one.path, solver.form(one.path).scope(solver.scope(one).parent or 0).extends)
