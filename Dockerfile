@@ -1,4 +1,4 @@
-# A Cortex node: `docker build -t cortex .` See docs/containers.md.
+# A Cortex node: `docker build -t cortex .` See docs/guides/deploy.md.
 # The stages system, libraries and package are the same in both Dockerfiles, so that the images share their layers.
 
 # Any Debian 12 or later, with or without Python.

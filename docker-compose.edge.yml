@@ -1,5 +1,5 @@
 # A small device:  docker compose -f docker-compose.edge.yml up -d --wait
-# See docs/containers.md.
+# See docs/guides/deploy.md.
 name: cortex-edge
 
 services:

@@ -1,6 +1,6 @@
 # One node:     docker compose up -d --wait
 # Three nodes:  docker compose up -d --wait node1 node2 node3
-# See docs/compose.md.
+# See docs/guides/deploy.md.
 name: cortex
 
 x-node: &node

@@ -39,4 +39,4 @@ if __name__ == "__main__" and not os.environ.get("CORTEX_CLUSTER_SECRET"):
     try:
         create_secret(Path(sys.argv[1]))
     except OSError as error:
-        sys.exit(f"cannot create the Secret cortex-cluster ({error}); docs/kubernetes.md shows how to do it by hand")
+        sys.exit(f"cannot create the Secret cortex-cluster ({error}); docs/guides/deploy.md shows how to do it by hand")

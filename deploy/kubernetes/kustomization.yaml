@@ -1,4 +1,4 @@
-# Three nodes that form a cluster automatically. See docs/kubernetes.md.
+# Three nodes that form a cluster automatically. See docs/guides/deploy.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: cortex

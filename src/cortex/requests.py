@@ -148,7 +148,7 @@ if TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> type:
-        """The requests of code memory are imported when one of them is asked for."""
+        """Import the requests of code memory on first use."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         modules = map(

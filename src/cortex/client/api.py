@@ -45,7 +45,7 @@ class Cortex(Methods):
     is recorded on changes. `path`, `project` and `agent` default to the settings.
 
     `progress` is called during long work with (done, total, label), from any thread. A total of 0 means unknown.
-    `embedder` overrides the configured embedder (docs/model.md). `options` are other settings by name
+    `embedder` overrides the configured embedder (docs/concepts/search.md). `options` are other settings by name
     (docs/reference/settings.md), such as `batch_size=10`.
     """
 
@@ -204,7 +204,7 @@ def _make_unknown_method_error(name: str, owner: object) -> AttributeError:
     if not name.startswith("_"):
         known = {_sort_words(each): each for each in dir(Methods) if not each.startswith("_")}
         near = difflib.get_close_matches(_sort_words(name[:METHOD_NAME_CHARS]), known, 1)
-        message += f"; did you mean {known[near[0]]}?" if near else "; docs/python.md lists the methods"
+        message += f"; did you mean {known[near[0]]}?" if near else "; docs/reference/python.md lists the methods"
     return AttributeError(message, name=name, obj=owner)
 
 

@@ -53,7 +53,8 @@ def list_pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]
         raise Invalid(f"{path} is another program's SQLite file", "pass the path of a Cortex database, or a new path")
     if query_integer(tx, "PRAGMA user_version") > len(migrations):
         raise Unavailable(
-            f"{path} was written by a newer Cortex (schema {query_value(tx, 'PRAGMA user_version')}, this version supports "
+            f"{path} was written by a newer Cortex (schema {query_value(tx, 'PRAGMA user_version')}, this version "
+            "supports "
             f"{len(migrations)})",
             "upgrade cortex-memory",
         )

@@ -37,7 +37,8 @@ OBJECTION = (
     " CROSS JOIN vote_ledger AS b ON b.id = c.leaf + 1 CROSS JOIN vote_reason AS e ON e.event_id = b.event_id"
     " WHERE c.fact = v.fact AND c.digest = v.digest AND c.vote < 0 AND c.counted AND (v.resolved <= 0 OR NOT EXISTS"
     " (SELECT 1 FROM vote_ledger AS s WHERE s.kind <> 'vote' AND s.kind = 'resolve' AND s.id > b.id"
-    f" AND s.event ->> '$.fact' = v.fact)) ORDER BY {build_unvouched_sql('c.agent')}, c.weight_e6 DESC, c.leaf DESC LIMIT 1)"
+    f" AND s.event ->> '$.fact' = v.fact)) ORDER BY {build_unvouched_sql('c.agent')}, c.weight_e6 DESC, c.leaf DESC "
+    "LIMIT 1)"
 )
 # Tally and objection share one column, so that a fact without votes costs a single index lookup.
 _VOTES = select_tally(

@@ -63,7 +63,7 @@ async def run_member(app: App, url: str) -> AsyncIterator[asyncio.Event]:
         except Unavailable as error:
             hint = (
                 f"other members expect {peers.own.node} on that port: free it, or see 'A port is taken' in "
-                "docs/runbook.md"
+                "docs/guides/cluster.md"
             )
             raise Unavailable(error.message, hint) from None
         await member.start()

@@ -263,7 +263,7 @@ def verify(signed: Signed, encoded: bytes | None = None) -> None:
             raise BadSignature(f"invalid signature by {public[:16]}…", _SIGN)
 
 
-_SIGN = "sign the prefix and the canonical bytes, as described in docs/votes.md"
+_SIGN = "sign the prefix and the canonical bytes, as described in docs/reference/stored-formats.md"
 
 
 def is_valid_signature(public: bytes, payload: bytes, signature: bytes) -> bool:

@@ -126,7 +126,10 @@ def list_missing_conditions(sums: Sums, policy: Policy) -> list[str]:
         return []
     if tenths is not None:
         return [
-            f"{format_count(LINEAR_VERIFIED - tenths, 'more vote')} for it, or {tenths - LINEAR_DISPUTED} more against it"
+            (
+                f"{format_count(LINEAR_VERIFIED - tenths, 'more vote')} for it, or {tenths - LINEAR_DISPUTED} more "
+                "against it"
+            )
         ]
     missing = []
     voters = sums.vouched_pro + sums.vouched_con

@@ -118,7 +118,9 @@ ATTACKS = (
     Attack("10-12", "an entry deleted, the rest renumbered, another at the end", _replace_vote),
     *(Attack("13", f"a forged event: {kind}", _append_event(partial(forgeries.forge_admin_event, kind=kind)))
       for kind in forgeries.KINDS),
-    *(Attack("13", f"an event by a stranger's key: {kind}", _append_event(partial(forgeries.sign_as_stranger, kind=kind)))
+    *(Attack("13", (
+f"an event by a stranger's key: {kind}"
+), _append_event(partial(forgeries.sign_as_stranger, kind=kind)))
       for kind in forgeries.KINDS),
     Attack("13", "a resolution that was signed for another log", _append_event(forgeries.sign_for_other_log)),
     *(Attack("16" if kind == "vote" else "13", f"an old event again: {kind}", _replay_event(kind))
@@ -130,7 +132,9 @@ ATTACKS = (
     Attack("15", "a forged vote by a stranger's key", _append_event(forgeries.sign_stranger_vote)),
     Attack("15", "a vote of an agent that does not exist", _append_event(forgeries.sign_unknown_agent_vote)),
     Attack("15", "a vote by the key of another agent", _append_event(forgeries.sign_other_key_vote)),
-    Attack("15", "a vote that the server signed for its agent", _append_event(forgeries.sign_custody_vote), allowed=True),
+    Attack("15", (
+"a vote that the server signed for its agent"
+), _append_event(forgeries.sign_custody_vote), allowed=True),
     Attack("17", "the tail deleted under a checkpoint", _drop_last_entries(2)),
     Attack("18", "cut back to a checkpoint", _cut_to_checkpoint, levels=(EDIT, REHASHED)),
     Attack("19", "an old backup in the place of the file", _swap_in_backup, levels=(EDIT,)),

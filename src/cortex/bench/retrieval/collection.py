@@ -90,7 +90,9 @@ class Intake:
         self.left_out[what] = self.left_out.get(what, 0) + 1
 
     def make_error(self, where: str, what: str) -> Invalid:
-        return Invalid(f"{self.source}: {where}: {what}", "docs/benchmarks.md describes the supported formats")
+        return Invalid(
+            f"{self.source}: {where}: {what}", "docs/reference/benchmarks.md describes the supported formats"
+        )
 
     def build_collection(self, form: str) -> Collection:
         """Return the collected data. Raises Invalid if it has no usable question."""

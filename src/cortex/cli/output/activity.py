@@ -108,7 +108,10 @@ def _describe_fact(fact: ToldFact) -> str:
     marks = [*(["private"] if fact.private else []), *filter(None, [describe_state(fact)])]
     if fact.replaced_by:
         marks[-1] += f" by {shorten_id(fact.replaced_by)}"
-    return f"{shorten_id(fact.id)}  {one_line(fact.type)}  {''.join(f'[{mark}] ' for mark in marks)}{one_line(fact.content)}"
+    return (
+        f"{shorten_id(fact.id)}  {one_line(fact.type)}  "
+        f"{''.join(f'[{mark}] ' for mark in marks)}{one_line(fact.content)}"
+    )
 
 
 def _format_time(at: str) -> str:

@@ -25,7 +25,10 @@ def render_audit(result: AuditReport, screen: Screen) -> Iterator[str]:
         if (more := total - len(findings) + updates) > 0:
             yield f"  and {more:,} more: raise --limit to list them"
         if updates < project.updates:
-            yield f"  {format_count(project.updates - updates, 'possible update')} not listed: use --kind update and --limit"
+            yield (
+                f"  {format_count(project.updates - updates, 'possible update')} not listed: use --kind update and "
+                "--limit"
+            )
     part = "" if result.looked_at == result.facts else f"{result.looked_at:,} of "
     yield f"checked {part}{format_count(result.facts, 'fact')}; nothing was changed"
     if any(each.settle and each.kind != "secret" for each in result.findings):

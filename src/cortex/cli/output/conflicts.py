@@ -21,7 +21,9 @@ def render_conflicts(page: ConflictList, screen: Screen) -> Iterator[str]:
     if page.next:
         yield f"more with --cursor {page.next}"
     if page.open:
-        yield f"{format_count(page.open, 'open conflict')}; resolve one with `cortex cluster settle ID --keep kept|other`"
+        yield (
+            f"{format_count(page.open, 'open conflict')}; resolve one with `cortex cluster settle ID --keep kept|other`"
+        )
     else:
         yield "no open conflicts"
 
@@ -62,7 +64,10 @@ def _describe_peer(peer: PeerCheck) -> str:
 
 def render_rejoined(result: Rejoined, screen: Screen) -> Iterator[str]:
     for log in result.logs:
-        yield f"rejoined {one_line(log.origin)}: {format_count(log.stored_again, 'change')} stored again under a new origin"
+        yield (
+            f"rejoined {one_line(log.origin)}: {format_count(log.stored_again, 'change')} stored again under a new "
+            "origin"
+        )
     if not result.logs:
         yield "nothing to do: no reachable peer has a different history"
     yield from map(one_line, result.notes)

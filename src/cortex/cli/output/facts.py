@@ -233,7 +233,9 @@ def render_page(result: "FactPage", screen: Screen) -> Iterator[str]:
     if not result.facts:
         yield "no facts"
     if result.unchecked:
-        yield f"note: the code of {format_count(result.unchecked, 'fact')} could not be checked; `cortex list` marks them"
+        yield (
+            f"note: the code of {format_count(result.unchecked, 'fact')} could not be checked; `cortex list` marks them"
+        )
     if result.next is not None:
         yield f"more: --cursor {result.next}"
 

@@ -188,7 +188,8 @@ def render_vote_exports(result: VoteExports, screen: Screen) -> Iterator[str]:
     for export in result.exports:
         digest = "not finished" if export.digest is None else f"{export.digest[:16]}…"
         yield (
-            f"{export.id:>4}  {export.at}  {one_line(export.actor)}  {format_entry_count(export.entries)}  {export.format}"
+            f"{export.id:>4}  {export.at}  {one_line(export.actor)}  {format_entry_count(export.entries)}  "
+            f"{export.format}"
             f"  {digest}  {one_line(export.path)}"
         )
     if not result.exports:

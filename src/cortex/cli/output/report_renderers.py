@@ -92,7 +92,10 @@ def _render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> 
 
 def _render_shared(result: SharedFacts, _screen: Screen) -> Iterator[str]:
     for fact in result.facts:
-        yield f"shared  {shorten_id(fact.private_id)} as {shorten_id(fact.id)}  {one_line(abridge(fact.content, _SHARED_CHARS))}"
+        yield (
+            f"shared  {shorten_id(fact.private_id)} as {shorten_id(fact.id)}  "
+            f"{one_line(abridge(fact.content, _SHARED_CHARS))}"
+        )
 
 
 RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {

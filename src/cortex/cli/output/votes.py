@@ -111,7 +111,8 @@ def _format_agent(agent: "AgentSummary", width: int) -> str:
     scores = f"reputation {agent.reputation:.3f}  weight {agent.weight:.3f}"
     custody = lines.describe_custody(agent.custody, "  ")
     return (
-        f"{name}{' ' * (width - count_cells(name))}  {agent.level:<9}  {scores}  votes: {agent.votes}  keys: {agent.keys}"
+        f"{name}{' ' * (width - count_cells(name))}  {agent.level:<9}  {scores}  votes: {agent.votes}  keys: "
+        f"{agent.keys}"
         f"{custody}"
     )
 

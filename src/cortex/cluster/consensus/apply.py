@@ -25,7 +25,7 @@ from cortex.votes.events import Ballot
 TRANSACTION_SECONDS = 0.1
 RECREATE_CLUSTER_HINT = (
     "voting is suspended; restore etcd's data, or re-create the cluster from the database with the longest votes log "
-    "(docs/runbook.md)"
+    "(docs/guides/cluster.md)"
 )
 
 AnswerReader = Callable[[Tx, list[Applied]], object]

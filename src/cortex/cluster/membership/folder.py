@@ -16,7 +16,7 @@ from cortex.errors import Unavailable
 from cortex.settings import Settings
 
 REPAIR_HINT = (
-    "run `cortex cluster leave --force` to make this a single node, which can then join again: docs/runbook.md"
+    "run `cortex cluster leave --force` to make this a single node, which can then join again: docs/guides/cluster.md"
 )
 
 

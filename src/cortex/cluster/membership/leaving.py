@@ -24,7 +24,7 @@ PATIENCE_SECONDS = 15
 RETRY_SECONDS = 0.3
 
 _MAJORITY_HINT = (
-    "this needs a majority of the members; if the majority is permanently lost, see --force in docs/runbook.md"
+    "this needs a majority of the members; if the majority is permanently lost, see --force in docs/guides/cluster.md"
 )
 _FROZEN_NOTE = (
     "the votes log stays with the cluster; to vote in this database on its own, run `cortex vote-ledger init`"

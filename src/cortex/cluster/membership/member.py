@@ -120,7 +120,7 @@ class ClusterMember:
         version = None if self._etcd_status is None else self._etcd_status.version
         warnings = [*current.warnings, *(program.list_version_warnings(version) if version else [])]
         if self._expiry.timestamp() - time.time() < EXPIRY_WARNING_SECONDS:
-            warnings.append(f"the certificates expire on {self._expiry:%Y-%m-%d}: see docs/runbook.md")
+            warnings.append(f"the certificates expire on {self._expiry:%Y-%m-%d}: see docs/guides/cluster.md")
             current = structs.replace(current, state="degraded") if current.state == "ok" else current
         return structs.replace(current, etcd_version=version, warnings=warnings)
 

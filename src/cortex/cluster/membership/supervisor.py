@@ -83,7 +83,7 @@ class EtcdSupervisor:
             state = "etcd lost its data and" if self._started.exists() else "etcd"
             raise Unavailable(
                 f"{state} is waiting for the other members to add it ({error.message})",
-                "this takes a few seconds and needs all other members; if it persists, see docs/runbook.md",
+                "this takes a few seconds and needs all other members; if it persists, see docs/guides/cluster.md",
             ) from None
         return decode_message(response, list[str])
 

@@ -245,7 +245,8 @@ def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
             ends.add(step.unit)
     if ends:
         inquiry.notes.append(
-            f"The search stopped at {format_count(len(ends), 'symbol')} outside tests. Other tests may reach those through "
+            f"The search stopped at {format_count(len(ends), 'symbol')} outside tests. Other tests may reach those "
+            "through "
             "a framework, a URL or deeper calls."
         )
     test_paths = {test.unit.path for test in tests}

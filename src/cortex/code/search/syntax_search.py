@@ -110,7 +110,7 @@ def _keep_valid_languages(inquiry: Inquiry, matcher: _Matcher, languages: set[st
 
 def _make_query_error(errors: dict[str, str]) -> Invalid:
     reasons = "; ".join(f"{language}: {error}" for language, error in errors.items())
-    return Invalid(f"the tree-sitter query is not valid ({reasons})", "see docs/code-search.md")
+    return Invalid(f"the tree-sitter query is not valid ({reasons})", "see docs/concepts/code-index.md")
 
 
 def _search_file(inquiry: Inquiry, matcher: _Matcher, path: str, words: list[bytes]) -> Iterator[CodeHit]:

@@ -111,7 +111,10 @@ def format_later(
 def _format_tersely(later: Fact, printed: set[str]) -> str:
     text = "" if later.id in printed else f" {quote(later.content, _TEXT_CHARS_BESIDE_LATER)}"
     printed.add(later.id)
-    return f"  later: {shorten_id(later.id)}{text}{fact_lines.format_objection(later.objection, terse=True) if text else ''}"
+    return (
+        "  later: "
+        f"{shorten_id(later.id)}{text}{fact_lines.format_objection(later.objection, terse=True) if text else ''}"
+    )
 
 
 def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[tuple[str, str]]:

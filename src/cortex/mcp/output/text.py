@@ -50,7 +50,8 @@ def render(response: Struct, now: datetime) -> str:
             lines = [INTRODUCTION, *_format_history(response.revisions, response.slot, now)]
             lines += _format_chain(response, response.revisions[-1])
             lines += [
-                f"{change.kind} at {change.at[:19]}Z by {format_label(change.actor)}, API key {format_label(change.api_key.name)}"
+                f"{change.kind} at {change.at[:19]}Z by {format_label(change.actor)}, API key "
+                f"{format_label(change.api_key.name)}"
                 for change in response.changes
                 if change.api_key is not None
             ]

@@ -55,7 +55,10 @@ def _format_counted(vote: CountedVote) -> str:
     before = "Already counted: " if vote.repeated else ""
     action = lines.describe_vote(vote.vote)
     if vote.queued:
-        return f"Queued: {format_label(vote.agent)} {action} on {shorten_id(vote.fact)} r{vote.revision}, vote_id {vote.vote_id}"
+        return (
+            f"Queued: {format_label(vote.agent)} {action} on {shorten_id(vote.fact)} r{vote.revision}, vote_id "
+            f"{vote.vote_id}"
+        )
     where = f"on {shorten_id(vote.fact)} r{vote.revision}, entry {vote.entry}, vote_id {vote.vote_id}"
     who = f"{format_label(vote.agent)} ({vote.level}{lines.describe_custody(vote.custody)})"
     return f"{before}{who} {action} {where}: {lines.describe_weight(vote)}"
@@ -92,7 +95,10 @@ def format_resolution(resolution: AdminResolution | None, now: datetime) -> list
         return []
     why = "" if resolution.reason is None else f": {quote(resolution.reason)}"
     return [
-        f"{WORDS[resolution.truth]} with the admin key (entry {resolution.entry}, {format_age(resolution.at, now)}){why}"
+        (
+            f"{WORDS[resolution.truth]} with the admin key (entry {resolution.entry}, "
+            f"{format_age(resolution.at, now)}){why}"
+        )
     ]
 
 

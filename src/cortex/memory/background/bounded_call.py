@@ -107,4 +107,4 @@ async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) 
     try:
         return await asyncio.wait_for(asyncio.wrap_future(future), seconds)
     except TimeoutError:
-        raise Unavailable(f"the embedder did not answer within {seconds:g} s", "see docs/model.md") from None
+        raise Unavailable(f"the embedder did not answer within {seconds:g} s", "see docs/concepts/search.md") from None

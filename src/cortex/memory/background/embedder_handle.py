@@ -146,7 +146,7 @@ class EmbedderHandle:
     def _check_dimension(self, dimension: int) -> None:
         if self._dimension not in {None, dimension}:
             message = f"the embedder {self.name} changed its vector dimension from {self._dimension} to {dimension}"
-            raise Unavailable(message, "fix or replace the embedder; see docs/model.md")
+            raise Unavailable(message, "fix or replace the embedder; see docs/concepts/search.md")
         self._dimension = dimension
 
     def probe(self) -> CortexError | None:

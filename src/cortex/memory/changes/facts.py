@@ -210,8 +210,8 @@ def make_revision_row(
 ) -> tuple[Any, ...]:
     """Return the values for INSERT_REVISION. The first two are also the values for INSERT_FACT."""
     return (
-        new.id, project_id, number, position.rev, parent, *get_fact_fields(new), actor, position.ts, new.salt, position.log,
-        position.idx, mark, compute_grams(new.content, new.key, new.tags),
+        new.id, project_id, number, position.rev, parent, *get_fact_fields(new), actor, position.ts, new.salt,
+        position.log, position.idx, mark, compute_grams(new.content, new.key, new.tags),
     )  # fmt: skip
 
 

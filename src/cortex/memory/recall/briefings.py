@@ -62,7 +62,7 @@ class Recalled(Struct, frozen=True, kw_only=True):
 
 
 class Briefing(Struct, frozen=True, kw_only=True):
-    """A briefing. `text` is for the model, and has at most `max_tokens` tokens (see docs/recall.md)."""
+    """A briefing. `text` is for the model, and has at most `max_tokens` tokens (see docs/concepts/search.md)."""
 
     text: str
     facts: list[Recalled]

@@ -17,7 +17,8 @@ _RANGE_BYTES = 700
 _ENTRIES = (
     "SELECT t.idx, t.prev, t.hash, iif(t.rev IS NOT NULL AND r.id IS NULL,"
     " (SELECT erased_at FROM fact WHERE id = t.subject), NULL), t.kind, t.subject, t.project, t.rev, t.parent,"
-    f" nullif(lower(hex(t.digest)), ''), t.actor, t.ts, t.batch, t.batch_n, t.v, {lookup.FIELD_COLUMNS}, lower(hex(r.salt))"
+    f" nullif(lower(hex(t.digest)), ''), t.actor, t.ts, t.batch, t.batch_n, t.v, {lookup.FIELD_COLUMNS}, "
+    "lower(hex(r.salt))"
     " FROM transactions AS t LEFT JOIN revision AS r ON r.log = t.log AND r.idx = t.idx"
     " WHERE t.log = ? AND t.idx >= ? AND t.idx < ? ORDER BY t.idx"
 )

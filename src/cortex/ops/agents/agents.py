@@ -231,7 +231,7 @@ def _summarize_agent(ctx: Context, tx: Tx, log: Log, name: str, now: str) -> Age
 
 
 class AgentView(Struct, frozen=True, kw_only=True):
-    """An agent, its keys, and the values needed to sign events for this log on another machine (docs/agents.md)."""
+    """An agent, its keys, and the values needed to sign events for this log on another machine."""
 
     name: str
     level: str

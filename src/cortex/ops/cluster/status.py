@@ -73,7 +73,8 @@ def read_stored_status(tx: Tx) -> ClusterStatus:
         for name, url, region, applied, seen_at in rows
     ]
     forks = [
-        f"{fork.node} has a different history of {fork.origin}: see docs/merging.md" for fork in heads.list_forks(tx)
+        f"{fork.node} has a different history of {fork.origin}: see docs/concepts/replication.md"
+        for fork in heads.list_forks(tx)
     ]
     ahead = heads.find_clocks_ahead(tx, times.now())
     clocks = [f"the clock of {origin} was far ahead: it wrote an entry at {at}" for origin, at in ahead.items()]

@@ -22,7 +22,9 @@ _OUTCOMES = {
 def format_flush(report: FlushReport) -> Iterator[str]:
     target = quote_path(report.folder or f"the branch {report.branch}")
     verb = "Flushed" if report.flushed else "Would flush" if report.ok else "Cannot flush"
-    yield f"{verb} {format_label(report.tree)} to {target}: {format_count(len(report.files), 'file')}, plan {report.plan}"
+    yield (
+        f"{verb} {format_label(report.tree)} to {target}: {format_count(len(report.files), 'file')}, plan {report.plan}"
+    )
     if report.blocked:
         yield f"Blocked: {flatten(report.blocked)}"
     remarks = {

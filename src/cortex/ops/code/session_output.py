@@ -35,7 +35,10 @@ def format_details(details: results.SessionDetails) -> Iterator[str]:
             yield f"  {name:<8} {', '.join(map(quote_path, globs))}"
     yield f"  {'ended' if session.ended_at else 'expires':<8} {(session.ended_at or session.expires_at)[:19]}Z"
     for merge in details.merges:
-        yield f"  merge    {merge.at[:19]}Z by {format_label(merge.author)}, {merge.strategy}: {format_count(merge.files, 'file')}"
+        yield (
+            f"  merge    {merge.at[:19]}Z by {format_label(merge.author)}, {merge.strategy}: "
+            f"{format_count(merge.files, 'file')}"
+        )
         yield from (
             f"    {quote_path(one.path)}: {one.choice}, by {format_label(one.author)}" for one in merge.decisions
         )

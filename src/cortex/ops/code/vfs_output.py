@@ -115,14 +115,19 @@ def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
 
 
 def _format_copy(copy: results.CopiedTree) -> Iterator[str]:
-    yield f"Created {copy.tree.describe()}: {format_count(copy.tree.files, 'file')}. Pass its name as `tree` or `source`."
+    yield (
+        f"Created {copy.tree.describe()}: {format_count(copy.tree.files, 'file')}. Pass its name as `tree` or `source`."
+    )
     if copy.left_out:
         yield f"Left out (secrets files, or too large): {name_some(copy.left_out)}"
 
 
 def _format_forgotten(forgotten: results.ForgottenVersions) -> Iterator[str]:
     paths = f" of {name_some(forgotten.paths)}" if forgotten.paths else ""
-    yield f"{'Would erase' if forgotten.dry_run else 'Erased'} {format_count(forgotten.contents, 'stored version')}{paths}."
+    yield (
+        f"{'Would erase' if forgotten.dry_run else 'Erased'} "
+        f"{format_count(forgotten.contents, 'stored version')}{paths}."
+    )
     yield from _truncate_lines([f"still on disk: {quote_path(path)}" for path in forgotten.remaining])
     yield "Git's commits and earlier backups are not changed."
 

@@ -37,7 +37,7 @@ SHOWN_VOTES = 20
 
 
 class Entry(Struct, frozen=True, kw_only=True):
-    """The ledger entry of a revision, with the salt needed to recompute its digest (see docs/ledger.md)."""
+    """The ledger entry of a revision, with the salt needed to recompute its digest."""
 
     origin: str
     idx: int

@@ -204,7 +204,7 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
     if reason is not None:
         return _report_ok(name, f"only full-text search is used: {reason}")
     if ctx.semantic_index.trouble is not None:
-        return _report_problem(name, ctx.semantic_index.trouble, "see docs/model.md")
+        return _report_problem(name, ctx.semantic_index.trouble, "see docs/concepts/search.md")
     finding = (
         f"{format_count(pending, 'fact')} to embed; `cortex embed` or the next search does that"
         if pending
@@ -407,7 +407,9 @@ async def _check_cluster(ctx: Context, name: str) -> Check:
     finding = "; ".join([status.summary, *status.warnings])
     if status.state in {"single", "ok"}:
         return _report_ok(name, finding)
-    return _report_problem(name, finding, "run `cortex cluster status` to see the members, and follow docs/runbook.md")
+    return _report_problem(
+        name, finding, "run `cortex cluster status` to see the members, and follow docs/guides/cluster.md"
+    )
 
 
 async def _check_code(ctx: Context, name: str) -> Check:

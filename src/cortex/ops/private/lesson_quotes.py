@@ -119,7 +119,8 @@ async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: li
         if episode.pinned:
             await both.shared(PinFact(id=stored.id))
         notes.append(
-            f"The episode {shorten_id(episode.id)} quoted the lesson, so it was replaced by {shorten_id(stored.id)}, which does "
+            f"The episode {shorten_id(episode.id)} quoted the lesson, so it was replaced by {shorten_id(stored.id)}, "
+            "which does "
             "not."
         )
     return notes

@@ -280,7 +280,8 @@ def _set_receipts_aside(unfit: dict[Path, dict[str, AgentReceipt]]) -> list[str]
         count = put_aside(path, aside, suspects)
         if count:
             lines.append(
-                f"receipts: moved {format_count(count, 'vote')} that this log lacks from {path.name} to {aside}; submit "
+                f"receipts: moved {format_count(count, 'vote')} that this log lacks from {path.name} to {aside}; "
+                "submit "
                 f"them again with `cortex vote-ledger resubmit --receipts {shlex.quote(str(aside))}`"
             )
     return lines

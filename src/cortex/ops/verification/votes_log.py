@@ -234,7 +234,8 @@ def _check_missing_log(tx: Tx, log: Log | None, remembered: VerifiedVotesLog | N
     """Report a verified log that no longer exists, and any rows that remain without a state row."""
     if remembered is not None:
         message = (
-            f"the votes log that had {format_count(remembered.size, 'entry', 'entries')} at {remembered.verified_at} is "
+            f"the votes log that had {format_count(remembered.size, 'entry', 'entries')} at {remembered.verified_at} "
+            "is "
             "missing"
         )
         findings.add("ROLLBACK", message, origin=remembered.origin)

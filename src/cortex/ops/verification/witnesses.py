@@ -134,7 +134,7 @@ async def attest_head(
 async def ask_witnesses(ctx: Context, stored: StoredCheckpoint, *, wanted: bool | None) -> list[WitnessResult]:
     targets = list_witnesses(ctx.settings) if wanted is not False else []
     if wanted and not targets:
-        raise Invalid("no witnesses are configured", "set `witnesses`, see docs/ledger.md")
+        raise Invalid("no witnesses are configured", "set `witnesses`, see docs/guides/verify.md")
     loop = asyncio.get_running_loop()
 
     def read(run: Callable[[Tx], T], /) -> T:

@@ -30,7 +30,9 @@ class PolicyView(Struct, frozen=True, kw_only=True):
     """The current voting policy and, if this request changed it, the entry of the votes log that records the change."""
 
     origin: str | None
-    policy: Annotated[dict[str, Any], Meta(description="The parameters, `*_e6` in millionths (docs/agents.md).")]
+    policy: Annotated[
+        dict[str, Any], Meta(description="The parameters, `*_e6` in millionths (docs/concepts/reputation.md).")
+    ]
     changed: bool
     entry: int | None
     hash: str | None

@@ -42,7 +42,7 @@ class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
     kind: Annotated[
         Literal["agent", "key", "trust", "admin", "policy", "resolve"], Meta(description="The kind of event.")
     ]
-    event: Annotated[dict[str, Any], Meta(description="The event as it was signed (docs/agents.md).")]
+    event: Annotated[dict[str, Any], Meta(description="The event as it was signed (docs/reference/stored-formats.md).")]
     sigs: Annotated[
         list[fields.Signature],
         Meta(description="Signatures in hex, in the order that the kind requires.", min_length=1, max_length=2),

@@ -48,9 +48,12 @@ class NewVote(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     vote_id: VoteId | None = None
     agent: Annotated[AgentName, Meta(description="The voting agent (default: the configured agent).")] | None = None
     revision: Annotated[int, Meta(description="Only if this is still the newest revision.", ge=1)] | None = None
-    ballot: Annotated[dict[str, Any], Meta(description="A ballot that its agent signed (docs/agents.md).")] | None = (
-        None
-    )
+    ballot: (
+        Annotated[
+            dict[str, Any], Meta(description="A ballot that its agent signed (docs/reference/stored-formats.md).")
+        ]
+        | None
+    ) = None
     sig: Annotated[fields.Signature, Meta(description="The ballot's signature in hex.")] | None = None
     salt: fields.Salt | None = None
     allow_secret: refuse_secrets.AllowSecret = False

@@ -55,7 +55,7 @@ def open_embedder(settings: Settings) -> "Embedder":
     if settings.embedder_kind == "local":
         return _open_local(settings)
     if (why := explain_unavailable(settings)) is not None:
-        raise Unavailable(why, "see docs/model.md")
+        raise Unavailable(why, "see docs/concepts/search.md")
     require_own_process()  # the resident process does not use the network
     http = importlib.import_module("cortex.retrieval.embed.http")
     opened = http.EndpointEmbedder(
@@ -92,7 +92,7 @@ def explain_too_big(settings: Settings, model: LocalModel) -> str | None:
 def _open_local(settings: Settings) -> "Embedder":
     model = model_files.get_configured_model(settings)
     if (why := explain_too_big(settings, model)) is not None:
-        raise Unavailable(why, "see docs/edge.md")
+        raise Unavailable(why, "see docs/guides/deploy.md")
     return _open_model(settings, model_files.locate_model(settings), model)
 
 

@@ -131,7 +131,7 @@ def _fetch(source: Source, model: LocalModel, work: Path, limit: PullDeadline, p
         return model_install.from_folder(folder, model)
     except CortexError as error:
         kind = Corrupt if isinstance(error, Corrupt) else Unavailable
-        hint = f"or download the file another way and run `{model.pull_command} --from FILE` (docs/model.md)"
+        hint = f"or download the file another way and run `{model.pull_command} --from FILE` (docs/concepts/search.md)"
         raise kind(f"cannot download the model: {error.message}", hint) from None
 
 

@@ -41,7 +41,7 @@ def embed_texts(embedder: Embedder, texts: Sequence[str]) -> Vectors:
     except (Exception, SystemExit) as error:  # third-party code may raise anything
         raise Unavailable(
             f"the embedder {embedder.name} failed ({type(error).__name__}: {error})",
-            "fix or replace it (docs/model.md)",
+            "fix or replace it (docs/concepts/search.md)",
         ) from error
     if vectors is None:
         raise _make_output_error(embedder, "something other than rows of plain numbers")
@@ -82,4 +82,4 @@ def check_name(embedder: Embedder) -> str:
 
 
 def _make_output_error(embedder: Embedder, what: str) -> Unavailable:
-    return Unavailable(f"the embedder {embedder.name} returned {what}", "fix or replace it (docs/model.md)")
+    return Unavailable(f"the embedder {embedder.name} returned {what}", "fix or replace it (docs/concepts/search.md)")

@@ -78,7 +78,7 @@ def _move_into_place(source: Path, target: Path, pinned: PinnedFile, hint: str) 
 
 def _describe_accepted(model: LocalModel) -> str:
     weights = f"{model.published.name} of {model.name}"
-    return f"pass {weights} with {model.tokenizer.name} next to it, or their folder (docs/model.md)"
+    return f"pass {weights} with {model.tokenizer.name} next to it, or their folder (docs/concepts/search.md)"
 
 
 def _verify_files(weights: Path, tokenizer: Path, model: LocalModel, *, converted: bool) -> DownloadedModel:

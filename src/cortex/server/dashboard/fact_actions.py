@@ -58,7 +58,8 @@ async def read_unchanged(request: PageRequest, fact_id: str, revision: str) -> F
     fact = await request.call(ShowFact(id=fact_id))
     if fact.revision != shown:
         raise RevisionConflict(
-            f"fact {shorten_id(fact.id)} changed after the page was loaded: it is at revision {fact.revision}, not {shown}",
+            f"fact {shorten_id(fact.id)} changed after the page was loaded: it is at revision {fact.revision}, not "
+            f"{shown}",
             "read its current text, then try again",
         )
     return fact

@@ -64,7 +64,7 @@ def _refuse_private_keys(operation: Operation, fields: Mapping[str, object]) -> 
         if field.use == "private" and fields.get(field.name):
             raise Forbidden(
                 f"{field.name} refers to a private key, which the server does not accept or read from its disk",
-                "sign on the machine that has the key; see docs/agents.md",
+                "sign on the machine that has the key; see docs/reference/stored-formats.md",
             )
 
 
