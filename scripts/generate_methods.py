@@ -179,7 +179,9 @@ def render_method(operation: Operation, used: dict[str, set[str]]) -> str:
     signature = ", ".join(["self", *first, *(["*", *rest] if rest else [])])
     part = operation.returns
     returned = render_type(typing.get_type_hints(operation.response)[part] if part else operation.response, used)
-    about = inspect.cleandoc(operation.about).splitlines()
+    paragraphs = inspect.cleandoc(operation.about).split("\n\n")
+    # A method is indented deeper than its operation, so the text is wrapped again.
+    about = "\n\n".join(textwrap.fill(text, 112, break_on_hyphens=False) for text in paragraphs).splitlines()
     doc = "\n".join(f"        {line}".rstrip() for line in about).strip()
     close = '\n        """' if len(about) > 1 else '"""'
     head = f"async def {operation.method}({signature}) -> {render_annotation(operation, returned)}:"
