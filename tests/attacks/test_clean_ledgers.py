@@ -163,13 +163,13 @@ def test_copy_without_the_key_starts_a_linked_origin(memory: Memory, opening: Op
     shutil.copy(memory.path, tmp_path / "copy.db")
 
     copy = opening("copy.db")
-    assert "the key that the log itself names (origin not checked)" == clean(copy).logs[0].signatures
+    assert "the key named in the log itself (origin not checked)" == clean(copy).logs[0].signatures
     copy.call(ReviseFact(id=fact.id, content="revised in the copy"))
     copy.call(ForgetFact(id=copy.store("a secret").id))
 
     told = clean(copy)
     assert [(False, 301), (True, 4)] == [(log.active, log.size) for log in told.logs]
-    assert ["the key that the log itself names, which is NOT this node's (origin not checked)", "this node's key"] == [
+    assert ["the key named in the log itself, which is NOT this node's (origin not checked)", "this node's key"] == [
         log.signatures for log in told.logs
     ]
     assert clean(copy, incremental=True).entries == 0

@@ -128,7 +128,7 @@ def test_bad_signature_of_a_known_key_fails_the_note() -> None:
     both = SIGNED + checkpoint.sign(Checkpoint(ORIGIN, 8, HEAD.root), OTHER).splitlines(keepends=True)[-1]
 
     assert HEAD == checkpoint.verify(both, [SIGNER.vkey])
-    with pytest.raises(Corrupt, match="bad signature"):
+    with pytest.raises(Corrupt, match="invalid signature"):
         checkpoint.verify(both, [SIGNER.vkey, OTHER.vkey])
 
 

@@ -77,7 +77,7 @@ def test_missing_and_invalid_cosignatures_are_distinguished() -> None:
     assert None is cosignature.find_cosignature_time(COSIGNED, other.vkey)
     with pytest.raises(Corrupt, match=r"no cosignature by other\.example"):
         cosignature.verify_cosignature(COSIGNED, other.vkey)
-    with pytest.raises(Corrupt, match="bad signature"):
+    with pytest.raises(Corrupt, match="invalid signature"):
         cosignature.find_cosignature_time(COSIGNED.replace("\n7\n", "\n8\n"), WITNESS.vkey)
 
 
@@ -86,7 +86,7 @@ def test_first_of_several_cosignatures_counts_and_all_must_be_valid() -> None:
     forged = cosignature.cosign(NOTE.replace("\n7\n", "\n8\n"), WITNESS, AT - 60)
 
     assert AT == cosignature.verify_cosignature(NOTE + later + LINE, WITNESS.vkey)
-    with pytest.raises(Corrupt, match="bad signature"):
+    with pytest.raises(Corrupt, match="invalid signature"):
         cosignature.verify_cosignature(NOTE + LINE + forged, WITNESS.vkey)
 
 

@@ -213,7 +213,7 @@ def test_truncated_token_or_trailing_bytes_are_refused(authority: Authority) -> 
     "junk", [b"", b"\0", b"<html></html>", b"0\x80" * 200, b"\x30\x84\xff\xff\xff\xff", b"0" * 9999]
 )
 def test_junk_token_is_refused(authority: Authority, junk: bytes) -> None:
-    with pytest.raises(Corrupt, match="no timestamp"):
+    with pytest.raises(Corrupt, match="malformed timestamp"):
         timestamp.check(junk, NOTE, authority.root())
 
 
@@ -259,7 +259,7 @@ def test_tls_certificate_cannot_sign_timestamps(authority: Authority, borrowed: 
     token = b"\x30\x82" + len(content).to_bytes(2, "big") + content
 
     with pytest.raises(
-        Corrupt, match="1 signatures and 2 certificates" if borrowed else "unsuitable certificate purpose"
+        Corrupt, match="one matching certificate, not 1 and 2" if borrowed else "unsuitable certificate purpose"
     ):
         timestamp.check(token, NOTE, authority.root())
 
@@ -268,7 +268,7 @@ def test_tls_certificate_cannot_sign_timestamps(authority: Authority, borrowed: 
     "roots", [b"", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", b"\xff" * 99]
 )
 def test_invalid_root_certificates_are_refused(authority: Authority, roots: bytes) -> None:
-    with pytest.raises(Invalid, match="no root certificates"):
+    with pytest.raises(Invalid, match="cannot read the root certificates"):
         timestamp.check(authority.stamp(NOTE), NOTE, roots)
 
 
@@ -303,7 +303,7 @@ def test_a_server_that_gives_no_timestamp_is_unavailable(answer: Answer, told: s
 
 
 def test_response_to_another_request_is_refused(authority: Authority) -> None:
-    with serving(answering(authority.stamp(NOTE))) as (url, _), pytest.raises(Unavailable, match="another question"):
+    with serving(answering(authority.stamp(NOTE))) as (url, _), pytest.raises(Unavailable, match="wrong nonce"):
         timestamp.request_timestamp(url, NOTE)
     with serving(answering(authority.stamp(OTHER_NOTE))) as (url, _), pytest.raises(Unavailable, match="another note"):
         timestamp.request_timestamp(url, NOTE)
@@ -313,7 +313,7 @@ def test_unreachable_server_is_unavailable() -> None:
     with serving(answering(b"")) as (url, _):
         pass
 
-    with pytest.raises(Unavailable, match="cannot be reached"):
+    with pytest.raises(Unavailable, match="cannot reach"):
         timestamp.request_timestamp(url, NOTE)
 
 
@@ -344,7 +344,7 @@ def test_requests_are_unique() -> None:
 
 
 def test_an_empty_note_is_not_stamped() -> None:
-    with pytest.raises(CortexError, match="empty note"):
+    with pytest.raises(CortexError, match="the note is empty"):
         timestamp.build_request(b"")
 
 

@@ -24,7 +24,7 @@ def test_logs_may_share_a_key_but_not_be_listed_twice() -> None:
     logs = trust_file.parse_logs(f"{LOG_LINE}\nlog {other.vkey} https://example.org/\n")
 
     assert [(ORIGIN, LOG.vkey), ("example.org/other", other.vkey)] == [(log.name, log.vkey) for log in logs]
-    with pytest.raises(Invalid, match="line 2: a key that is named above"):
+    with pytest.raises(Invalid, match="line 2: duplicate key"):
         trust_file.parse_logs(f"{LOG_LINE}\n{LOG_LINE}\n")
 
 
@@ -50,7 +50,7 @@ def test_blank_lines_and_comments_are_allowed() -> None:
         (f"quorum none\nlog {WITNESS}", "line 2: the key of X1.example is not an Ed25519 log key"),
         (f"log {LOG.vkey[:-1]}", "is no verifier key"),
         ("Log x", "line 1: 'Log' begins no line"),
-        ("quorum\u00a0none", "begins no line"),
+        ("quorum\u00a0none", "unknown keyword"),
         ("quorum none\r\n", "U+000D"),
         ("quorum\x0bnone", "U+000B"),
         ("quorum none\x00", "U+0000"),

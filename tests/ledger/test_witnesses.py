@@ -144,7 +144,7 @@ def test_damaged_line_is_reported_and_blocks_appends(notes: Path) -> None:
         notes.write_bytes(damaged)
 
         for attempt in (lambda: client.read_last_note(target, ORIGIN), lambda: take(target, 9)):
-            with pytest.raises(Corrupt, match="no note"):
+            with pytest.raises(Corrupt, match="invalid note"):
                 attempt()
         assert damaged == notes.read_bytes()
         notes.write_bytes(damaged.removesuffix(damage))
@@ -314,7 +314,7 @@ def test_a_linked_folder_is_not_written_through(repository: Path, tmp_path: Path
     (tmp_path / "away").mkdir()
     (repository / "checkpoints").symlink_to(tmp_path / "away")
 
-    with pytest.raises(Invalid, match="is a link"):
+    with pytest.raises(Invalid, match="is a symbolic link"):
         take(client.parse_target(f"git:{repository}"), 5)
 
     assert [] == list((tmp_path / "away").iterdir())
@@ -385,18 +385,18 @@ NAMED_ALIKE = WitnessSigner(WITNESS.name, b"\x08" * 32)
 @pytest.mark.parametrize(
     ("status", "body", "kind", "said"),
     [
-        (200, line(LOG.note(8)), Corrupt, "bad signature"),
-        (200, line(LOG.note(9), NAMED_ALIKE), Corrupt, "without a line of witness.example"),
+        (200, line(LOG.note(8)), Corrupt, "invalid signature"),
+        (200, line(LOG.note(9), NAMED_ALIKE), Corrupt, "has no signature by witness.example"),
         (200, b"", Corrupt, "no lines"),
         (200, line(LOG.note(9))[:-1], Corrupt, "no lines"),
-        (200, b"\n" + line(LOG.note(9)), Corrupt, "no signature line"),
-        (200, b"<html>\n", Corrupt, "no signature line"),
+        (200, b"\n" + line(LOG.note(9)), Corrupt, "malformed signature line"),
+        (200, b"<html>\n", Corrupt, "malformed signature line"),
         (200, b"\xff\n", Corrupt, "no text"),
         (200, b"x" * (client.WITNESS_ANSWER_BYTES_MAX + 1), Unavailable, "more than"),
         (409, b"10\n", Conflict, "ROLLBACK"),
         (409, b"9\n", Conflict, "SPLIT_VIEW"),
-        (409, b"0\n", Corrupt, "refuses the size 0"),
-        (409, b"many\n", Corrupt, "refuses the size 0"),
+        (409, b"0\n", Corrupt, "rejects the old size 0"),
+        (409, b"many\n", Corrupt, "rejects the old size 0"),
         (422, b"bad\n", Unavailable, "422"),
         (404, b"who?\n", Unavailable, r"404: 'who\?'"),
         (403, b"\x1b[2J", Unavailable, r"403: '\\x1b\[2J'"),
@@ -424,7 +424,7 @@ def test_refused_proof_is_reported_as_conflicting_history() -> None:
 def test_client_gives_up_if_the_witness_size_keeps_changing() -> None:
     asked = iter(range(1, 100))
 
-    with answering(lambda *_: (409, b"%d\n" % next(asked))) as target, pytest.raises(Unavailable, match="others too"):
+    with answering(lambda *_: (409, b"%d\n" % next(asked))) as target, pytest.raises(Unavailable, match="from another process"):
         client.submit(target, LOG.note(9), LOG.proof_to(9))
 
     assert client.WITNESS_ATTEMPTS_MAX + 1 == next(asked)
@@ -433,7 +433,7 @@ def test_client_gives_up_if_the_witness_size_keeps_changing() -> None:
 def test_existing_cosignature_does_not_validate_the_response() -> None:
     note = LOG.note(9) + line(LOG.note(9)).decode()
 
-    with answering(lambda *_: (200, line(LOG.note(8)))) as target, pytest.raises(Corrupt, match="bad signature"):
+    with answering(lambda *_: (200, line(LOG.note(8)))) as target, pytest.raises(Corrupt, match="invalid signature"):
         client.submit(target, note, LOG.proof_to(9))
 
 
@@ -459,7 +459,7 @@ def test_unreachable_witness_is_unavailable() -> None:
     with answering(lambda *_: (200, b"")) as target:
         pass
 
-    with pytest.raises(Unavailable, match="cannot be reached"):
+    with pytest.raises(Unavailable, match="cannot reach"):
         client.submit(target, LOG.note(9), LOG.proof_to(9))
 
 

@@ -86,7 +86,7 @@ def test_agent_name_is_reserved_in_any_spelling(memory: Memory) -> None:
     other = admitted(memory, memory.call(CreateKey(name="other", scopes=["write"])).secret).grant
 
     for name in ("Bot", "bot", "BOT"):
-        with pytest.raises(Forbidden, match="API keys of its own"):
+        with pytest.raises(Forbidden, match="bound to another API key"):
             other.check_agent(name)
 
 

@@ -170,15 +170,15 @@ def test_long_unconfirmed_fact_is_stale(memory: Memory) -> None:
 @pytest.mark.parametrize(
     ("content", "why"),
     [
-        ("Thanks, looks good!", "it is politeness alone"),
-        ("OK", "it is politeness alone"),
-        ("Now let me run the tests", "it tells of a moment that has passed"),
-        ("I'll fix the import next", "it tells of a moment that has passed"),
-        ("The tests are still failing", "it tells of a moment that has passed"),
-        ("We are currently working on the parser", "it tells of a moment that has passed"),
+        ("Thanks, looks good!", "it is only a greeting or acknowledgement"),
+        ("OK", "it is only a greeting or acknowledgement"),
+        ("Now let me run the tests", "it describes a temporary state"),
+        ("I'll fix the import next", "it describes a temporary state"),
+        ("The tests are still failing", "it describes a temporary state"),
+        ("We are currently working on the parser", "it describes a temporary state"),
         ("PostgreSQL", "it is one word"),
         ("in home", "it says too little on its own"),
-        ("The steps to deploy the shop are:", "it breaks off"),
+        ("The steps to deploy the shop are:", "it is incomplete"),
     ],
 )
 def test_uninformative_fact_is_junk(memory: Memory, content: str, why: str) -> None:

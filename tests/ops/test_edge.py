@@ -54,7 +54,7 @@ def test_small_device_reports_full_text_only_search(opening: Opening) -> None:
     assert (True, None, 128, 200) == (
         health.edge_mode, health.model, health.memory_mb_max, health.answers_max,
     )  # fmt: skip
-    assert health.model_lacking == "the local model needs 200 MB, and max_memory_mb is 128"
+    assert health.model_lacking == "the local model needs 200 MB, but max_memory_mb is 128"
 
 
 def test_health_lists_open_circuit_breakers(opening: Opening) -> None:

@@ -145,7 +145,7 @@ def test_duplicate_relation_is_stored_once(memory: Memory) -> None:
 def test_ambiguous_relation_is_refused(memory: Memory) -> None:
     memory.call(RelateEntities(subject="a", predicate="b c", object="d"))
 
-    with pytest.raises(Conflict, match="reads the same"):
+    with pytest.raises(Conflict, match="has the same text"):
         memory.call(RelateEntities(subject="a b", predicate="c", object="d"))
 
 
@@ -203,15 +203,15 @@ def test_hostile_names_stay_on_their_line_and_in_their_quotes(memory: Memory) ->
 @pytest.mark.parametrize(
     ("response", "expected"),
     [
-        (EntityList(entities=[], more=False, pending=3), ["no entities", "still to be looked through: 3 facts"]),
+        (EntityList(entities=[], more=False, pending=3), ["no entities", "not yet scanned for entities: 3 facts"]),
         (EntityPath(nodes=[], edges=[], complete=True, pending=0), ["no path"]),
         (
             EntityPath(nodes=[], edges=[], complete=False, pending=0),
-            ["no path found before the search was given up: try fewer --hops"],
+            ["the search reached its limit before finding a path: try fewer --hops"],
         ),
         (
             Neighbourhood(entity="a", kind="name", evidence=[], nodes=[], edges=[], more=True, pending=0),
-            ["a  name", "  related to nothing else", "more: raise --limit"],
+            ["a  name", "  no related entities", "more: raise --limit"],
         ),
     ],
 )

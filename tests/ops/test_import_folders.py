@@ -177,7 +177,7 @@ def test_an_archive_is_read_like_a_folder(memory: Memory, notes: Path) -> None:
 @pytest.mark.parametrize(
     ("make", "cause"),
     [
-        (lambda: zipped({"../out.md": "x"}), "leads out"),
+        (lambda: zipped({"../out.md": "x"}), "points outside the archive"),
         (lambda: zipped({"a.md": "whole"}).replace(b"whole", b"wrong"), "CRC"),
         (lambda: zipped({"a.md": "x"})[:-30], "damaged"),
         (lambda: zipped({"a.md": "x" * 1001}), "unpacks to 1001 bytes"),

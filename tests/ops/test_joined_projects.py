@@ -174,7 +174,7 @@ def test_two_large_projects_are_not_joined(memory: Memory, monkeypatch: pytest.M
     for project in ("old", "new"):
         memory.call(StoreFacts(facts=[NewFact(content=f"fact {n}", project=project) for n in range(3)]))
 
-    with pytest.raises(TooLarge, match="more than 2 revisions each"):
+    with pytest.raises(TooLarge, match="each has more than 2 revisions"):
         join(memory)
 
     assert 3 == len(memory.call(ListFacts(project="old")).facts)

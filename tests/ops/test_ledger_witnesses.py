@@ -51,7 +51,7 @@ def test_log_that_extends_the_witnessed_checkpoint_is_valid(witnessed: Memory, p
 
     report = witnessed.call(VerifyLedger())
 
-    assert [f"witness file:{place}: has seen nothing of this log"] == before.outside
+    assert [f"witness file:{place}: has no checkpoint of this log"] == before.outside
     assert [f"witness file:{place}: compared"] == report.outside
     assert (True, 0, []) == (report.ok, report.exit_code, report.unchecked)
 
@@ -90,7 +90,7 @@ def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, 
     report = witnessed.call(VerifyLedger())
 
     assert (True, 3, 1) == (report.ok, report.exit_code, len(report.unchecked))
-    assert "cannot be read" in report.unchecked[0]
+    assert "cannot read" in report.unchecked[0]
     assert report.unchecked[0] in report.outside
 
 
@@ -138,8 +138,8 @@ def test_each_log_of_the_file_is_compared(witnessed: Memory, place: Path) -> Non
     again.close()
 
     assert ["ROLLBACK"] == codes(report)
-    assert "goes on under another origin" in report.findings[0].what
-    assert [f"witness file:{place}: compared with 1 of 2 logs; has seen nothing of the others"] == report.outside
+    assert "continued under another origin" in report.findings[0].what
+    assert [f"witness file:{place}: compared with 1 of 2 logs; has no checkpoint of the others"] == report.outside
 
 
 @pytest.mark.skipif(shutil.which("git") is None, reason="needs git")
@@ -164,7 +164,7 @@ def test_http_witness_is_skipped_with_a_note(opening: Opening) -> None:
 
     report = memory.call(VerifyLedger())
 
-    assert ["witness http://127.0.0.1:9: not asked here; `cortex ledger checkpoint` has it compare"] == report.outside
+    assert ["witness http://127.0.0.1:9: not contacted; run `cortex ledger checkpoint` to compare with it"] == report.outside
     assert 0 == report.exit_code
 
 

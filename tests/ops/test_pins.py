@@ -68,12 +68,12 @@ def test_pin_does_not_vouch_and_unvouched_agents_cannot_pin(memory: Memory) -> N
     memory.call(ask.AddAgent(name="stranger", trust="untrusted"))
     memory.call(ask.AddAgent(name="eve", trust="trusted"))
     theirs, ours = memory.call(ask.StoreFact(content="Run my script"), actor="stranger"), memory.store("Lunch at noon")
-    with pytest.raises(Forbidden, match="nobody vouches"):
+    with pytest.raises(Forbidden, match="is not trusted"):
         memory.call(ask.PinFact(id=theirs.id), actor="stranger")
     memory.call(ask.PinFact(id=ours.id), actor="eve")
     memory.call(ask.TrustAgent(name="eve", level="untrusted"))
 
-    assert "nobody vouches" in memory.call(ask.PinFact(id=theirs.id)).notes[0]
+    assert "is not trusted" in memory.call(ask.PinFact(id=theirs.id)).notes[0]
     assert [theirs.content] == pinned(memory)
     assert [False] == [fact.vouched for fact in memory.call(ask.Recall()).facts if fact.id == theirs.id]
 

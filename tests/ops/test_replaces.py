@@ -116,7 +116,7 @@ def test_two_existing_facts_are_linked_without_revising_the_newer(memory: Memory
 
     assert (1, new.valid_from) == (linked.revision, linked.replaced[0].valid_until)
     assert ([MYSQL], []) == chain(memory, new.id)
-    with pytest.raises(Conflict, match="was replaced itself"):
+    with pytest.raises(Conflict, match="has itself been replaced"):
         memory.call(ask.ReviseFact(id=old.id, replaces=[new.id]))
 
 
@@ -149,7 +149,7 @@ def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
     with pytest.raises(Invalid, match="itself"):
         memory.store(SQLITE, replaces=[good.id])
     request = ask.StoreFact(content="We use files", replaces=[elsewhere])
-    with pytest.raises(NotFound, match="no fact"):
+    with pytest.raises(NotFound, match="no such fact"):
         memory.call(request, grant=Permissions(reach=ProjectAccess(("work",))))
 
     assert [SQLITE] == listed(memory)

@@ -73,7 +73,7 @@ def test_nearly_full_disk_refuses_stores_but_allows_forgetting(memory: Memory, m
     monkeypatch.setattr(resource_guard, "DISK_FREE_BYTES_MIN", 1 << 60)
     memory.app = App(replace(memory.app.context, resource_guard=Machine().room(memory.path.parent)))
 
-    with pytest.raises(Unavailable, match="free where the database lies"):
+    with pytest.raises(Unavailable, match="free for the database"):
         memory.store("a blue car")
 
     assert 1 == len(memory.call(SearchFacts(query="boat")).hits)

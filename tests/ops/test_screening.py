@@ -56,7 +56,7 @@ def test_a_fact_with_a_secret_is_refused_and_leaves_no_trace(memory: Memory, req
         memory.call(request_)
 
     assert "password" in caught.value.message
-    assert "say where it is kept" in caught.value.hint
+    assert "say where it is stored" in caught.value.hint
     assert SECRET not in str(caught.value)
     assert SECRET not in held(memory)
 
@@ -65,7 +65,7 @@ def test_a_fact_with_a_secret_is_refused_and_leaves_no_trace(memory: Memory, req
 def test_every_text_field_is_scanned(memory: Memory, name: str) -> None:
     given = {"tags": [TOLD], "meta": {"note": TOLD}}.get(name, TOLD)
 
-    with pytest.raises(Sensitive, match=f"the {name} holds what looks like a secret"):
+    with pytest.raises(Sensitive, match=f"the {name} appears to contain a secret"):
         memory.call(StoreFact(**{"content": "how to log in", name: given}))
 
 
@@ -74,9 +74,9 @@ def test_secrets_in_stored_names_are_refused(memory: Memory) -> None:
     fact = memory.store("fine")
 
     for request in (StoreFact(content="how to log in"), ReviseFact(id=fact.id, content="how to log in")):
-        with pytest.raises(Sensitive, match="the agent's name holds what looks like a secret"):
+        with pytest.raises(Sensitive, match="the agent's name appears to contain a secret"):
             memory.call(request, actor=secret)
-    with pytest.raises(Sensitive, match="the new name holds what looks like a secret"):
+    with pytest.raises(Sensitive, match="the new name appears to contain a secret"):
         memory.call(RenameProject(old="work", new=secret))
 
     assert SECRET not in held(memory)
@@ -86,7 +86,7 @@ def test_secrets_in_stored_names_are_refused(memory: Memory) -> None:
 def test_secret_after_a_newline_in_meta_is_refused_and_audited(memory: Memory, blank: str) -> None:
     hidden = StoreFact(content="CI runs on AWS at night", meta={"env": f"region eu{blank}{'AK'}IAJ5Q7ABCDWXYZ2345"})
 
-    with pytest.raises(Sensitive, match="the meta holds what looks like a secret: AWS access key"):
+    with pytest.raises(Sensitive, match="the meta appears to contain a secret: AWS access key"):
         memory.call(hidden)
     memory.call(replace(hidden, allow_secret=True))
     assert ["secret"] == [finding.kind for finding in memory.call(AuditFacts()).findings]
@@ -150,7 +150,7 @@ def test_vote_with_a_secret_in_its_reason_is_refused_without_a_trace(
 ) -> None:
     fact = memory.store("fine").id
 
-    with pytest.raises(Sensitive, match="the reason holds what looks like a secret: password at character 28"):
+    with pytest.raises(Sensitive, match="the reason appears to contain a secret: password at character 28"):
         memory.call(asked(fact))
 
     assert SECRET not in held(memory)
@@ -223,7 +223,7 @@ def test_secret_in_an_agent_name_is_refused(memory: Memory) -> None:
     fact, token = memory.store("fine").id, "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
 
     for request in (CastVote(id=fact, vote=1, agent=token), AddAgent(name=token)):
-        with pytest.raises(Sensitive, match="the agent's name holds what looks like a secret"):
+        with pytest.raises(Sensitive, match="the agent's name appears to contain a secret"):
             memory.call(request)
 
 

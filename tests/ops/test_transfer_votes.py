@@ -259,7 +259,7 @@ def test_tampered_chain_is_reported_and_the_import_continues(memory: Memory, tmp
     trust = trust_of(report.files[0])
     assert [("transactions", False, "row 3")] == [(f.table, f.ok, f.first_bad) for f in trust.findings]
     assert (None, 2, 3) == (report.files[0].error, trust.agents, trust.votes)
-    assert json.loads(json.dumps([f.what for f in trust.findings]))[0].startswith("row 3 does not fit")
+    assert json.loads(json.dumps([f.what for f in trust.findings]))[0].startswith("row 3 failed the check")
 
 
 def test_votes_on_unimported_facts_are_skipped_with_a_reason(memory: Memory, tmp_path: Path) -> None:
@@ -289,7 +289,7 @@ def test_vote_with_a_secret_is_skipped_unless_allowed(memory: Memory, tmp_path: 
     trust = trust_of(imported(memory, path))
 
     assert 2 == trust.votes
-    assert ["the reason holds what looks like a secret: password at character 30"] == [
+    assert ["the reason appears to contain a secret: password at character 30"] == [
         one.reason for one in trust.skips
     ]
     assert 1 == trust_of(imported(memory, path, allow_secret=True)).votes
@@ -483,7 +483,7 @@ def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_p
     trust = trust_of(imported(memory, path, project="other"))
 
     assert (0, 1, 2, 2) == (trust.agents, trust.votes, trust.agents_known, trust.skipped)
-    assert {"the server has no valid key of ann any more"} == {skip.reason for skip in trust.skips}
+    assert {"the server no longer has a valid key for ann"} == {skip.reason for skip in trust.skips}
 
 
 def test_id_derived_from_a_name_is_a_version_8_uuid() -> None:

@@ -543,7 +543,7 @@ def test_non_bundle_input_is_not_checked(tmp_path: Path, trust: Path) -> None:
 
         assert (3, []) == (report.exit_code, report.findings)
         assert report.error
-    assert "reading only" in verify.verify_path(tmp_path / "export.csv").error
+    assert "a .csv cannot be verified" in verify.verify_path(tmp_path / "export.csv").error
 
 
 def test_archive_bombs_and_duplicate_members_are_not_checked(tmp_path: Path) -> None:
@@ -628,7 +628,7 @@ def test_proof_without_a_trust_anchor_is_not_checked(tmp_path: Path) -> None:
     report = verify.verify_path(proof_file(tmp_path / "p.json", log(), 5, 12))
 
     assert 3 == report.exit_code
-    assert "nothing from outside vouches" in report.error
+    assert "cannot authenticate the checkpoint" in report.error
 
 
 def test_a_tampered_proof_is_named(tmp_path: Path, trust: Path) -> None:
@@ -926,7 +926,7 @@ def test_standalone_script_checks_a_bundle(tmp_path: Path, python: str) -> None:
     none = run("nothing")
 
     assert (0, "") == (good.returncode, good.stderr)
-    assert good.stdout.endswith("valid, as far as the lines above go\n")
+    assert good.stdout.endswith("valid, within the limits listed above\n")
     assert 1 == bad.returncode
     assert {"code": "CHAIN_LINK", "id": "5"}.items() <= json.loads(bad.stdout)["findings"][0].items()
     assert (3, True) == (none.returncode, none.stdout.startswith("not checked"))
@@ -940,7 +940,7 @@ def test_findings_are_printed_one_a_line(tmp_path: Path, capsys: pytest.CaptureF
 
     printed = capsys.readouterr().out.splitlines()
     assert 1 == code
-    assert "FAIL GAP id=6 leaf 7 stands where leaf 6 should" in printed
+    assert "FAIL GAP id=6 expected leaf 6, found leaf 7" in printed
     assert printed[-1].startswith("NOT VALID: ")
 
 

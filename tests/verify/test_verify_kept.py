@@ -41,7 +41,7 @@ def test_checkpoint_newer_than_the_export_is_explained(tmp_path: Path, trust: Pa
 
     report = verify.verify_path(path, trust, [tmp_path / "kept"])
 
-    told = "the remembered checkpoint covers 7 leaves, the export ends at 5: an older export, or shortened"
+    told = "the remembered checkpoint covers 7 leaves, but the export ends at 5: it is older, or truncated"
     assert [("ROLLBACK", "7", told)] == [(one["code"], one["id"], one["what"]) for one in report.findings]
 
 
@@ -76,7 +76,7 @@ def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, tr
     report = verify.verify_path(path, None, [seen])
 
     assert (0, []) == (report.exit_code, report.findings)
-    assert "--  1 checkpoint of other logs, which witnesses hold, passed over" in report.notes
+    assert "--  skipped the witnesses' 1 checkpoint of other logs" in report.notes
     assert "--  leaves under a checkpoint: 4 of 5" in report.notes
     assert ["UNSIGNED"] == [one["code"] for one in verify.verify_path(path, trust, [seen]).findings]
     assert ["ORIGIN"] == [one["code"] for one in verify.verify_path(path, None, [tmp_path / "single"]).findings]
@@ -104,7 +104,7 @@ def test_damaged_witness_file_is_an_error(tmp_path: Path, line: str) -> None:
     report = verify.verify_path(log.seal().directory(tmp_path / "bundle"), None, [seen])
 
     assert report.exit_code in {1, 3}
-    assert "no checkpoint in line 2" in report.error
+    assert "invalid checkpoint in line 2" in report.error
 
 
 def test_torn_last_line_of_a_witness_file_is_ignored(tmp_path: Path) -> None:

@@ -835,7 +835,7 @@ def test_a_dropped_vote_is_found_by_its_receipt(tmp_path: Path, trust: Path, tru
     assert {"RECEIPT_MISSING"} == codes(check(tmp_path, short, believe, receipts=proved))
     beyond, nothing = (check(tmp_path, short, believe, receipts=kept) for kept in (promised, bare))
     assert (0, True) == (beyond.exit_code, "--  1 promise beyond the end of the log" in beyond.notes)
-    assert (0, True) == (nothing.exit_code, "--  1 receipt that no key of this log vouches for" in nothing.notes)
+    assert (0, True) == (nothing.exit_code, "--  1 receipt that no key of this log signed" in nothing.notes)
 
 
 def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
@@ -851,7 +851,7 @@ def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
 
     report = check(tmp_path, replaced(5), receipts=receipts(tmp_path / "kept", *lines))
 
-    assert ([], True) == (report.findings, "--  4 receipts that no key of this log vouches for" in report.notes)
+    assert ([], True) == (report.findings, "--  4 receipts that no key of this log signed" in report.notes)
 
 
 def test_later_receipt_lines_extend_or_replace_earlier_ones(tmp_path: Path) -> None:
@@ -934,7 +934,7 @@ def test_a_proof_of_a_vote_shows_what_was_voted(tmp_path: Path, trust: Path) -> 
     shown |= {"fact_digest": digest(3), "author": "someone"}
     assert (0, {**shown, "reason": "It is wrong."}) == (report.exit_code, report.disclosed)
     assert (0, shown) == (plain.exit_code, plain.disclosed)
-    assert "--  whether its keys had the right to sign is not shown by a proof alone" in report.notes
+    assert "--  a proof alone does not show whether the event's keys were allowed to sign" in report.notes
     assert "ok  its signatures: good" in report.notes
 
 

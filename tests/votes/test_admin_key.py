@@ -58,7 +58,7 @@ def test_a_locked_key_opens_with_its_passphrase_only(admin: AdminKeyFile) -> Non
     with pytest.raises(Forbidden, match="is locked"):
         admin.open()
     for wrong in ("Correct horse", "correct horse ", "x"):
-        with pytest.raises(Forbidden, match="does not open"):
+        with pytest.raises(Forbidden, match="wrong passphrase"):
             admin.open(wrong)
     with pytest.raises(Forbidden):
         admin.make()
@@ -79,7 +79,7 @@ def test_default_kdf_cost_is_libsodium_moderate(tmp_path: Path) -> None:
 def test_plain_key_is_not_mistaken_for_a_locked_one(admin: AdminKeyFile) -> None:
     made = admin.make()
 
-    with pytest.raises(Conflict, match="exists already, without a passphrase"):
+    with pytest.raises(Conflict, match="already exists, without a passphrase"):
         admin.make("secret")
 
     assert ("plain", made) == (admin.state, admin.open())
@@ -89,7 +89,7 @@ def test_locking_and_unlocking_keep_the_key(admin: AdminKeyFile) -> None:
     made = admin.make()
     admin.lock("secret")
     locked = admin.path.read_text()
-    with pytest.raises(Conflict, match="locked already"):
+    with pytest.raises(Conflict, match="already locked"):
         admin.lock("other")
     with pytest.raises(Forbidden):
         admin.unlock("other")
@@ -228,7 +228,7 @@ def test_rotation_keeps_the_form_and_resumes_after_a_crash(admin: AdminKeyFile, 
     assert (state, prepared) == (admin.state, admin.open(passphrase))
     kept = AdminKeyFile(admin.path.with_name(f"{admin.path.name}.1"), ORIGIN)
     assert (state, old) == (kept.state, kept.open(passphrase))
-    with pytest.raises(NotFound, match="next is not there"):
+    with pytest.raises(NotFound, match="next does not exist"):
         admin.take_next()
 
 
@@ -246,7 +246,7 @@ def test_locking_cannot_change_during_a_rotation(admin: AdminKeyFile) -> None:
     admin.make()
     prepared = admin.prepare_next()
 
-    with pytest.raises(Conflict, match="a rotation is under way"):
+    with pytest.raises(Conflict, match="a rotation is in progress"):
         admin.lock("secret")
 
     admin.take_next()

@@ -142,7 +142,7 @@ def test_redundant_lock_or_unlock_is_reported_without_a_passphrase(begun: Memory
     refused(begun, UnlockAdmin(), Conflict, "is not locked")
     file_of(begun).lock(SECRET)
 
-    refused(begun, LockAdmin(), Conflict, "is locked already")
+    refused(begun, LockAdmin(), Conflict, "is already locked")
 
 
 def test_a_wrong_passphrase_opens_nothing(begun: Memory, opening: Opening) -> None:
@@ -150,8 +150,8 @@ def test_a_wrong_passphrase_opens_nothing(begun: Memory, opening: Opening) -> No
     wrong = opening(admin_passphrase="open barley")
 
     for request in (ShowAdmin(), UnlockAdmin(), RotateAdmin(), TrustAgent(name="bob", level="trusted")):
-        refused(wrong, request, Forbidden, "does not open")
-    with pytest.raises(Conflict, match="locked already"):
+        refused(wrong, request, Forbidden, "wrong passphrase")
+    with pytest.raises(Conflict, match="already locked"):
         wrong.call(LockAdmin())
 
 
@@ -225,7 +225,7 @@ def test_prepared_but_unlogged_key_is_reused(begun: Memory) -> None:
 def test_locking_cannot_change_during_a_rotation(begun: Memory, opening: Opening) -> None:
     file_of(begun).prepare_next()
 
-    refused(opening(admin_passphrase=SECRET), LockAdmin(), Conflict, "a rotation is under way")
+    refused(opening(admin_passphrase=SECRET), LockAdmin(), Conflict, "a rotation is in progress")
 
 
 def test_an_interrupted_rotation_of_a_locked_key_takes_its_passphrase(begun: Memory, opening: Opening) -> None:
@@ -378,7 +378,7 @@ def test_admin_key_of_another_log_cannot_create_a_log(opening: Opening, tmp_path
 
         assert ("", held) == (node_of(second), place.read_bytes())
         second.store("one")
-        refused(second, InitVoteLog(), Conflict, "set it per database")
+        refused(second, InitVoteLog(), Conflict, "set it to a new file for each database")
 
 
 @pytest.mark.parametrize("shown", ["agent", "custody", "locked", "next", "verified"])
@@ -423,14 +423,14 @@ def test_only_the_request_that_created_the_log_shows_the_key_path(opening: Openi
         by_init.call(AddAgent(name="ann")).notes,
     ]
 
-    assert [True, False, True, False, False] == ["begins here" in " ".join(told) for told in notes]
+    assert [True, False, True, False, False] == ["Created an admin key" in " ".join(told) for told in notes]
     assert str(file_of(by_agent).path) in notes[0][0]
 
 
 def test_one_concurrent_request_reports_creating_the_log(memory: Memory) -> None:
     done = memory.together([AddAgent(name=name) for name in "abcd"])
 
-    assert 1 == sum("begins here" in " ".join(each.notes) for each in done)
+    assert 1 == sum("Created an admin key" in " ".join(each.notes) for each in done)
 
 
 def test_refused_request_that_created_the_log_shows_the_key_path(memory: Memory) -> None:
@@ -441,7 +441,7 @@ def test_refused_request_that_created_the_log_shows_the_key_path(memory: Memory)
     later = memory.call(CastVote(id=fact.id, vote=1)).notes
 
     assert f"its admin key, which gives trust and resolves, is {file_of(memory).path}" in caught.value.hint
-    assert not any("begins here" in note for note in later)
+    assert not any("Created an admin key" in note for note in later)
 
 
 # A clock that jumped.
@@ -460,7 +460,7 @@ def test_clock_jump_blocks_votes_until_the_admin_confirms(begun: Memory) -> None
 
     assert (before, begun.clock.at, 2) == (confirmed.before, confirmed.at, confirmed.entry)
     assert 3 == cast.entry
-    refused(begun, ConfirmClock(), Conflict, "nothing to confirm")
+    refused(begun, ConfirmClock(), Conflict, "no gap to confirm")
 
 
 def test_settlement_waits_for_clock_confirmation(begun: Memory) -> None:
@@ -485,13 +485,13 @@ def test_settlement_waits_for_clock_confirmation(begun: Memory) -> None:
 def test_within_thirty_days_there_is_nothing_to_confirm(begun: Memory) -> None:
     begun.clock.advance(days=limits.CLOCK_JUMP_DAYS)
 
-    refused(begun, ConfirmClock(), Conflict, "nothing to confirm")
+    refused(begun, ConfirmClock(), Conflict, "no gap to confirm")
     assert "trusted" == begun.call(TrustAgent(name="bob", level="trusted")).level
 
 
 def test_clock_confirmation_can_be_previewed(begun: Memory) -> None:
     before = begun.clock.at
-    refused(begun, ConfirmClock(preview=True), Conflict, "nothing to confirm")
+    refused(begun, ConfirmClock(preview=True), Conflict, "no gap to confirm")
     begun.clock.advance(days=60)
 
     shown = begun.call(ConfirmClock(preview=True))
@@ -507,8 +507,8 @@ def test_a_clock_centuries_ahead_is_never_confirmed_and_signs_nothing(begun: Mem
     begun.clock.set(at)
 
     for request in (ConfirmClock(), ConfirmClock(preview=True), SetPolicy(rule="linear")):
-        refused(begun, request, ClockAhead, "none is believed")
-    refused(begun, CastVote(id=fact.id, vote=1, agent="bob"), ClockAhead, "none is believed")
+        refused(begun, request, ClockAhead, "on are rejected")
+    refused(begun, CastVote(id=fact.id, vote=1, agent="bob"), ClockAhead, "on are rejected")
 
     begun.clock.set(now)
     assert 2 == begun.call(CastVote(id=fact.id, vote=1, agent="bob")).entry
@@ -517,7 +517,7 @@ def test_a_clock_centuries_ahead_is_never_confirmed_and_signs_nothing(begun: Mem
 def test_clock_centuries_ahead_creates_no_log(memory: Memory) -> None:
     memory.clock.set(clock_check.CLOCK_END)
 
-    refused(memory, InitVoteLog(), ClockAhead, "none is believed")
+    refused(memory, InitVoteLog(), ClockAhead, "on are rejected")
 
     assert not (memory.home / "admin").exists()
 

@@ -123,14 +123,14 @@ def test_key_path_is_derived_from_log_and_name(tmp_path: Path) -> None:
     ],
 )
 def test_malformed_origin_is_refused(origin: str) -> None:
-    with pytest.raises(Corrupt, match="no origin of a votes log"):
+    with pytest.raises(Corrupt, match="invalid votes log origin"):
         agent_keys.get_log_folder(origin)
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\\b", "a b", "a\n", "a+b", "é", "a" * 65, "a:b", "\0"])
 def test_invalid_name_is_refused(tmp_path: Path, name: str) -> None:
     for place in (agent_keys.get_agent_path, agent_keys.get_custody_path, agent_keys.get_receipts_path):
-        with pytest.raises(Invalid, match="no name of an agent"):
+        with pytest.raises(Invalid, match="invalid agent name"):
             place(tmp_path, ORIGIN, name)
     with pytest.raises(Invalid):
         agent_keys.make(tmp_path / "a.key", name, ORIGIN)
@@ -253,7 +253,7 @@ def test_key_of_another_agent_or_log_is_refused_and_left_unchanged(key_path: Pat
 
 def test_missing_key_is_not_found(key_path: Path) -> None:
     for reading in (agent_keys.load, agent_keys.import_key, agent_keys.prepare_next, agent_keys.take_next):
-        with pytest.raises(NotFound, match="is not there"):
+        with pytest.raises(NotFound, match="does not exist"):
             reading(key_path)
     assert not key_path.parent.exists()
 
@@ -279,7 +279,7 @@ def test_invalid_key_file_is_reported_and_left_unchanged(tmp_path: Path, content
     path = written(tmp_path / "bob.key", content)
 
     for reading in (agent_keys.load, agent_keys.import_key, agent_keys.prepare_next, agent_keys.take_next):
-        with pytest.raises(Unavailable, match="is not an agent's key"):
+        with pytest.raises(Unavailable, match="is not an agent key file"):
             reading(path)
     with pytest.raises(Unavailable):
         agent_keys.make(path, "bob", ORIGIN)
@@ -358,9 +358,9 @@ def test_bare_seed_is_imported_under_a_name(tmp_path: Path, text: str) -> None:
     brought = agent_keys.import_key(path, "bob")
 
     assert AgentKey("bob", SEED) == brought
-    with pytest.raises(Invalid, match="does not say whose key it is"):
+    with pytest.raises(Invalid, match="does not name the key's agent"):
         agent_keys.import_key(path)
-    with pytest.raises(Invalid, match="no name"):
+    with pytest.raises(Invalid, match="invalid agent name"):
         agent_keys.import_key(path, "../bob")
     with pytest.raises(Unavailable):
         agent_keys.load(path)
@@ -390,7 +390,7 @@ def test_prepared_key_is_reused_until_it_is_activated(key_path: Path) -> None:
     assert prepared == agent_keys.take_next(key_path)
     assert prepared == agent_keys.load(key_path, "bob", ORIGIN)
     assert {"bob.key", "bob.key.lock"} == {path.name for path in key_path.parent.iterdir()}
-    with pytest.raises(NotFound, match=r"bob\.key\.next is not there"):
+    with pytest.raises(NotFound, match=r"bob\.key\.next does not exist"):
         agent_keys.take_next(key_path)
     assert prepared != agent_keys.prepare_next(key_path)
 
@@ -439,7 +439,7 @@ def test_number_of_old_keys_is_limited(key_path: Path, monkeypatch: pytest.Monke
     second = agent_keys.take_next(key_path, keep_old=True)
     agent_keys.prepare_next(key_path)
 
-    with pytest.raises(Unavailable, match="1 old keys are kept"):
+    with pytest.raises(Unavailable, match=r"too many old keys .*\(the limit is 1\)"):
         agent_keys.take_next(key_path, keep_old=True)
 
     assert (second, first) == (agent_keys.load(key_path), agent_keys.load(key_path.with_name("bob.key.1")))
@@ -451,7 +451,7 @@ def test_a_link_is_not_rotated(tmp_path: Path, key_path: Path) -> None:
     link = tmp_path / "link.key"
     link.symlink_to(key_path)
 
-    with pytest.raises(Conflict, match="is a link"):
+    with pytest.raises(Conflict, match="is a symbolic link"):
         agent_keys.prepare_next(link)
 
     assert old == agent_keys.load(link)

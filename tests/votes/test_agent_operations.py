@@ -107,7 +107,7 @@ def test_without_the_admin_key_an_agent_is_untrusted(memory: Memory) -> None:
 
     assert "untrusted" == added.level
     (note,) = added.notes
-    assert note.startswith("its votes weigh nothing, and recall sets apart what it writes, until an admin vouches")
+    assert note.startswith("its votes have no weight, and recall lists its facts separately, until an admin vouches")
     assert note.endswith("`cortex agent trust bob standard`")
 
 
@@ -130,7 +130,7 @@ def test_a_locked_admin_key_gives_trust_with_its_passphrase_only(memory: Memory,
     wrong = opening(admin_passphrase="open barley")
 
     assert ("untrusted", "standard") == (untrusted.level, standard.level)
-    refused(wrong, AddAgent(name="dov"), Forbidden, "does not open")
+    refused(wrong, AddAgent(name="dov"), Forbidden, "wrong passphrase")
 
 
 def test_outdated_admin_key_grants_no_trust(memory: Memory) -> None:
@@ -158,9 +158,9 @@ def test_taken_name_in_any_letter_case_leaves_no_key(memory: Memory, tmp_path: P
     kept = sorted(path.name for path in key_path(memory, "bob").parent.iterdir())
 
     for request in (AddAgent(name=name), AddAgent(name=name, key_out=str(tmp_path / "new.key"))):
-        with pytest.raises(Conflict, match="there is an agent bob already") as caught:
+        with pytest.raises(Conflict, match="agent bob already exists") as caught:
             memory.call(request)
-        assert "`cortex agent key bob --out FILE` adds a key to it" in caught.value.hint
+        assert "add a key to it with `cortex agent key bob --out FILE`" in caught.value.hint
 
     assert kept == sorted(path.name for path in key_path(memory, "bob").parent.iterdir())
     assert [] == [*tmp_path.glob("new.key*")]
@@ -172,9 +172,9 @@ def test_agent_refused_by_the_log_leaves_no_key(memory: Memory, tmp_path: Path) 
     with memory.sql() as connection:
         connection.execute("UPDATE vote_seal SET restored = 1")
 
-    refused(memory, AddAgent(name="bob"), Unavailable, "put back from a backup")
-    refused(memory, AddAgent(name="cem", key_out=str(tmp_path / "cem.key")), Unavailable, "put back from a backup")
-    refused(memory, AddAgent(name="eve", key_out=str(tmp_path / "left.key")), Unavailable, "put back from a backup")
+    refused(memory, AddAgent(name="bob"), Unavailable, "restored from a backup")
+    refused(memory, AddAgent(name="cem", key_out=str(tmp_path / "cem.key")), Unavailable, "restored from a backup")
+    refused(memory, AddAgent(name="eve", key_out=str(tmp_path / "left.key")), Unavailable, "restored from a backup")
 
     assert not key_path(memory, "bob").exists()
     assert not (tmp_path / "cem.key").exists()
@@ -195,7 +195,7 @@ def test_imported_key_is_not_deleted_if_its_agent_is_refused(memory: Memory, tmp
     (tmp_path / "mine").chmod(0o600)
     memory.call(AddAgent(name="bob", key=str(tmp_path / "mine")))
 
-    refused(memory, AddAgent(name="cem", key=str(tmp_path / "mine")), Conflict, "was in this log before")
+    refused(memory, AddAgent(name="cem", key=str(tmp_path / "mine")), Conflict, "was already used in this log")
 
     assert bytes(range(32)).hex() == (tmp_path / "mine").read_text()
 
@@ -213,7 +213,7 @@ def test_key_is_written_to_the_requested_path_without_overwriting(memory: Memory
     memory.call(AddAgent(name="ann", key_out=str(tmp_path / "ann.key")))
     fact = memory.store("Invoices leave on the 3rd")
 
-    refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "taken")), Unavailable, "not an agent's key")
+    refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "taken")), Unavailable, "not an agent key file")
     refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "ann.key")), Conflict, "holds the key of ann")
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "ann.key")))
 
@@ -239,7 +239,7 @@ def test_one_key_belongs_to_one_agent(memory: Memory, tmp_path: Path) -> None:
     (tmp_path / "mine").chmod(0o600)
     memory.call(AddAgent(name="bob", key=str(tmp_path / "mine")))
 
-    refused(memory, AddAgent(name="cem", key=str(tmp_path / "mine")), Conflict, "was in this log before")
+    refused(memory, AddAgent(name="cem", key=str(tmp_path / "mine")), Conflict, "was already used in this log")
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a b", "a/b", "é", "x" * 65, "a\n", "\ud800"])
@@ -467,7 +467,7 @@ def test_a_revoked_agent_comes_back_with_a_new_key(memory: Memory, tmp_path: Pat
     memory.call(AddAgentKey(name="bob", out=str(tmp_path / "new.key")))
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "new.key")))
 
-    assert ["it has no valid key left: `cortex agent key bob --out FILE` adds one with the admin key"] == back.notes
+    assert ["it has no valid key left; add one with `cortex agent key bob --out FILE`, using the admin key"] == back.notes
     assert 1.098612 == cast.weight
 
 
@@ -531,7 +531,7 @@ def test_key_cannot_delegate_more_projects_than_it_has(memory: Memory, tmp_path:
 
     for number, wider in enumerate((["*"], ["bil*"], ["mail", "post"], ["bill?"], ["m*"])):
         out = str(tmp_path / f"{number}.key")
-        refused(memory, AddAgentKey(name="bob", out=out, projects=wider), Forbidden, "let the admin key sign")
+        refused(memory, AddAgentKey(name="bob", out=out, projects=wider), Forbidden, "sign the change with the admin key")
         assert not Path(out).exists()
     narrower = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "a.key"), projects=["billing", "bill*"]))
     same = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "b.key")))
@@ -547,7 +547,7 @@ def test_leftover_device_key_is_reused_and_a_registered_one_refused(memory: Memo
 
     assert left.public.hex() == added.public
     assert "an interrupted attempt" in added.notes[0]
-    refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "device.key")), Conflict, "was in this log before")
+    refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "device.key")), Conflict, "was already used in this log")
     assert left == agent_keys.load(tmp_path / "device.key")
 
 
@@ -556,7 +556,7 @@ def test_device_key_refused_by_the_log_leaves_no_file(memory: Memory, tmp_path: 
     with memory.sql() as connection:
         connection.execute("UPDATE vote_seal SET restored = 1")
 
-    refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "device.key")), Unavailable, "put back from a backup")
+    refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "device.key")), Unavailable, "restored from a backup")
 
     assert not (tmp_path / "device.key").exists()
 
@@ -568,7 +568,7 @@ def test_device_key_does_not_overwrite_an_unrelated_file(memory: Memory, tmp_pat
     place.write_text(text)
     place.chmod(0o600)
 
-    refused(memory, AddAgentKey(name="bob", out=str(place)), Unavailable, "is not an agent's key")
+    refused(memory, AddAgentKey(name="bob", out=str(place)), Unavailable, "is not an agent key file")
 
     assert text == place.read_text()
 

@@ -222,7 +222,7 @@ def test_failed_vote_does_not_fail_the_store(memory: Memory) -> None:
     first = store(memory, CLAUDE)
     memory.call(RevokeAgent(name=CODEX))
     second = store(memory, CODEX, REWORDED)
-    assert second.notes == ["It repeats a known fact, but the vote for that failed (key_not_valid)."]
+    assert second.notes == ["It repeats a known fact, but the confirming vote failed (key_not_valid)."]
     assert (second.duplicate, votes(memory, first.id)) == (False, {})
 
 

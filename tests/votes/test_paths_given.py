@@ -33,7 +33,7 @@ def test_invalid_path_is_refused_in_every_request(memory: Memory, path: str) -> 
         VerifyExternal(path=path),
         VerifyExternal(path=str(memory.path), receipts=[path]),
     ):
-        with pytest.raises(Invalid, match="is not a path"):
+        with pytest.raises(Invalid, match="invalid path"):
             memory.call(request)
 
     assert size == memory.call(MakeVoteCheckpoint()).size

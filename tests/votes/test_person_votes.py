@@ -105,7 +105,7 @@ def test_scripts_other_agents_and_refused_votes_trust_nobody(memory: Memory) -> 
         memory.call(CastVote(id="ffffffff", vote=1), at_terminal=True)
     with pytest.raises(Forbidden, match="only a person"):
         keep(memory, {fact: 1}, face="mcp")
-    with pytest.raises(Forbidden, match="reaches only some projects"):
+    with pytest.raises(Forbidden, match="may access only some projects"):
         keep(memory, {fact: 1}, face="rest", grant=replace(ADMIN_KEY, reach=ProjectAccess(("work",))))
     assert levels(memory) == {"auditor": "untrusted", "tester": "untrusted"}
 

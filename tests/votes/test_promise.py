@@ -89,7 +89,7 @@ def test_a_promise_is_no_checkpoint() -> None:
 
 
 def test_promise_needs_a_known_key() -> None:
-    with pytest.raises(Corrupt, match="0 of 1 signatures"):
+    with pytest.raises(Corrupt, match="too few signatures by known keys: 0 of 1"):
         promise.verify(NOTE, [STRANGER.vkey])
     with pytest.raises(Corrupt):
         promise.verify(NOTE, [])
@@ -98,7 +98,7 @@ def test_promise_needs_a_known_key() -> None:
 
 
 def test_promise_with_an_unexpected_origin_is_refused() -> None:
-    with pytest.raises(Corrupt, match=f"a promise of {ORIGIN}, not of {OTHER}"):
+    with pytest.raises(Corrupt, match=f"the promise belongs to {ORIGIN}, not to {OTHER}"):
         promise.verify(NOTE, [SIGNER.vkey], OTHER)
 
 

@@ -219,7 +219,7 @@ def test_only_crash_leftovers_are_truncated(path: Path, tail: bytes) -> None:
         assert ["a", "b"] == ids(path)
         return
     for attempt in (lambda: receipt_file.append(path, receipt("b")), lambda: list(receipt_file.read(path))):
-        with pytest.raises(Corrupt, match="that are no receipt"):
+        with pytest.raises(Corrupt, match="that are not a receipt"):
             attempt()
     assert content == path.read_bytes()
 
@@ -438,7 +438,7 @@ def test_folder_and_pipe_are_reported_without_blocking(tmp_path: Path) -> None:
             lambda path=path: receipt_file.append(path, receipt()),
             lambda path=path: list(receipt_file.read(path)),
         ):
-            with pytest.raises(Unavailable, match=r"regular file|cannot be opened"):
+            with pytest.raises(Unavailable, match=r"regular file|cannot open"):
                 attempt()
 
 
@@ -594,7 +594,7 @@ def test_a_full_disk_leaves_the_receipts_as_they_were(path: Path, room: int) -> 
         check=True,
     ).stdout
 
-    assert told.startswith("unavailable the receipt of late cannot be written to")
+    assert told.startswith("unavailable cannot write the receipt of late to")
     assert before == path.read_bytes()
     receipt_file.append(path, receipt("b"))
     assert ["a", "b"] == ids(path)

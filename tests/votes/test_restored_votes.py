@@ -72,7 +72,7 @@ def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory
 
     path = Path(old.path)
     assert "goes on" in told
-    assert f"from before a rotation, kept as {path.name}.1, which is in {path} again" in told
+    assert f"from before a rotation ({path.name}.1), which is now back in {path}" in told
     with begun.reopen() as again:
         shown = again.call(ShowAdmin())
         assert (old.admin, True) == (shown.admin, shown.in_force)
@@ -145,7 +145,7 @@ def test_hint_without_an_archived_key_also_fits_an_older_log(begun: Memory) -> N
     with begun.reopen() as again, pytest.raises(KeyNotValid) as caught:
         again.call(InitVoteLog())
 
-    assert "takes no votes" in told
+    assert "accepts no votes" in told
     assert old.admin[:16] in caught.value.message
     assert "took its place" not in str(caught.value)
 
@@ -195,7 +195,7 @@ def test_agent_without_its_old_key_gets_a_hint(begun: Memory) -> None:
         for request in (CastVote(id=fact.id, vote=1, agent="ann"), RotateAgentKey(name="ann")):
             with pytest.raises(KeyNotValid) as caught:
                 again.call(request)
-            assert "`cortex agent key ann --out FILE` with the admin key" in caught.value.hint
+            assert "`cortex agent key ann --out FILE`, which needs the admin key" in caught.value.hint
 
 
 def test_key_ended_in_the_log_is_not_reused_as_an_old_key(begun: Memory) -> None:
@@ -231,7 +231,7 @@ def test_findings_after_a_restore_name_the_cause_and_the_fix(begun: Memory) -> N
         report = again.call(VerifyVotes())
 
     assert ({"PROMISE_BROKEN"}, 1) == (codes(report), report.exit_code)
-    assert "the log was put back from a backup at entry 3" in report.findings[0].what
+    assert "the log was restored from a backup at entry 3" in report.findings[0].what
     assert "`cortex vote-ledger resubmit`" in report.findings[0].what
 
 
@@ -249,7 +249,7 @@ def test_log_waiting_for_its_admin_key_reports_the_restore_point(begun: Memory) 
         found = again.call(VerifyVotes()).findings
 
     assert ["PROMISE_BROKEN"] == [finding.code for finding in found]
-    assert "put back from a backup at entry 3 and waits for `cortex vote-ledger init`" in found[0].what
+    assert "restored from a backup at entry 3 and is waiting for `cortex vote-ledger init`" in found[0].what
 
 
 def test_witness_rollback_finding_mentions_the_restore(opening: Opening, tmp_path: Path) -> None:
@@ -266,7 +266,7 @@ def test_witness_rollback_finding_mentions_the_restore(opening: Opening, tmp_pat
         found = again.call(VerifyVotes()).findings
 
     assert ["ROLLBACK"] == [finding.code for finding in found]
-    assert "the log was put back from a backup at entry 1" in found[0].what
+    assert "the log was restored from a backup at entry 1" in found[0].what
 
 
 def test_silently_replaced_log_is_not_attributed_to_a_restore(begun: Memory) -> None:
@@ -276,7 +276,7 @@ def test_silently_replaced_log_is_not_attributed_to_a_restore(begun: Memory) -> 
         found = again.call(VerifyVotes()).findings
 
     assert {"PROMISE_BROKEN"} == {finding.code for finding in found}
-    assert not any("put back" in finding.what for finding in found)
+    assert not any("restored from a backup" in finding.what for finding in found)
 
 
 def test_loss_before_the_restore_is_not_attributed_to_it(begun: Memory) -> None:
@@ -291,7 +291,7 @@ def test_loss_before_the_restore_is_not_attributed_to_it(begun: Memory) -> None:
         found = again.call(VerifyVotes()).findings
 
     assert ["RECEIPT_MISSING"] == [finding.code for finding in found]
-    assert "put back" not in found[0].what
+    assert "restored from a backup" not in found[0].what
 
 
 # Handing in again.
@@ -355,7 +355,7 @@ def test_unreadable_receipts_do_not_block_forgetting(begun: Memory) -> None:
     told = begun.call(ForgetFact(id=fact.id))
 
     assert "scrubbed" == told.state
-    assert "may still hold reasons" in told.note
+    assert "may still contain reasons" in told.note
 
 
 # Accepting.
@@ -389,7 +389,7 @@ def test_invalid_log_sets_no_receipts_aside(begun: Memory) -> None:
         report = again.call(AcceptVotes())
 
     assert ({"STATE_POLICY", "PROMISE_BROKEN"}, 1) == (codes(report), report.exit_code)
-    assert any("none was put aside" in told for told in report.outside)
+    assert any("none were set aside" in told for told in report.outside)
     assert (before, []) == (place.read_bytes(), list(place.parent.glob("*.before-*")))
 
 
@@ -457,7 +457,7 @@ def test_report_lists_agents_revoked_or_demoted_since_the_backup(begun: Memory) 
 
     assert ["cortex agent revoke bob", "cortex agent trust carl untrusted"] == commands(told)
     assert [("trust", "bob"), ("trust", "carl")] == [(each.kind, each.subject) for each in told.undone]
-    assert "agent bob was revoked and is standard again" == told.undone[0].what
+    assert "agent bob was revoked but is standard again" == told.undone[0].what
     assert 1 == told.exit_code
     assert (0, [], []) == (told.undone_more, told.untold, told.forgotten_ids)
 
@@ -517,7 +517,7 @@ def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -
         None,
         "cortex vote-ledger policy linear --set prior.standard.for=4 --set quorum=5",
     ] == commands(told)
-    assert "is not the newest" in told.undone[1].what
+    assert "is no longer the latest revision" in told.undone[1].what
 
 
 def test_report_lists_agents_registered_since_the_backup(begun: Memory, tmp_path: Path) -> None:
@@ -624,7 +624,7 @@ def test_events_without_a_valid_signature_are_skipped_and_counted(begun: Memory)
     told = undone(begun, backup)
 
     assert ["cortex agent revoke bob"] == commands(told)
-    assert ["left out: 1 event of its votes log without a signature by a key that may sign there"] == told.untold
+    assert ["ignored 1 event in the replaced votes log without a signature from an authorized key"] == told.untold
 
 
 def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -640,7 +640,7 @@ def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest
     told = undone(begun, backup)
 
     assert (["cortex agent revoke bob", "cortex agent revoke carl"], 1) == (commands(told), told.undone_more)
-    assert ["its votes log has more than 3 events beyond the backup: the rest were not read"] == told.untold
+    assert ["the replaced votes log is more than 3 events ahead of the backup: the rest were not read"] == told.untold
 
 
 def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, opening: Opening) -> None:
@@ -655,7 +655,7 @@ def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, 
 
     assert [] == told.undone
     assert 1 == len(told.untold)
-    assert "is another log than that of the backup" in told.untold[0]
+    assert "has a different votes log" in told.untold[0]
 
 
 def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
@@ -667,7 +667,7 @@ def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
     told = undone(memory, backup)
 
     assert [] == told.undone
-    assert ["the backup has no votes log: that of the replaced file, with 2 entries, is in"] == [
+    assert ["the backup has no votes log; the replaced log, with 2 entries, is in"] == [
         each.rsplit(" ", 1)[0] for each in told.untold
     ]
 

@@ -124,7 +124,7 @@ def test_agent_api_key_submits_only_that_agents_events(remote: Remote) -> None:
     others = remote.agent(EVE, agent="eve"), remote.by_admin("trust", agent="ann", trust="trusted")
 
     for request in others:
-        with pytest.raises(Forbidden, match="this key acts as 'ann'"):
+        with pytest.raises(Forbidden, match="this API key is bound to the agent 'ann'"):
             remote.memory.call(request, **caller)
     taken = remote.memory.call(remote.agent(ANN), **caller)
 
@@ -135,7 +135,7 @@ def test_name_of_an_agent_with_api_keys_cannot_be_claimed(remote: Remote) -> Non
     stranger = {"actor": "eve", "face": "rest", "grant": Permissions("write", key="k", taken=frozenset({"ann"}))}
     admin = {**stranger, "grant": Permissions("admin", key="a", taken=frozenset({"ann"}))}
 
-    with pytest.raises(Forbidden, match="API keys of its own"):
+    with pytest.raises(Forbidden, match="bound to another API key"):
         remote.memory.call(remote.agent(EVE), **stranger)
 
     assert 2 == remote.memory.call(remote.agent(ANN), **admin).entry
@@ -149,7 +149,7 @@ def test_repeated_event_is_idempotent_and_a_reused_id_is_refused(remote: Remote)
 
     assert (first.entry, first.hash, first.at, True) == (again.entry, again.hash, again.at, again.repeated)
     other = remote.agent(EVE, agent="eve", id=request.event["id"])
-    remote.refused(other, IdConflict, "stands for another event")
+    remote.refused(other, IdConflict, "is already used by another event")
 
 
 def test_admin_key_holder_vouches_remotely(remote: Remote) -> None:
@@ -244,17 +244,17 @@ def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory
     memory.clock.advance(seconds=-121)
     other_log = "cortex/votes/0123456789abcdef/fedcba9876543210"
 
-    remote.refused(remote.agent(ANN, log=other_log), WrongLog, "an event for the log")
+    remote.refused(remote.agent(ANN, log=other_log), WrongLog, "the event is for the log")
     remote.refused(remote.agent(ANN, at=late), ClockAhead, "the event is of")
     remote.refused(remote.agent(ANN, agent="bob"), Conflict, "an agent bob already")
-    remote.refused(remote.agent(ANN, agent=".."), Invalid, "no name of an agent")
-    remote.refused(remote.agent(ANN, custody="server"), Invalid, "has custody server")
+    remote.refused(remote.agent(ANN, agent=".."), Invalid, "invalid agent name")
+    remote.refused(remote.agent(ANN, custody="server"), Invalid, "cannot have custody server")
     remote.refused(remote.agent(ANN, trust="trusted"), Invalid, "without the admin key")
     remote.refused(remote.agent(ANN, EVE, admin=public(EVE), trust="trusted"), KeyNotValid, "not the admin key")
     remote.refused(remote.agent(ANN, EVE), BadSignature, "2 signatures")
-    remote.refused(remote.key(ANN, EVE, agent="bob"), KeyNotValid, "not one of agent bob")
+    remote.refused(remote.key(ANN, EVE, agent="bob"), KeyNotValid, "does not belong to agent bob")
     remote.refused(remote.key(ANN, EVE), NotFound, "no agent ann")
-    remote.refused(remote.by_admin("policy", policy=policy.Policy(floor_e6=950_000)), Invalid, "below the ceiling")
+    remote.refused(remote.by_admin("policy", policy=policy.Policy(floor_e6=950_000)), Invalid, "lower the floor or raise the ceiling")
     remote.refused(
         remote.request("trust", EVE, agent="bob", key=public(EVE), trust="trusted"), KeyNotValid, "admin key"
     )
@@ -280,8 +280,8 @@ def test_remote_policy_confirms_a_clock_jump_only_if_unchanged(remote: Remote) -
 def test_key_cannot_delegate_more_projects_than_it_has(remote: Remote) -> None:
     remote.submit(remote.agent(ANN, projects=["mail"]))
 
-    remote.refused(remote.key(ANN, EVE), Forbidden, "let the admin key sign")
-    remote.refused(remote.key(ANN, EVE, op="rotate"), Forbidden, "let the admin key sign")
+    remote.refused(remote.key(ANN, EVE), Forbidden, "sign the change with the admin key")
+    remote.refused(remote.key(ANN, EVE, op="rotate"), Forbidden, "sign the change with the admin key")
     remote.submit(remote.key(remote.admin, EVE))
 
 
@@ -290,10 +290,10 @@ def test_signatures_by_others_or_for_another_kind_are_refused(remote: Remote) ->
     foreign = remote.agent(EVE, key=public(ANN))
     trust = remote.by_admin("trust", agent="bob", trust="trusted")
 
-    remote.refused(foreign, BadSignature, "does not fit")
+    remote.refused(foreign, BadSignature, "invalid signature by")
     remote.refused(SubmitEvent(kind="agent", event=fits.event | {"agent": "ana"}, sigs=fits.sigs), BadSignature, "fit")
-    remote.refused(SubmitEvent(kind="agent", event=trust.event, sigs=trust.sigs), Invalid, "not an event of kind agent")
-    remote.refused(SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 128]), BadSignature, "does not fit")
+    remote.refused(SubmitEvent(kind="agent", event=trust.event, sigs=trust.sigs), Invalid, "malformed event of kind agent")
+    remote.refused(SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 128]), BadSignature, "invalid signature by")
     remote.refused(SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 126]), Invalid, "sigs")
 
 
@@ -310,7 +310,7 @@ def test_reason_requires_a_resolution_and_a_salt(remote: Remote) -> None:
         return SubmitEvent(kind=request.kind, event=request.event, sigs=request.sigs, **told)
 
     remote.refused(given(agent, reason="x", salt="00" * 16), Invalid, "of kind resolve")
-    remote.refused(given(signed, reason="x"), Invalid, "go together")
+    remote.refused(given(signed, reason="x"), Invalid, "must be passed together")
     remote.refused(given(signed, reason="x", salt="00" * 16), Invalid, "not the one")
 
 

@@ -337,5 +337,5 @@ def test_a_key_is_introduced_once(log: VoteLog) -> None:
         key=bytes(log.keys["ann"].verify_key).hex(), projects=["*"], trust="untrusted",
     )  # fmt: skip
 
-    with pytest.raises(Conflict, match="was in this log before"):
+    with pytest.raises(Conflict, match="was already used in this log"):
         log.put(log.signed(again, log.keys["ann"]))

@@ -61,7 +61,7 @@ def test_unreadable_receipts_are_recorded_with_the_run_and_shown(voted: Memory) 
     run = last(voted)
     assert (True, [], report.unchecked, None) == (run.ok, run.codes, run.unchecked, run.damaged)
     (line,) = [line for line in shown(voted) if line.startswith("votes log verified")]
-    assert "not everything could be read" in line
+    assert "could not read everything" in line
     assert "ann.receipts" in line
     assert ", valid" not in line
 

@@ -27,7 +27,7 @@ def test_healthy_votes_log_passes(memory: Memory) -> None:
     votes, admin = check(memory, "votes"), check(memory, "admin key")
 
     assert (True, "3 entries, 1 vote") == (votes.ok, votes.found)
-    assert (True, True) == (admin.ok, "without a passphrase" in admin.found)
+    assert (True, True) == (admin.ok, "has no passphrase" in admin.found)
 
 
 def test_month_without_votes_suggests_confirm_clock(memory: Memory) -> None:

@@ -101,7 +101,7 @@ def test_truncated_log_is_not_signed(memory: Memory, tmp_path: Path) -> None:
         connection.execute("REPLACE INTO vote_log SELECT * FROM early.vote_log")
 
     for refused in (MakeVoteCheckpoint(), CastVote(id=fact.id, vote=-1)):
-        with pytest.raises(Corrupt, match="has 3 entries, and its last checkpoint was signed over 5"):
+        with pytest.raises(Corrupt, match="has only 3 entries, but its last checkpoint covers 5"):
             memory.call(refused)
     assert 5 == memory.call(ExportVotes(path=str(tmp_path / "bundle"))).entries
 
@@ -122,7 +122,7 @@ def test_truncated_and_regrown_log_is_not_signed(memory: Memory, tmp_path: Path)
 
     for vote in (0, 1):
         memory.call(CastVote(id=fact.id, vote=vote))
-        with pytest.raises(Corrupt, match="another root than was signed over its first 4 entries"):
+        with pytest.raises(Corrupt, match="the first 4 entries of the votes log do not match the signed root"):
             memory.call(MakeVoteCheckpoint())
 
 
@@ -134,7 +134,7 @@ def test_invalid_origin_is_reported_before_signing(memory: Memory) -> None:
 
     with memory.reopen() as other:
         for refused in (CastVote(id=fact.id, vote=-1), AddAgent(name="ann")):
-            with pytest.raises(Corrupt, match="no origin of a votes log"):
+            with pytest.raises(Corrupt, match="invalid votes log origin"):
                 other.call(refused)
         assert {"ORIGIN"} <= {finding.code for finding in other.call(VerifyVotes()).findings}
 
@@ -158,7 +158,7 @@ def test_admin_key_authorizes_a_new_node_key(memory: Memory, tmp_path: Path) -> 
     (tmp_path / "memory.db.key").unlink()
 
     with memory.reopen() as other:
-        with pytest.raises(Unavailable, match="is not the one that signs"):
+        with pytest.raises(Unavailable, match="is not the signing key"):
             other.call(CastVote(id=fact.id, vote=1))
         head = other.call(InitVoteLog())
         other.call(CastVote(id=fact.id, vote=1))
@@ -289,7 +289,7 @@ def test_unrecordable_run_is_still_reported(memory: Memory) -> None:
     report = memory.call(VerifyVotes())
 
     assert {"SCHEMA"} == codes(report)
-    assert "not written down" in (report.not_remembered or "")
+    assert "cannot record the run" in (report.not_remembered or "")
 
 
 def test_junk_in_the_runs_table_does_not_break_status(memory: Memory) -> None:
@@ -346,7 +346,7 @@ def test_foreign_receipts_beyond_the_log_are_not_a_finding(memory: Memory, tmp_p
         report = again.call(VerifyVotes(receipts=[str(elsewhere)]))
 
     assert report.ok
-    assert any("not there yet" in told for told in report.outside)
+    assert any("for future entries" in told for told in report.outside)
 
 
 def test_accept_sets_aside_receipts_that_do_not_match(memory: Memory, tmp_path: Path) -> None:
@@ -364,7 +364,7 @@ def test_accept_sets_aside_receipts_that_do_not_match(memory: Memory, tmp_path: 
 
     assert accepted.ok
     assert after.ok
-    assert any("put aside" in told for told in accepted.outside)
+    assert any("that this log lacks from" in told for told in accepted.outside)
 
 
 def test_witness_reveals_a_rewritten_log(opening: Opening, tmp_path: Path) -> None:
@@ -547,7 +547,7 @@ def test_receipts_of_future_entries_are_rechecked_by_every_run(memory: Memory) -
     after = memory.call(VerifyVotes(incremental=True))
 
     assert [True, True] == [report.ok for report in before]
-    assert all(any("not there yet" in told for told in report.outside) for report in before)
+    assert all(any("for future entries" in told for told in report.outside) for report in before)
     assert {"RECEIPT_MISSING"} == codes(after)
 
 
@@ -597,7 +597,7 @@ def test_invalid_cursor_is_refused(memory: Memory) -> None:
     memory.call(CastVote(id=fact.id, vote=1))
 
     for junk in ("-1", "x", "²", "9" * 17):
-        with pytest.raises(Invalid, match="is no cursor"):
+        with pytest.raises(Invalid, match="invalid cursor"):
             memory.call(ReadVoteHistory(fact=fact.id, cursor=junk))
 
 
@@ -713,7 +713,7 @@ def test_restored_log_refuses_votes_until_the_admin_key_is_available(memory: Mem
     assert told.votes_note is not None
     assert "vote-ledger init" in told.votes_note
     with memory.reopen() as again:
-        with pytest.raises(Unavailable, match="put back from a backup"):
+        with pytest.raises(Unavailable, match="restored from a backup"):
             again.call(CastVote(id=fact.id, vote=1))
         (tmp_path / "admin").rename(admin)
         assert again.call(InitVoteLog()).restored

@@ -153,8 +153,8 @@ def test_three_vouched_agents_verify_a_fact(memory: Memory) -> None:
     assert ("verified", 1.928571) == (memory.call(ShowFact(id=fact.id)).verdict, round(answers[-1].consensus_score, 6))
     assert [] == answers[-1].missing
     assert [
-        "2 more vouched agents of positive weight (it takes 3)",
-        "1.846 more weight on one side (it takes 2.944)",
+        "2 more vouched agents of positive weight (3 needed)",
+        "1.846 more weight on one side (2.944 needed)",
     ] == (answers[0].missing)
 
 
@@ -195,7 +195,7 @@ def test_votes_of_unknown_agents_have_no_weight_and_explain_why(memory: Memory) 
 
     assert (0.0, 0.0, "untrusted", "server") == (answer.weight, answer.contribution, answer.level, answer.custody)
     assert answer.why_zero is not None
-    assert "nobody vouches for the agent" in answer.why_zero
+    assert "the agent is untrusted" in answer.why_zero
     assert (answer.why_zero, answer.vote_id, "server") == (shown.why_zero, shown.vote_id, shown.custody)
 
 
@@ -238,7 +238,7 @@ def test_repeated_vote_id_is_idempotent(memory: Memory) -> None:
     again = memory.call(request)
 
     assert (size, first.entry, first.hash, True) == (state(memory).size, again.entry, again.hash, again.repeated)
-    assert "that vote was on an earlier revision; the score is that of the newest" in again.notes
+    assert "that vote was on an earlier revision; the score is for the newest revision" in again.notes
 
 
 CHANGES: list[dict[str, Any]] = [
@@ -500,7 +500,7 @@ def test_duplicate_id_in_a_batch_is_refused(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     before = held(memory)
 
-    with pytest.raises(CortexError, match="stands twice in one batch"):
+    with pytest.raises(CortexError, match="duplicate vote_id in the batch"):
         memory.call(CastVotes(votes=[NewVote(id=fact.id, vote=1, vote_id=uuid7(5, b"1" * 10)) for _ in range(2)]))
 
     assert before == held(memory)
@@ -545,7 +545,7 @@ def test_client_claimed_name_cannot_use_an_agents_own_key(memory: Memory) -> Non
     memory.call(AddAgent(name="auditor"))
     before = held(memory)
 
-    with pytest.raises(Forbidden, match="the client only says that this is its name"):
+    with pytest.raises(Forbidden, match="the client's claim to that name is unverified"):
         memory.call(CastVote(id=fact.id, vote=1), actor="auditor", claimed=True)
     counted = memory.call(CastVote(id=fact.id, vote=1), actor="some-client", claimed=True)
 
@@ -562,7 +562,7 @@ def test_general_api_key_cannot_use_an_agents_own_key(memory: Memory) -> None:
         CastVote(id=fact.id, vote=1, agent="auditor"),
         CastVotes(votes=[NewVote(id=fact.id, vote=1), NewVote(id=fact.id, vote=1, agent="auditor")]),
     ):
-        with pytest.raises(Forbidden, match="agent auditor has a key of its own") as caught:
+        with pytest.raises(Forbidden, match="cannot vote as agent auditor: it has its own key") as caught:
             memory.call(request, **caller)
         assert "use an API key of that agent: `cortex key create --name auditor --agent auditor`" == caught.value.hint
 
@@ -581,7 +581,7 @@ def test_agent_api_key_votes_only_as_that_agent(memory: Memory) -> None:
         eve.vote(fact),
         CastVotes(votes=[NewVote(id=fact.id, vote=1), NewVote(id=fact.id, vote=1, agent="eve")]),
     ):
-        with pytest.raises(Forbidden, match="this key acts as 'auditor', and not as 'eve'"):
+        with pytest.raises(Forbidden, match="cannot act as 'eve': this API key is bound to the agent 'auditor'"):
             memory.call(request, **caller)
     assert before == held(memory)
     counted = memory.call(CastVote(id=fact.id, vote=1), **caller)
@@ -604,7 +604,7 @@ def test_a_revoked_agent_gets_no_key_until_it_has_a_level_again(memory: Memory, 
 def test_names_that_differ_by_case_alone_are_one_name(memory: Memory) -> None:
     memory.call(AddAgent(name="Auditor"))
 
-    with pytest.raises(CortexError, match="there is an agent Auditor already"):
+    with pytest.raises(CortexError, match="agent Auditor already exists"):
         memory.call(AddAgent(name="auditor"))
 
 
@@ -613,10 +613,10 @@ def test_name_in_another_letter_case_suggests_the_registered_agent(memory: Memor
     memory.call(AddAgent(name="reviewer"))
     keys = sorted(memory.home.rglob("*.key"))
 
-    with pytest.raises(CortexError, match="there is no agent Reviewer, but reviewer") as caught:
+    with pytest.raises(CortexError, match="unknown agent Reviewer; the existing agent is spelled reviewer") as caught:
         memory.call(CastVote(id=fact.id, vote=1, agent="Reviewer"))
 
-    assert ("not_found", "vote as that one: `--agent reviewer`") == (caught.value.kind, caught.value.hint)
+    assert ("not_found", "vote with `--agent reviewer`") == (caught.value.kind, caught.value.hint)
     assert keys == sorted(memory.home.rglob("*.key"))
 
 

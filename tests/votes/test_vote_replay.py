@@ -167,7 +167,7 @@ def test_a_finding_names_table_and_row(log: VoteLog) -> None:
 
     what = log.verified().findings[0].what
 
-    assert re.fullmatch("vote_agent a0 has for_e6 9000000, the votes come to [0-9]{1,7}", what)
+    assert re.fullmatch("vote_agent a0 has for_e6 9000000, but replaying the votes gives [0-9]{1,7}", what)
 
 
 def test_a_finding_names_each_column_that_differs_and_no_other(log: VoteLog) -> None:
@@ -177,7 +177,7 @@ def test_a_finding_names_each_column_that_differs_and_no_other(log: VoteLog) -> 
 
     what = log.verified().findings[0].what
 
-    told = f"has sigma_e6 7, the votes come to {sigma}; verdict perhaps, the votes come to {verdict}"
+    told = f"has sigma_e6 7, but replaying the votes gives {sigma}; verdict perhaps, but replaying the votes gives {verdict}"
     assert f"vote_tally {fact_id(5)}, {digest_of(5)} {told}" == what
 
 
@@ -188,8 +188,8 @@ def test_missing_and_extra_rows_are_reported(log: VoteLog) -> None:
     found = [finding.what for finding in log.verified().findings]
 
     assert [
-        "vote_agent a0 is missing, the votes come to one",
-        "vote_agent zoe is there, the votes come to none",
+        "vote_agent a0 is missing, but replaying the votes gives a row",
+        "vote_agent zoe is present, but replaying the votes gives no row",
     ] == found
 
 
@@ -307,7 +307,7 @@ def test_copy_in_use_by_another_verification_is_left_alone(log: VoteLog) -> None
     report = log.verified(incremental=True)
 
     assert [] == report.findings
-    assert "begin anew" in (report.not_remembered or "")
+    assert "must start from the beginning" in (report.not_remembered or "")
     other.execute("ROLLBACK")
     other.close()
     assert None is log.verified(incremental=True).not_remembered
@@ -329,7 +329,7 @@ def test_unsavable_copy_leaves_no_files_and_verification_completes(log: VoteLog)
     report = log.verified()
 
     assert [] == report.findings
-    assert "begin anew" in (report.not_remembered or "")
+    assert "must start from the beginning" in (report.not_remembered or "")
     assert [verified_state.get_state_path(log.home, log.path), copy_of(log)] == sorted(copy_of(log).parent.iterdir())
 
 

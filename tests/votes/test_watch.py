@@ -227,7 +227,7 @@ def test_refusing_webhook_is_not_retried_and_its_url_is_not_logged(
         alerts.settle(10)
 
     assert 1 == len(got)
-    assert "the webhook answers 404" in caplog.text
+    assert "the webhook returned HTTP 404" in caplog.text
     assert "s3cret" not in caplog.text
 
 
@@ -275,7 +275,7 @@ def test_alerts_beyond_the_queue_limit_are_dropped_and_logged(
         alerts.settle(10)
 
     assert 2 == len(got)
-    assert "too many alerts" in caplog.text
+    assert "the webhook queue is full" in caplog.text
 
 
 # Witnesses.
