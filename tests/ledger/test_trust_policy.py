@@ -48,7 +48,7 @@ def test_blank_lines_and_comments_are_allowed() -> None:
         ("log", "0 words"),
         (f"{LOG_LINE} u v", "3 words"),
         (f"quorum none\nlog {WITNESS}", "line 2: the key of X1.example is not an Ed25519 log key"),
-        (f"log {LOG.vkey[:-1]}", "is no verifier key"),
+        (f"log {LOG.vkey[:-1]}", "invalid verifier key"),
         ("Log x", "line 1: 'Log' begins no line"),
         ("quorum\u00a0none", "unknown keyword"),
         ("quorum none\r\n", "U+000D"),

@@ -75,7 +75,7 @@ def test_projects_are_joined_only_on_request(memory: Memory) -> None:
 
     with pytest.raises(Conflict) as refused:
         memory.call(RenameProject(old="old", new="new"))
-    with pytest.raises(Conflict, match="named 'old' already"):
+    with pytest.raises(Conflict, match="already named 'old'"):
         join(memory, "old", "old")
 
     assert "--join" in refused.value.hint

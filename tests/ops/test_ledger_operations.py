@@ -100,7 +100,7 @@ def test_ledger_entries_outlive_their_fact(memory: Memory) -> None:
 
 
 def test_invalid_time_in_a_batch_is_reported_with_its_index(memory: Memory) -> None:
-    with pytest.raises(Invalid, match=r"facts\[1\].*not a time"):
+    with pytest.raises(Invalid, match=r"facts\[1\].*invalid time"):
         memory.call(StoreFacts(facts=[NewFact(content="a"), NewFact(content="b", valid_from="soon")]))
 
 

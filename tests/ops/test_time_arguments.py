@@ -103,14 +103,14 @@ def test_an_expiry_counts_forward_and_its_date_stays_in_utc():
 
 @pytest.mark.parametrize("text", ["soon", "7", "7x", "2026-13", "2026-02-30", "+7d ago", "999999999y", ""])
 def test_an_error_names_the_accepted_forms(memory, text):
-    with pytest.raises(Invalid, match=r"since: .* is not a time") as caught:
+    with pytest.raises(Invalid, match=r"since: invalid time '") as caught:
         memory.call(ListFacts(since=text))
 
     assert all(form in caught.value.hint for form in ("2026-11-12", "7d", "yesterday"))
 
 
 def test_a_capital_m_is_not_read_as_minutes(memory):
-    with pytest.raises(Invalid, match="'6M' may mean minutes or months"):
+    with pytest.raises(Invalid, match="'6M': M may mean minutes or months"):
         memory.store("The trial runs for half a year", valid_until="6M")
 
 

@@ -145,7 +145,7 @@ def test_missing_file_ends_only_its_own_facts(memory: Memory, tmp_path: Path) ->
 
     assert (1, None) == (report.ended, report.files[0].error)
     assert ["CLAUDE.md.old.md: Be kind."] == contents(memory)
-    assert "no such file" in str(again.files[0].error)
+    assert "CLAUDE.md' does not exist" in str(again.files[0].error)
 
 
 def test_documents_are_listed_and_can_be_ended(memory: Memory, tmp_path: Path) -> None:

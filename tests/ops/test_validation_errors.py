@@ -59,31 +59,31 @@ def refusal(data: object, *, lax: bool = False) -> CortexError:
 @pytest.mark.parametrize(
     ("data", "message", "hint"),
     [
-        ({"top_k": 500}, "top_k is 500", "give at most 200"),
-        ({"top_k": 0}, "top_k is 0", "give at least 1"),
-        ({"top_k": 10**400}, "top_k is a very large number", "give at most 200"),
-        ({"top_k": 1.5}, "top_k is 1.5", "give a whole number"),
-        ({"top_k": "ten"}, "top_k is the text 'ten'", "give a whole number"),
-        ({"top_k": None}, "top_k is null", "give a whole number"),
-        ({"share": 1}, "share is 1", "give less than 1"),
-        ({"share": 0.0}, "share is 0.0", "give more than 0"),
-        ({"side": "up"}, "side is 'up'", "give one of left, right"),
-        ({"side": 3}, "side is 3", "give one of left, right"),
-        ({"loud": "x"}, "loud is the text 'x'", "give true or false"),
-        ({"label": True}, "label is true", "give text"),
-        ({"tags": "a"}, "tags is the text 'a'", "give a list"),
-        ({"tags": ["a", {}]}, "tags[1] is an object", "give text"),
-        ({"meta": []}, "meta is a list", "give an object"),
-        ({"meta": {1: 2}}, "a key of meta is another value", "give text"),
-        ({"counts": {"a": "x"}}, "counts[...] is another value", "give a whole number"),
-        ({"counts": {}}, "counts is empty", "give at least 1 entry"),
-        ({"either": []}, "either is a list", "give a whole number or text"),
-        ({"pieces": []}, "pieces is empty", "give at least 1 item"),
-        ({"pieces": [{"content": "a"}]}, "pieces[0].content has 1 character", "give at least 2 characters"),
+        ({"top_k": 500}, "top_k cannot be 500", "use at most 200"),
+        ({"top_k": 0}, "top_k cannot be 0", "use at least 1"),
+        ({"top_k": 10**400}, "top_k cannot be a very large number", "use at most 200"),
+        ({"top_k": 1.5}, "top_k cannot be 1.5", "use a whole number"),
+        ({"top_k": "ten"}, "top_k cannot be the text 'ten'", "use a whole number"),
+        ({"top_k": None}, "top_k cannot be null", "use a whole number"),
+        ({"share": 1}, "share cannot be 1", "use less than 1"),
+        ({"share": 0.0}, "share cannot be 0.0", "use more than 0"),
+        ({"side": "up"}, "side cannot be 'up'", "use one of left, right"),
+        ({"side": 3}, "side cannot be 3", "use one of left, right"),
+        ({"loud": "x"}, "loud cannot be the text 'x'", "use true or false"),
+        ({"label": True}, "label cannot be true", "use text"),
+        ({"tags": "a"}, "tags cannot be the text 'a'", "use a list"),
+        ({"tags": ["a", {}]}, "tags[1] cannot be an object", "use text"),
+        ({"meta": []}, "meta cannot be a list", "use an object"),
+        ({"meta": {1: 2}}, "a key of meta cannot be this value", "use text"),
+        ({"counts": {"a": "x"}}, "counts[...] cannot be this value", "use a whole number"),
+        ({"counts": {}}, "counts is empty", "use at least 1 entry"),
+        ({"either": []}, "either cannot be a list", "use a whole number or text"),
+        ({"pieces": []}, "pieces is empty", "use at least 1 item"),
+        ({"pieces": [{"content": "a"}]}, "pieces[0].content has 1 character", "use at least 2 characters"),
         ({"pieces": [{}]}, "pieces[0].content is missing", "pieces[0] needs content"),
-        ({"at": 3}, "at is 3", f"give {ACCEPTED_FORMS}"),
-        ([], "the request is a list", "give an object"),
-        (None, "the request is null", "give an object"),
+        ({"at": 3}, "at cannot be 3", f"use {ACCEPTED_FORMS}"),
+        ([], "the request cannot be a list", "use an object"),
+        (None, "the request cannot be null", "use an object"),
     ],
 )  # fmt: skip
 def test_error_names_the_value_and_the_expected_form(data: object, message: str, hint: str) -> None:
@@ -95,12 +95,12 @@ def test_error_names_the_value_and_the_expected_form(data: object, message: str,
 def test_too_long_value_is_too_large_and_shows_its_length() -> None:
     error, nested = refusal({"label": "long"}), refusal({"pieces": [{"content": "a" * 5}]})
 
-    assert (TooLarge, "label has 4 characters; give at most 3 characters") == (type(error), str(error))
-    assert (TooLarge, "pieces[0].content has 5 characters; give at most 4 characters") == (type(nested), str(nested))
+    assert (TooLarge, "label has 4 characters; use at most 3 characters") == (type(error), str(error))
+    assert (TooLarge, "pieces[0].content has 5 characters; use at most 4 characters") == (type(nested), str(nested))
 
 
 def test_numeric_string_is_shown_verbatim() -> None:
-    assert "top_k is '500'; give at most 200" == str(refusal({"top_k": "500"}, lax=True))
+    assert "top_k cannot be '500'; use at most 200" == str(refusal({"top_k": "500"}, lax=True))
 
 
 def test_unknown_field_error_has_its_path_and_the_valid_fields() -> None:
@@ -128,8 +128,8 @@ def test_lone_surrogate_is_refused_in_any_field() -> None:
 def test_a_wrong_time_keeps_its_own_hint() -> None:
     error = refusal({"at": "soon"})
 
-    assert "at: 'soon' is not a time" == error.message
-    assert f"give {ACCEPTED_FORMS}" == error.hint
+    assert "at: invalid time 'soon'" == error.message
+    assert f"use {ACCEPTED_FORMS}" == error.hint
 
 
 def test_wrong_request_type_error_names_the_expected_input() -> None:
@@ -138,7 +138,7 @@ def test_wrong_request_type_error_names_the_expected_input() -> None:
 
     for request, hint in (
         (StoreFacts(facts=[]), "takes a StoreFact"),
-        (StoreFact(content=wrong), "give text, numbers"),
+        (StoreFact(content=wrong), "use only text, numbers"),
     ):
         with pytest.raises(Invalid) as caught:
             validate(store, request)
@@ -174,15 +174,15 @@ def test_errors_are_short_have_hints_and_hide_msgspec_wording(data: object, lax:
 @pytest.mark.parametrize(
     ("name", "data", "said"),
     [
-        ("agent.show", {"name": "bob smith"}, "name is 'bob smith'; give 1 to 64 letters, digits, dots, dashes, '_' and '@'"),
-        ("agent.list", {"cursor": "a b"}, "cursor is 'a b'; give `next` of the page before as it was"),
-        ("vote.cast", {"id": "x", "vote": 1, "sig": "ab"}, "sig is 'ab'; give 128 hex digits in small letters"),
+        ("agent.show", {"name": "bob smith"}, "name cannot be 'bob smith'; use 1 to 64 letters, digits, dots, dashes, '_' and '@'"),
+        ("agent.list", {"cursor": "a b"}, "cursor cannot be 'a b'; use the unchanged `next` of the previous page"),
+        ("vote.cast", {"id": "x", "vote": 1, "sig": "ab"}, "sig cannot be 'ab'; use 128 lowercase hex digits"),
         (
             "vote.cast_batch",
             {"votes": [{"id": "x", "vote": 1, "vote_id": "1"}]},
-            "votes[0].vote_id is '1'; give a UUID in small letters, such as 0198f3a2-6c1e-7b44-9d0e-5f2a7c81b936",
+            "votes[0].vote_id cannot be '1'; use a lowercase UUID, such as 0198f3a2-6c1e-7b44-9d0e-5f2a7c81b936",
         ),
-        ("event.submit", {"kind": "agent", "event": {}, "sigs": ["ab"]}, "sigs[0] is 'ab'; give 128 hex digits in small letters"),
+        ("event.submit", {"kind": "agent", "event": {}, "sigs": ["ab"]}, "sigs[0] cannot be 'ab'; use 128 lowercase hex digits"),
     ],
 )  # fmt: skip
 def test_pattern_mismatch_describes_the_format_in_words(name: str, data: object, said: str) -> None:

@@ -440,7 +440,7 @@ def test_refused_request_that_created_the_log_shows_the_key_path(memory: Memory)
 
     later = memory.call(CastVote(id=fact.id, vote=1)).notes
 
-    assert f"its admin key, which gives trust and resolves, is {file_of(memory).path}" in caught.value.hint
+    assert f"Created an admin key at {file_of(memory).path}" in caught.value.hint
     assert not any("Created an admin key" in note for note in later)
 
 

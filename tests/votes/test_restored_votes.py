@@ -71,7 +71,7 @@ def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory
     told = restored(begun, backup).votes_note or ""
 
     path = Path(old.path)
-    assert "goes on" in told
+    assert "was resumed" in told
     assert f"from before a rotation ({path.name}.1), which is now back in {path}" in told
     with begun.reopen() as again:
         shown = again.call(ShowAdmin())
@@ -109,7 +109,7 @@ def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) ->
 
     told = restored(begun, newer).votes_note or ""
 
-    assert "goes on" in told
+    assert "was resumed" in told
     with begun.reopen() as again:
         shown = again.call(ShowAdmin())
         assert (new.admin, True) == (shown.admin, shown.in_force)

@@ -153,7 +153,7 @@ def test_an_archive_holds_the_leaves_and_checkpoints_alone(voted: Memory, tmp_pa
 
     with zipfile.ZipFile(tmp_path / "votes.zip") as archive:
         assert {"README.md", "leaves.jsonl", "checkpoints.jsonl"} == set(archive.namelist())
-        assert "the line `genesis <hash>`" in " ".join(archive.read("README.md").decode().split())
+        assert "for a votes log also `genesis <hash>`" in " ".join(archive.read("README.md").decode().split())
 
 
 def test_a_proof_of_a_vote_is_found_valid_by_the_offline_verifier(voted: Memory, tmp_path: Path) -> None:

@@ -694,7 +694,7 @@ def test_restored_log_resumes_immediately_with_the_admin_key(memory: Memory, tmp
     told = restored(memory, tmp_path / "backup.db")
 
     assert told.votes_note is not None
-    assert "goes on" in told.votes_note
+    assert "was resumed" in told.votes_note
     with memory.reopen() as again:
         assert 4 == again.call(MakeVoteCheckpoint()).size
         assert 4 == again.call(CastVote(id=fact.id, vote=1, agent="tester")).entry
