@@ -19,7 +19,7 @@ def test_unreadable_state_is_an_error_and_not_treated_as_empty(tmp_path: Path, j
     file.parent.mkdir(parents=True)
     file.write_bytes(junk)
 
-    with pytest.raises(Unavailable, match="cannot read .*, the verified state of"):
+    with pytest.raises(Unavailable, match=r"cannot read .*, the verified state of"):
         verified_state.load(home, database)
 
     assert verified_state.update(home, database, lambda before: before) is not None

@@ -424,7 +424,10 @@ def test_refused_proof_is_reported_as_conflicting_history() -> None:
 def test_client_gives_up_if_the_witness_size_keeps_changing() -> None:
     asked = iter(range(1, 100))
 
-    with answering(lambda *_: (409, b"%d\n" % next(asked))) as target, pytest.raises(Unavailable, match="from another process"):
+    with (
+        answering(lambda *_: (409, b"%d\n" % next(asked))) as target,
+        pytest.raises(Unavailable, match="from another process"),
+    ):
         client.submit(target, LOG.note(9), LOG.proof_to(9))
 
     assert client.WITNESS_ATTEMPTS_MAX + 1 == next(asked)

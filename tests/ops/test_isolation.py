@@ -472,7 +472,9 @@ def test_first_vote_does_not_reveal_votes_in_other_projects(ids: Ids, tmp_path: 
                 pair.ask(request)
         counted = pair.ask(CastVote(id=seen(1), vote=1, vote_id=seen(0xF1)))[0]
 
-        assert ["this vote registered agent member"] == [note.partition(" as untrusted")[0] for note in counted["notes"]]
+        assert ["this vote registered agent member"] == [
+            note.partition(" as untrusted")[0] for note in counted["notes"]
+        ]
 
 
 def test_entries_skipped_by_a_limited_import_can_be_imported_later(pair: Pair) -> None:

@@ -164,7 +164,9 @@ def test_http_witness_is_skipped_with_a_note(opening: Opening) -> None:
 
     report = memory.call(VerifyLedger())
 
-    assert ["witness http://127.0.0.1:9: not contacted; run `cortex ledger checkpoint` to compare with it"] == report.outside
+    assert [
+        "witness http://127.0.0.1:9: not contacted; run `cortex ledger checkpoint` to compare with it"
+    ] == report.outside
     assert 0 == report.exit_code
 
 

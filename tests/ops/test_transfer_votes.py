@@ -289,9 +289,7 @@ def test_vote_with_a_secret_is_skipped_unless_allowed(memory: Memory, tmp_path: 
     trust = trust_of(imported(memory, path))
 
     assert 2 == trust.votes
-    assert ["the reason appears to contain a secret: password at character 30"] == [
-        one.reason for one in trust.skips
-    ]
+    assert ["the reason appears to contain a secret: password at character 30"] == [one.reason for one in trust.skips]
     assert 1 == trust_of(imported(memory, path, allow_secret=True)).votes
 
 

@@ -467,7 +467,9 @@ def test_a_revoked_agent_comes_back_with_a_new_key(memory: Memory, tmp_path: Pat
     memory.call(AddAgentKey(name="bob", out=str(tmp_path / "new.key")))
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "new.key")))
 
-    assert ["it has no valid key left; add one with `cortex agent key bob --out FILE`, using the admin key"] == back.notes
+    assert [
+        "it has no valid key left; add one with `cortex agent key bob --out FILE`, using the admin key"
+    ] == back.notes
     assert 1.098612 == cast.weight
 
 
@@ -531,7 +533,9 @@ def test_key_cannot_delegate_more_projects_than_it_has(memory: Memory, tmp_path:
 
     for number, wider in enumerate((["*"], ["bil*"], ["mail", "post"], ["bill?"], ["m*"])):
         out = str(tmp_path / f"{number}.key")
-        refused(memory, AddAgentKey(name="bob", out=out, projects=wider), Forbidden, "sign the change with the admin key")
+        refused(
+            memory, AddAgentKey(name="bob", out=out, projects=wider), Forbidden, "sign the change with the admin key"
+        )
         assert not Path(out).exists()
     narrower = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "a.key"), projects=["billing", "bill*"]))
     same = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "b.key")))

@@ -365,7 +365,9 @@ def test_receipt_of_another_log_does_not_block_the_mark(begun: Memory) -> None:
     after = begun.call(VerifyVotes(incremental=True))
 
     assert (True, True) == (before.ok, after.ok)
-    assert [True, False] == [any("belong to other logs" in told for told in report.outside) for report in (before, after)]
+    assert [True, False] == [
+        any("belong to other logs" in told for told in report.outside) for report in (before, after)
+    ]
 
 
 def test_receipt_is_reread_at_its_offset_after_a_mark_and_an_append(tmp_path: Path) -> None:

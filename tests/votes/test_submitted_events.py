@@ -254,7 +254,11 @@ def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory
     remote.refused(remote.agent(ANN, EVE), BadSignature, "2 signatures")
     remote.refused(remote.key(ANN, EVE, agent="bob"), KeyNotValid, "does not belong to agent bob")
     remote.refused(remote.key(ANN, EVE), NotFound, "no agent ann")
-    remote.refused(remote.by_admin("policy", policy=policy.Policy(floor_e6=950_000)), Invalid, "lower the floor or raise the ceiling")
+    remote.refused(
+        remote.by_admin("policy", policy=policy.Policy(floor_e6=950_000)),
+        Invalid,
+        "lower the floor or raise the ceiling",
+    )
     remote.refused(
         remote.request("trust", EVE, agent="bob", key=public(EVE), trust="trusted"), KeyNotValid, "admin key"
     )
@@ -292,7 +296,9 @@ def test_signatures_by_others_or_for_another_kind_are_refused(remote: Remote) ->
 
     remote.refused(foreign, BadSignature, "invalid signature by")
     remote.refused(SubmitEvent(kind="agent", event=fits.event | {"agent": "ana"}, sigs=fits.sigs), BadSignature, "fit")
-    remote.refused(SubmitEvent(kind="agent", event=trust.event, sigs=trust.sigs), Invalid, "malformed event of kind agent")
+    remote.refused(
+        SubmitEvent(kind="agent", event=trust.event, sigs=trust.sigs), Invalid, "malformed event of kind agent"
+    )
     remote.refused(SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 128]), BadSignature, "invalid signature by")
     remote.refused(SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 126]), Invalid, "sigs")
 

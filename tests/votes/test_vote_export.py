@@ -127,7 +127,7 @@ def test_an_export_that_could_not_be_written_is_not_listed(voted: Memory, tmp_pa
 
 
 def test_unknown_export_format_is_refused(voted: Memory, tmp_path: Path) -> None:
-    with pytest.raises(Invalid, match="unknown export format .odt"):
+    with pytest.raises(Invalid, match=r"unknown export format \.odt"):
         exported(voted, tmp_path / "votes.odt")
 
 
