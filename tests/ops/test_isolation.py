@@ -292,7 +292,7 @@ ASKED: dict[str, list[Request[Any]]] = {
     "memory.relate": [
         RelateEntities(subject="Ann Miller", predicate="owns", object="Redis", project=project) for project in PROJECTS
     ],
-    "graph.render_entities": [
+    "graph.entities": [
         ListEntities(),
         *(ListEntities(project=project, query="L") for project in PROJECTS),
     ],
@@ -300,7 +300,7 @@ ASKED: dict[str, list[Request[Any]]] = {
         *(ShowGraph(entity=name, depth=3) for name in ENTITIES),
         *(ShowGraph(entity="Redis", project=project) for project in PROJECTS),
     ],
-    "graph.render_path": [
+    "graph.path": [
         *(FindPath(start="PostgreSQL", end=name) for name in ENTITIES),
         *(FindPath(start="Redis", end="Ann Miller", project=project) for project in PROJECTS),
     ],
@@ -342,7 +342,7 @@ ASKED: dict[str, list[Request[Any]]] = {
     "vote.read": [ReadVotes(id=name) for name in NAMES],
     "vote_ledger.history": [ReadVoteHistory(fact=name) for name in NAMES],
     "vote_ledger.prove": [ProveVote(vote=name) for name in (seen(0xF1), hidden(0xF1), seen(9), "0", "99", "x")],
-    "ledger.render_history": [ReadLedgerHistory(fact=name) for name in NAMES],
+    "ledger.history": [ReadLedgerHistory(fact=name) for name in NAMES],
     "ledger.prove": [ProveFact(id=name) for name in NAMES],
 }
 

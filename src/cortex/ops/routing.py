@@ -200,12 +200,12 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("writing", "remove_many")),
     **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _wrap_forget(_defer("writing", "remove_many"))),
     **dict.fromkeys(("fact.show", "fact.history"), _defer("replacing", "show")),
-    **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.render_history", "ledger.prove"), _route_by_id),
+    **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _route_by_id),
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
     ),
     **dict.fromkeys(("transfer.documents", "transfer.end_documents"), _route_by_project),
-    **dict.fromkeys(("memory.relate", "graph.render_entities", "graph.show", "graph.render_path"), _route_by_project),
+    **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),
     **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _route_by_project),
     **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _route_by_project),
 }

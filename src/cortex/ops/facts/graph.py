@@ -65,7 +65,7 @@ class ListEntities(Request[EntityList], frozen=True, kw_only=True):
 
 
 @operation(
-    "graph.render_entities",
+    "graph.entities",
     effect="read",
     order="local",
     method="entities",
@@ -185,7 +185,7 @@ class FindPath(Request[EntityPath], frozen=True, kw_only=True):
 
 
 @operation(
-    "graph.render_path",
+    "graph.path",
     effect="read",
     order="local",
     method="path",

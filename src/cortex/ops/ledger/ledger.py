@@ -340,7 +340,7 @@ class ReadLedgerHistory(Request[LedgerHistory], frozen=True, kw_only=True):
 
 
 @operation(
-    "ledger.render_history",
+    "ledger.history",
     effect="read",
     order="local",
     method="ledger_history",
