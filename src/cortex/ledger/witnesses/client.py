@@ -88,7 +88,7 @@ def _check_url(url: str) -> None:
 
 def read_last_note(target: WitnessTarget, origin: str) -> str | None:
     """Return a file or git witness's last note for a log. Return None if it has none, or is an HTTP witness."""
-    return None if target.kind == "http" else _LOCAL_WITNESSES[target.kind].last_note(Path(target.place), origin)
+    return None if target.kind == "http" else _LOCAL_WITNESSES[target.kind].read_last_note(Path(target.place), origin)
 
 
 def submit(target: WitnessTarget, note: str, proof_from: ProofFrom) -> WitnessReply:
