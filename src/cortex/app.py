@@ -103,7 +103,6 @@ def open_app(
 
 
 def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) -> App:
-    """Open the local private database of a server's client, creating it if needed."""
     project = get_default_project(settings, cwd)
     return open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
 

@@ -45,7 +45,6 @@ _HINT = "copy it again, or use another backup; nothing was changed"
 
 
 def is_archive(path: Path) -> bool:
-    """Check whether a file starts with the archive's magic bytes."""
     try:
         return read_start(path, len(_FAMILY)) == _FAMILY
     except (OSError, ValueError):
@@ -55,7 +54,6 @@ def is_archive(path: Path) -> bool:
 def encrypt_files(
     files: Iterable[tuple[str, Path | BinaryIO]], passphrase: str, progress: Progress, *, low_memory: bool = False
 ) -> Iterator[bytes]:
-    """Yield the chunks of an encrypted archive that holds the named files."""
     salt = os.urandom(argon2id.SALTBYTES)
     costs = (EDGE_KDF_PASSES, EDGE_KDF_MEMORY_BYTES) if low_memory else (KDF_PASSES, KDF_MEMORY_BYTES)
     key, check = _derive_key(passphrase, salt, *costs)

@@ -95,7 +95,6 @@ def _refuse_foreign_file(settings: Settings) -> None:
 
 
 def unpack_archive(storage: Storage, name: str, passphrase: str, folder: Path, progress: Progress) -> dict[str, Path]:
-    """Decrypt a backup into `folder`, and return its files by entry name."""
     staged: dict[str, Path] = {}
     source = storage.locate(name)
 

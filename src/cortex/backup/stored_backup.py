@@ -39,7 +39,6 @@ class FullBackup(Struct, frozen=True, kw_only=True):
     private_error: str | None = None
 
     def list_errors(self) -> list[str]:
-        """Return the errors for the parts that the backup omits."""
         return [*self.workspace_errors, *filter(None, [self.private_error])]
 
     @property
@@ -85,7 +84,6 @@ def back_up_all(settings: Settings, target: Path | str, passphrase: str, progres
 
 
 def list_storage(settings: Settings, location: str) -> StorageListing:
-    """List the files in a folder or under a prefix, except hidden ones."""
     storage, _ = open_location(settings, f"{location.removesuffix('/')}/")
     files = sorted(storage.list_files().items())
     return StorageListing([ListedFile(storage.locate(name), size) for name, size in files if not name.startswith(".")])

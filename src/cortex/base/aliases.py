@@ -259,7 +259,6 @@ class _AliasLoader:
         """Use the default module type."""
 
     def exec_module(self, module: "ModuleType") -> None:
-        """Load the module, or put the module that replaced it in its place."""
         if self._file_loader:
             module.__loader__ = self._spec.loader = self._file_loader
             self._file_loader.exec_module(module)

@@ -80,7 +80,6 @@ class CodeFact(Struct, frozen=True, kw_only=True):
 
 
 def format_address(path: str, name: str) -> str:
-    """Return `path:name`, the address format that all code queries accept."""
     return f"{path}:{name}" if name else path
 
 

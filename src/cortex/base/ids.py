@@ -24,7 +24,6 @@ def uuid8(name: str) -> str:
 
 
 def add_dashes(digits: str) -> str:
-    """Insert a UUID's dashes into 32 hex digits or a prefix of them."""
     if len(digits) == 32:
         return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
     cuts = (0, 8, 12, 16, 20, 32)

@@ -32,7 +32,6 @@ class MetricValue:
         self._value = value
 
     def follow(self, read: Callable[[], float]) -> None:
-        """Get the value by calling `read` whenever it is needed."""
         self._followed = read
 
     @property

@@ -2,5 +2,4 @@
 
 
 def format_count(count: int, singular: str, plural: str | None = None) -> str:
-    """Return a number with its noun. Pass `plural` if adding an s is not enough."""
     return f"{count:,} {singular}" if count == 1 else f"{count:,} {plural or f'{singular}s'}"

@@ -22,7 +22,6 @@ def flatten(text: str) -> str:
 
 
 def quote(text: str, chars: int | None = None) -> str:
-    """Return the text as one quoted line, with at most `chars` characters between the quotes if `chars` is set."""
     escaped = flatten(text).replace("\\", "\\\\").replace('"', '\\"')
     if chars is not None and len(escaped) > chars:
         escaped = abridge(escaped, chars)[:-1].rstrip("\\") + "…"  # Do not cut an escape sequence in half.

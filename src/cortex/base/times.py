@@ -138,7 +138,6 @@ def add_seconds(stored: str, *, seconds: float) -> str:
 
 
 def to_micros(stored: str) -> int:
-    """Convert a stored time to microseconds since the Unix epoch."""
     return _to_seconds(stored[:19]) * 1_000_000 + int(stored[20:26])
 
 

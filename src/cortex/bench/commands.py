@@ -152,7 +152,6 @@ def _copy_user(template: _User, home: Path, *, has_resident: bool) -> Iterator[_
 
 
 def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunction], folder: Path) -> list[_Row]:
-    """Return the commands to measure, each with `count` different arguments."""
     script = shutil.which("cortex", path=sysconfig.get_path("scripts"))
     cortex = [script] if script else CORTEX
     known = [text.content for text in corpus.generate_facts(size) if text.project == corpus.make_project_name(0)] or [
@@ -298,7 +297,6 @@ def _time_command(user: _User, words: Sequence[str], data: bytes) -> tuple[float
 
 
 async def _measure_mcp_server_mb(user: _User) -> float:
-    """Return the memory use of an MCP server after one hybrid search."""
     async with run_server([*CORTEX, "mcp", "start"], user.environ, seconds=_START_SECONDS_MAX, cwd=user.root) as server:
         await send_request(server, "tools/list", {})
         search = {"name": "cortex_search", "arguments": {"query": "when do we deploy the server"}}

@@ -112,7 +112,6 @@ def at_least(value: float) -> Target:
 
 
 def make_figure(name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = "") -> Figure:
-    """Return a figure whose value is the median of the samples."""
     return _build_figure(name, unit, statistics.median(samples), samples, target, note)
 
 
@@ -147,7 +146,6 @@ def _build_figure(
 
 
 def skip_figure(name: str, unit: str, why: str, target: Target | None = None) -> Figure:
-    """Return a placeholder for a figure that was not measured, with the reason."""
     return Figure(
         name=name,
         unit=unit,

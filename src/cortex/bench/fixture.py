@@ -19,17 +19,14 @@ T = TypeVar("T")
 
 
 def locate_facts_db(folder: Path, count: int) -> Path:
-    """Return the path of the database with `count` facts, which the probes of a run share."""
     return folder / f"facts-{count}.db"
 
 
 def open_throwaway(path: Path, **flags: object) -> closing[App]:
-    """Open Cortex on `path` without an embedder, ignoring user, repository and environment settings."""
     return closing(open_app(load_settings(path, {"embedder_kind": "none", **flags}), face="cli", cwd=path.parent))
 
 
 def open_with_embedder(path: Path, embedder: Any = None) -> closing[App]:
-    """Open Cortex on `path` with `embedder`, or by default the embedder that the environment selects."""
     return closing(open_app(load_settings(path, {}), face="cli", cwd=path.parent, embedder=embedder))
 
 
@@ -41,7 +38,6 @@ def load_settings(path: Path, flags: dict[str, object]) -> Settings:
 
 
 def run(path: Path, work: Callable[[App], Coroutine[Any, Any, T]], **flags: object) -> T:
-    """Open the database at `path`, run `work` in an event loop, and close the database."""
     with open_throwaway(path, **flags) as app:
         return run_in_loop(app, work)
 

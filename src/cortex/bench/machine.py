@@ -18,7 +18,6 @@ _TURNS = 1_000_000
 
 
 def describe(folder: Path, *, quick: bool) -> Machine:
-    """Describe this machine and the disk that holds `folder`."""
     return Machine(
         cortex=__version__,
         python=platform.python_version(),

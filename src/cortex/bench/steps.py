@@ -117,7 +117,6 @@ def run_in_own_folder(steps: list[Step], folder: Path, counter: StepCounter, *, 
 
 
 def compare_peer(name: str, version: str | None, found: list[Figure], own: list[Figure]) -> PeerProduct:
-    """Return a peer's results, with ratios to Cortex's figures of the same names."""
     if version is None:
         return PeerProduct(name=name, version=None, figures=[], ratios=[], note="not installed")
     known = {figure.name: figure for figure in own}

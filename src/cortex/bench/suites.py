@@ -339,7 +339,6 @@ def _save_plot(options: Options, folder: Path) -> list[Figure]:
 
 
 def _read_attack_rows(folder: Path) -> list[AttackRow]:
-    """Return the table of attacks, or an empty list if none were run."""
     path = matrix.locate_table_file(folder)
     return msgspec.json.decode(path.read_bytes(), type=list[AttackRow]) if path.exists() else []
 

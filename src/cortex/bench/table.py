@@ -35,7 +35,6 @@ def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult) -> Iterat
 
 
 def format_month(runs: Sequence[MonthScore]) -> Iterator[str]:
-    """Format the runs of one story, with one row per agent."""
     first = runs[0]
     yield ""
     yield f"{first.story}: {first.sessions} sessions, {first.questions} questions. {terminal.printable(first.origin)}"
@@ -192,7 +191,6 @@ def _format_peer(peer: PeerProduct) -> Iterator[str]:
 
 
 def _format_ratio_target(ratio: Figure) -> str:
-    """Return a ratio's target and whether it was met, or "" if it has no target."""
     if ratio.target is None:
         return ""
     return f"{ratio.target.bound} {_format_number(ratio.target.value)}: {ratio.verdict}"
@@ -252,7 +250,6 @@ def _format_range(figure: Figure) -> str:
 
 
 def _format_number(value: float | None) -> str:
-    """Format a number, using thousands separators instead of an exponent for large values."""
     if value is None:
         return "-"
     return f"{value:,.0f}" if abs(value) >= 1_000 else f"{value:g}"

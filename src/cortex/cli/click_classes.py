@@ -40,7 +40,6 @@ def list_global_options() -> frozenset[str]:
 
 
 def add_global_options(command: click.Command) -> click.Command:
-    """Add the global options that the command does not define itself, and return the command."""
     taken = {name for parameter in command.params for name in parameter.opts}
     command.params += [
         _make_global_option(name) for name, (option, _, _) in _GLOBAL_OPTIONS.items() if option not in taken
@@ -153,7 +152,6 @@ class CommandLine(click.Command):
 
 
 def write_options(command: click.Command, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-    """Write the command's own options and the global options as separate help sections."""
     own: list[tuple[str, str]] = []
     common: list[tuple[str, str]] = []
     for parameter in command.get_params(ctx):

@@ -50,7 +50,6 @@ def list_command_specs() -> tuple[CommandSpec, ...]:
 
 
 def build_root() -> "Group":
-    """Build the top-level `cortex` command."""
     group = Group("cortex", (), list_command_specs())
     version = click.version_option(__version__, prog_name="cortex", message="%(prog)s %(version)s")
     return version(group)
@@ -191,6 +190,5 @@ def _make_extra_spec(extra: ExtraCommand) -> CommandSpec:
 
 
 def _summarize(text: str) -> str:
-    """Return the first paragraph of a description, or only its first clause if the paragraph is long."""
     first = " ".join(text.split("\n\n", maxsplit=1)[0].split())
     return first.partition(": ")[0].partition(". ")[0].removesuffix(".") if len(first) > 60 else first.removesuffix(".")

@@ -48,7 +48,6 @@ def describe_error(error: CortexError) -> ErrorText:
 
 
 def describe_usage_error(error: click.ClickException) -> ErrorText:
-    """Describe an error from parsing the command line, and suggest a fix."""
     message = error.format_message().replace(MARK, "").strip().rstrip(".")
     context = error.ctx if isinstance(error, click.UsageError) else None
     hints: list[str] = []
@@ -85,7 +84,6 @@ def get_exit_code(result: object) -> int:
 
 
 def print_error(error: ErrorText, *, as_json: bool) -> None:
-    """Print an error as text on standard error, or as JSON on standard output."""
     if not as_json:
         lines = [f"error ({error.kind}): {terminal.one_line(error.message)}"]
         terminal.note([*lines, f"  {terminal.one_line(error.hint)}"] if error.hint else lines)

@@ -25,7 +25,6 @@ def show(words: tuple[str, ...], *, show_all: bool) -> int:
 
 
 def list_visible_commands(prefix: tuple[str, ...]) -> list[CommandSpec]:
-    """Return the commands that start with these words and are not hidden."""
     return [
         spec
         for spec in list_command_specs()
@@ -34,7 +33,6 @@ def list_visible_commands(prefix: tuple[str, ...]) -> list[CommandSpec]:
 
 
 def list_area_commands(area: str) -> list[CommandSpec]:
-    """Return the visible commands of an area, in the order of the help."""
     return [spec for word in AREAS[area].commands.split() for spec in list_visible_commands((word,))]
 
 

@@ -153,5 +153,4 @@ EXAMPLES = {
 
 
 def list_examples(command: str) -> list[str]:
-    """Return the example command lines of a command such as `code search`."""
     return [f"cortex {command} {arguments}".rstrip() for arguments in EXAMPLES.get(command, ())]

@@ -65,7 +65,6 @@ def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Requ
 
 
 def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bool:
-    """Check whether a store could be routed to the private database."""
     if getattr(request, "private", False):
         return True
     if not settings.private_db.exists():

@@ -48,7 +48,6 @@ class OperationCommand(CommandLine):
         )
 
     def format_option(self, name: str) -> str:
-        """Return the command-line option for a request field."""
         return "--" + self.line.rename.get(name, name).replace("_", "-")
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -61,7 +60,6 @@ class OperationCommand(CommandLine):
         return super().parse_args(ctx, mark_dash_values(args, takes_value))
 
     def describe_arguments(self) -> list[tuple[str, str]]:
-        """Return the name and description of each positional argument."""
         return [(place.shown, self._describe_argument(place)) for place in self.usage.positionals]
 
     def write_arguments(self, formatter: click.HelpFormatter) -> None:
@@ -70,7 +68,6 @@ class OperationCommand(CommandLine):
                 formatter.write_dl(records)
 
     def read(self, ctx: click.Context) -> dict[str, object]:
-        """Parse the command line into the request's fields."""
         options = read_explicit_options(ctx)
         words = [unmark_dash_values(value) for value in options.pop(_VALUES, ())]
         encoding = self.line.stdin_encoding

@@ -64,7 +64,6 @@ class _ProgressBars:
             bars.update(self._tasks[label], completed=done, total=total or None)
 
     def stop(self) -> None:
-        """Stop updating, and leave the final state on the screen."""
         with self._lock:
             if self._bars is not None:
                 self._bars.stop()

@@ -48,7 +48,6 @@ class _Stream:
 
 
 def run_operation(operation: Operation, data: dict[str, object], options: Globals) -> int:
-    """Run one operation on the configured database or server."""
     request = decode(operation, data)
     request.check()  # validate first, so that an invalid request does not create a database
     stream = _Stream()
@@ -215,7 +214,6 @@ def _run(context: Context, operation: Operation, request: Request[Any]) -> Struc
 
 
 def _prompt_for_passphrase(context: Context, error: Locked) -> Context:
-    """Ask for the admin key's passphrase at the terminal, and return a context that includes it."""
     if not terminal.is_interactive():
         raise error
     from cortex.cli.review.keyboard import switch_line_mode  # few commands prompt
@@ -227,7 +225,6 @@ def _prompt_for_passphrase(context: Context, error: Locked) -> Context:
 
 @contextmanager
 def _open_context(use: FileUse, settings: Settings) -> Iterator[Context]:
-    """Yield the operation's context, and close its resources afterwards."""
     if use in ("unused", "beside"):
         context = create_context_without_database(settings)
         try:

@@ -31,7 +31,6 @@ class Screen:
     now: datetime
 
     def line(self, spans: Spans) -> str:
-        """Join the spans into one line, truncated to the width."""
         fitting = spans if self.width is None else cut(spans, self.width)
         return "".join(f"{_BOLD}{text}{_PLAIN}" if bold and self.color else text for text, bold in fitting)
 
@@ -89,7 +88,6 @@ def _escape_character(character: str) -> str:
 
 
 def count_cells(text: str) -> int:
-    """Return the number of terminal columns that the text occupies."""
     return len(text) if text.isascii() else sum(map(_measure_character, text))
 
 
@@ -143,7 +141,6 @@ def _take_prefix(text: str, width: int) -> str:
 
 
 def say(lines: Iterable[str]) -> None:
-    """Print lines to standard output."""
     _write(get_stream("stdout"), "".join(f"{line}\n" for line in lines), "standard output")
 
 
@@ -169,7 +166,6 @@ def _escape_json_character(character: str) -> str:
 
 
 def emit(data: bytes) -> None:
-    """Write raw bytes to standard output."""
     _write(get_stream("stdout"), data, "standard output")
 
 

@@ -44,7 +44,6 @@ _READ_BYTES = 1 << 16
 
 
 def is_forwardable(argv: list[str]) -> bool:
-    """Check whether a command line runs a hook or one of the FORWARDED commands."""
     if not {"-h", "--help"}.isdisjoint(argv):
         return False
     if argv[:1] == ["hook"]:

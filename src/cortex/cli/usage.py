@@ -32,7 +32,6 @@ class Usage:
 
     @property
     def places(self) -> str:
-        """The positional arguments, formatted for the help."""
         return " ".join(_format_positional(place) for place in self.positionals)
 
 

@@ -153,7 +153,6 @@ def _find_description(kind: inspect.Type) -> str:
 
 
 def _unwrap_type(kind: inspect.Type) -> inspect.Type:
-    """Strip metadata and None from a type, and reduce a union to one type."""
     if isinstance(kind, inspect.Metadata):
         return _unwrap_type(kind.type)
     if isinstance(kind, inspect.UnionType):
@@ -246,7 +245,6 @@ def _parse_pairs(text: str, read_value: Reader, inputs: Inputs) -> dict[str, obj
 
 
 def _read_json_text(text: str, inputs: Inputs) -> str:
-    """Return the JSON text itself, the content of `@FILE`, or standard input for `-`."""
     if text == "-":
         return inputs.read_stdin()
     return _read_file(Path(text[1:])) if text.startswith("@") else text

@@ -218,7 +218,6 @@ class Client:
             ) from None
 
     async def _wait_for_response(self, work: Coroutine[Any, Any, _StatusAndBody], progress: Progress) -> _StatusAndBody:
-        """Wait for `work` for as long as the server responds to health checks."""
         label = f"waiting for {self._host}"
         progress_timer = asyncio.get_running_loop().call_later(CLIENT_QUIET_SECONDS, progress, 0, 0, label)
         request_task, watchdog = asyncio.ensure_future(work), asyncio.ensure_future(self._wait_until_unresponsive())
@@ -285,7 +284,6 @@ class Client:
         emit: Emit | None,
         uploads: Sequence[SourceFile],
     ) -> _StatusAndBody:
-        """Upload the request's input files, write its output files locally, and return the status and body."""
         sent = RequestFiles(operation, http_call.fields, self._project, uploads)
         with ResponseFiles(operation, http_call.fields, emit) as received:
             http_call.fields.update({name: str(target.absolute()) for name, target in received.targets.items()})
@@ -329,5 +327,4 @@ def _build_request_options(http_call: HttpCall) -> dict[str, Any]:
 
 
 def _localize_verifier_path(response: Struct) -> Struct:
-    """Replace the server's path of the offline verifier in a response with this machine's."""
     return structs.replace(response, verifier=str(offline_verifier.PATH)) if hasattr(response, "verifier") else response

@@ -22,7 +22,6 @@ def build_headers(settings: Settings, project: str, *, for_model: bool = False) 
 
 
 def build_folder_header(folder: Path | None) -> dict[str, str]:
-    """Return the header with the client's working directory, for a server on the same database."""
     return {FOLDER: quote(bytes((folder or Path()).absolute()))}
 
 

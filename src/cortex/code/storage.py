@@ -78,5 +78,4 @@ def identify_file(path: Path) -> tuple[int, int] | None:
 
 
 def measure_database(path: Path) -> int:
-    """Return the size in bytes of a database file and its write-ahead log."""
     return sum(status.st_size for file in (path, Path(f"{path}-wal")) if (status := stat_or_none(file)))

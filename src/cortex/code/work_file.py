@@ -79,7 +79,6 @@ def read_record(db: Tx, workspace_id: str) -> WorkspaceRecord:
 
 
 def write_record(db: Tx, record: WorkspaceRecord) -> None:
-    """Replace the workspace record, keeping the stored revision."""
     with transaction(db):
         revision = query_integer(db, "SELECT coalesce(max(revision), 0) FROM workspace")
         db.execute("DELETE FROM workspace")
@@ -90,7 +89,6 @@ def write_record(db: Tx, record: WorkspaceRecord) -> None:
 
 
 def count_revision(tx: Tx) -> None:
-    """Increment the workspace's revision after one of its trees changed."""
     tx.execute("UPDATE workspace SET revision = revision + 1")
 
 

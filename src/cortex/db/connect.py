@@ -143,7 +143,6 @@ Bindings: TypeAlias = Sequence[Any] | Mapping[str, Any]
 
 
 def query_value(tx: Tx, sql: str, bindings: Bindings = ()) -> object:
-    """Return the first column of the first row, or None if there are no rows."""
     row = tx.execute(sql, bindings).fetchone()
     return None if row is None else row[0]
 

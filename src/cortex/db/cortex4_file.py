@@ -7,7 +7,6 @@ from cortex.errors import Invalid
 
 
 def is_cortex4(tx: Tx) -> bool:
-    """Check whether the database has the `facts` table of CORTEX 4 and its successors."""
     columns = "SELECT count(*) FROM pragma_table_info('facts') WHERE name IN ('id', 'content', 'fact_type')"
     return query_integer(tx, "PRAGMA application_id") != APPLICATION_ID and query_integer(tx, columns) == 3
 

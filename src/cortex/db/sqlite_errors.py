@@ -6,7 +6,6 @@ from cortex.errors import Conflict, Corrupt, CortexError, Internal, Invalid, Too
 
 
 def to_caller_error(error: Exception, path: str) -> Exception:
-    """Convert an exception raised inside a transaction into the error that the caller should see."""
     if isinstance(error, apsw.Error):
         return translate(error, path)
     if isinstance(error, UnicodeDecodeError):

@@ -115,7 +115,6 @@ class Writer:
         return self._queue.qsize()
 
     def close(self) -> None:
-        """Finish queued writes, then stop."""
         with self._lock:
             if self._closed:
                 return
@@ -226,7 +225,6 @@ class Writer:
         return False
 
     def _clean_up(self, error: Exception) -> Exception:
-        """Roll back a failed batch and return the error to report to all its callers."""
         cause = error.error if isinstance(error, _RolledBackError) else error
         self._roll_back()
         if isinstance(cause, apsw.IOError | apsw.CorruptError):

@@ -107,7 +107,6 @@ def _find_user_files(home: Path, kind: str, client: str, pattern: str, project: 
 
 
 def _is_user_file(path: Path, home: Path) -> bool:
-    """Check whether the path is one of the user-level files that `discover` looks for."""
     return any(
         # In fnmatch, `*` also matches slashes.
         fnmatchcase(
@@ -158,7 +157,6 @@ def _classify_path(within: str) -> str | None:
 
 
 def _walk_files(root: Path, skipped: list[SkippedFile]) -> Iterator[Path]:
-    """Yield the files under a folder, excluding nested repositories and generated folders."""
     for number, (current, folders, names) in enumerate(os.walk(root)):
         if number == DISCOVER_FOLDERS_MAX:
             skipped.append(
@@ -183,7 +181,6 @@ def _should_enter(folder: Path, skipped: list[SkippedFile]) -> bool:
 
 
 def _filter_importable(candidates: list[Discovered], skipped: list[SkippedFile]) -> list[Discovered]:
-    """Return the files that have content of their own, and add the rest to `skipped`."""
     importable: list[Discovered] = []
     known: dict[Path | bytes, Path] = {}
     for candidate in candidates:

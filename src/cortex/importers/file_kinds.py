@@ -75,7 +75,6 @@ class NoNotes(Invalid):
 
 
 def list_zip_members(path: Path) -> list[str] | None:
-    """Return the member names of a ZIP file, or None if the file is damaged or not a ZIP file."""
     try:
         with path.open("rb") as file:
             if not file.read(4).startswith(ZIP_MAGIC):
@@ -93,7 +92,6 @@ def is_archive(path: Path) -> bool:
 
 
 def find_companion_reason(name: str, sibling_names: Collection[str]) -> str | None:
-    """Return the reason to skip an auxiliary file of a service's export, or None for any other file."""
     if name == "memories.jsonl.gz" and "memories.json" in sibling_names:
         return "it repeats memories.json"
     if name in _EXPORT_COMPANIONS and any(re.fullmatch(r"conversations(-\d+)?\.json", n) for n in sibling_names):

@@ -41,7 +41,6 @@ def is_missing(path: Path) -> bool:
 
 
 def read_head(path: Path) -> bytes:
-    """Return enough leading bytes to detect the format, without a byte order mark."""
     with path.open("rb") as file:
         return file.read(IMPORT_SNIFF_BYTES).removeprefix(BOM)
 
@@ -51,7 +50,6 @@ def is_sqlite(path: Path) -> bool:
 
 
 def read_whole(path: Path, bytes_max: int) -> bytes:
-    """Return all bytes of a file without its byte order mark, for formats that cannot be streamed."""
     with path.open("rb") as file:
         _enforce_size_limit(path, os.fstat(file.fileno()).st_size, bytes_max)
         data = file.read(bytes_max + 1)
@@ -73,7 +71,6 @@ def open_text(path: Path, codec: str | None = None, *, newline: str | None = Non
 
 
 def read_text(path: Path, bytes_max: int, codec: str | None = None) -> str:
-    """Return all text of a file, for formats that cannot be streamed."""
     _enforce_size_limit(path, path.stat().st_size, bytes_max)
     with open_text(path, codec) as file:
         text = file.read(bytes_max + 1)

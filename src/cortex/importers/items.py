@@ -89,14 +89,12 @@ DETECT_ALL = ReadOptions()
 
 
 def sanitize_label(text: str) -> str:
-    """Make text from a file safe to show in a report: redacted, truncated and printable."""
     text = redact(text, credentials.find(text))
     cut = text if len(text) <= _PLACE_CHARS else text[: _PLACE_CHARS - 1] + "…"
     return "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in cut)
 
 
 def check_item(item: Item) -> Item | Skip:
-    """Return the item, or a Skip if a field is empty, over a limit or not valid text."""
     reason = _find_content_fault(item.content) or _find_text_fault(item) or _find_tags_fault(item.tags)
     reason = reason or _find_meta_fault(item.meta) or _find_validity_fault(item)
     return Skip(sanitize_label(item.where), reason) if reason else item

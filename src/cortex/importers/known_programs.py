@@ -132,7 +132,6 @@ def identify_json(path: Path, keys: JsonKeys) -> str | None:
 
 
 def has_notes(keys: JsonKeys) -> bool:
-    """Check whether generic JSON holds notes rather than settings or data."""
     in_lists = {key for name in keys.lists for key in keys.inner.get(name, ())}
     return bool(keys.lists & columns.NOTE_LISTS) or any(map(columns.is_note_key, keys.outer | in_lists))
 

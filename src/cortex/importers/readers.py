@@ -46,7 +46,6 @@ FORMATS = (*_READERS, "cortex4")
 
 
 def check_options(options: ReadOptions) -> None:
-    """Raise Invalid for an option value that is wrong regardless of the file."""
     if options.encoding is not None:
         decoding.look_up_codec(options.encoding)
     if options.separator is not None:

@@ -120,7 +120,6 @@ def _remove_unwanted_hooks(text: str, top: json_edit.Place, wanted: Container[st
 
 
 def _remove_hooks(text: str, before: str, place: json_edit.Place, own_places: list[json_edit.Place]) -> str:
-    """Remove Cortex's hooks at `own_places` from one event, and any groups that become empty."""
     for own_place in reversed(own_places):
         text = json_edit.remove_value(text, (*place, *own_place))
         group = (*place, *own_place[:2])

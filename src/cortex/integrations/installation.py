@@ -187,7 +187,6 @@ def _list_parts(
     launch: LaunchCommand,
     grant: Grant,
 ) -> list[tuple[str, FileEdit]]:
-    """List every possible part in the files that `find` returns, in the order of writing."""
     parts: list[tuple[str, FileEdit]] = []
     parts += [
         ("server", mcp_entry.build_server_edit(host, path, launch)) for path in find(host.servers.files, scope, machine)

@@ -126,7 +126,6 @@ def remove_value(text: str, path: Place) -> str:
 
 
 def remove_empty(text: str, before: str, path: Place) -> str:
-    """Remove the object or list at `path` if it is empty and did not exist in `before`."""
     if not path or get_value(parse(text), path) not in ({}, []) or get_value(parse(before), path) is not None:
         return text
     return remove_value(text, path)
@@ -234,7 +233,6 @@ def _append_item(source: _Source, begin: int, items: list[_Item], step: Step, va
 
 
 def _remove_item(source: _Source, begin: int, items: list[_Item], index: int) -> str:
-    """Remove an item with its comma, and its line if nothing else is on it."""
     text, item = source.text, items[index]
     comma = _skip_space(source.bare, item.end)
     followed = source.bare[comma] == ","
@@ -257,7 +255,6 @@ def _remove_item(source: _Source, begin: int, items: list[_Item], index: int) ->
 
 
 def _format_value(source: _Source, value: Json, place: int, *, inline: bool, deeper: bool = False) -> str:
-    """Format a value with the indentation of the line at `place`, or one level deeper."""
     if inline:
         return json.dumps(value, ensure_ascii=False)
     indent = _get_indent(source.text, place) + (_detect_indent_unit(source) if deeper else "")

@@ -92,7 +92,6 @@ def get_visibility_fields(host: ClientProgram) -> dict[str, Json]:
 
 
 def list_tool_sets(entry: Json, default: Iterable[str]) -> set[str]:
-    """Return an entry's tool sets from its `--tools` option, else from its environment, else `default`."""
     names = json_edit.get_value(entry, ("env", "CORTEX_MCP_TOOLS")) or ",".join(default)
     words = [str(word) for word in get_elements(get_members(entry).get("args"))]
     for at, word in enumerate(words):

@@ -171,7 +171,6 @@ def _check_writable(change: FileChange) -> FileChange:
 
 
 def _find_original(home: Path, edit: FileEdit, target: Path, current: bytes | None) -> bytes | None:
-    """Return the content that the file would have without Cortex's changes."""
     if current is None:
         return None
     backup = file_backup.load(home, target)
@@ -188,7 +187,6 @@ def _find_original(home: Path, edit: FileEdit, target: Path, current: bytes | No
 
 
 def _replace(change: FileChange, content: bytes, *, private: bool) -> None:
-    """Write the file, preserving its permissions and owner."""
     before = files.stat_or_none(change.path)
     # Check again just before replacing, because the client may write the file in the meantime.
     with files.replace_file(change.path, partial(_check_unchanged, change)) as file:

@@ -46,7 +46,6 @@ def build_rules_edit(path: Path, *, code: bool = False) -> FileEdit:
 
 
 def build_skill_edit(path: Path, *, code: bool = False) -> FileEdit:
-    """Return the edit that writes the instructions as a skill, which a model reads when it is relevant."""
     return _build_section_edit(path, _SKILL_HEAD, _SKILL.format(_get_instructions(code)))
 
 

@@ -17,7 +17,6 @@ _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 
 def parse(text: str) -> Json:
-    """Parse a text. Raises Invalid with the line number if it is not TOML."""
     try:
         return cast("Json", tomllib.loads(text))
     except (RecursionError, ValueError) as error:  # TOMLDecodeError, or int() with thousands of digits
@@ -97,7 +96,6 @@ def _list_statements(text: str, start: int, end: int) -> Iterator[tuple[str | No
 
 
 def remove_value(text: str, path: tuple[str, ...]) -> str:
-    """Remove the table at `path`, its subtables, and the empty line before it."""
     spans = _find_spans(text, path)
     if not spans:
         return text

@@ -55,7 +55,6 @@ class ToolAccess(NamedTuple):
     offers_all: bool
 
     def list_tools(self, decision: Decision | None) -> tuple[str, ...]:
-        """Return the tools with this decision, or those without a rule for None."""
         return tuple(tool for tool, rule in self.rules.items() if (rule.decision if rule else None) == decision)
 
     def describe_restrictions(self) -> list[str]:
@@ -212,7 +211,6 @@ def _replaces_policy_folder(document: Json) -> bool:
 
 
 def _matches_policy(rule: dict[str, Json], tool: str, name: str) -> bool:
-    """Check whether a rule applies to every call of a tool in an ordinary session."""
     if rule.keys() & {"argsPattern", "commandPrefix", "commandRegex", "subagent", "toolAnnotations"}:
         return False
     if rule.get("interactive") is False or "default" not in get_elements(rule.get("modes") or ["default"]):

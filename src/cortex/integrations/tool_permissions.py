@@ -112,7 +112,6 @@ def _read_table(text: str, server: tuple[str, str], tool: str) -> dict[str, Json
 
 
 def _write_table(text: str, server: tuple[str, str], tool: str, table: dict[str, Json]) -> str:
-    """Set a tool's table, or remove it if `table` is empty."""
     place = (*server, "tools", tool)
     with suppress(Conflict):
         after = toml_edit.set_value(text, place, table) if table else toml_edit.remove_value(text, place)

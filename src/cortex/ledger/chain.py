@@ -97,7 +97,6 @@ def list_logs(tx: Tx) -> list[LogState]:
 
 
 def find_active_log(tx: Tx) -> LogState | None:
-    """Return the state of the log that this database appends to, or None before `start_log`."""
     row = tx.execute(f"{_STATE} WHERE active = 1 AND log = '{LOG}'").fetchone()
     return None if row is None else _decode_state(row)
 
@@ -246,7 +245,6 @@ class LogAppender:
         self._clock = self._next + len(self.entries) - 1
 
     def flush(self, tx: Tx) -> LogState:
-        """Write all finished batches and return the log's new state."""
         if not self._rows:
             return self._state
         after = self._state = structs.replace(

@@ -65,7 +65,6 @@ def seal(tx: Tx, state: chain.LogState, key: NodeKey) -> str:
 
 
 def store_checkpoint(tx: Tx, state: chain.LogState, head: Checkpoint, note: str, at: str) -> None:
-    """Add a log's newest checkpoint; `at` is the time of the last entry that it covers."""
     tx.execute(
         "INSERT INTO ledger_checkpoint (log, seq, tree_size, tree_root, note, created_at) VALUES (?, ?, ?, ?, ?, ?)",
         (state.id, state.checkpoints + 1, head.size, head.root, note, at),

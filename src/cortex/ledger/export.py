@@ -155,7 +155,6 @@ _WRITERS: dict[Format, Callable[[BinaryIO, Bundle], None]] = {
 
 
 def _format_cell(value: object) -> object:
-    """Format a CSV value, quoting any text that a spreadsheet would run as a formula."""
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, str) and value[:1] in {"=", "+", "-", "@", "\t"}:

@@ -88,7 +88,6 @@ def describe_remembered(log: VerifiedLog | None) -> str:
 
 
 def describe_checkpoint_key(own_vkey: str | None, vkey: str) -> str:
-    """Describe the key that checkpoints were checked against. A key that is not this node's proves nothing."""
     if own_vkey == vkey:
         return "this node's key"
     if own_vkey is None:

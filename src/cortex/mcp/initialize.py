@@ -123,7 +123,6 @@ def read_stateless_client_name(request: Any) -> str | None:
 
 
 def encode_reply(request_id: str | int | None, **outcome: object) -> bytes:
-    """Encode a response as a line, exactly as the SDK does."""
     message = {"jsonrpc": "2.0", "id": request_id} | outcome
     return json.dumps(message, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
 

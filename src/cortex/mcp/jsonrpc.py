@@ -65,7 +65,6 @@ def _count_values(data: bytes) -> int:
 
 
 def read(data: bytes) -> JSONRPCMessage:
-    """Parse one message. Raises NotAMessage."""
     check(data)
     try:
         message: JSONRPCMessage = jsonrpc_message_adapter.validate_json(data, by_name=False)
@@ -94,7 +93,6 @@ def build_cancelled_response(request_id: RequestId) -> JSONRPCError:
 
 
 def format_error(error: CortexError) -> str:
-    """Format an error as one line: `kind: message — hint`."""
     hint = f" — {error.hint}" if error.hint else ""
     if error.retry_after_ms is not None:
         hint += f" (retry in {error.retry_after_ms} ms)"

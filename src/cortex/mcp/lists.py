@@ -66,7 +66,6 @@ def should_mark_default_tools(settings: Settings) -> bool:
 
 
 def format_tool_name(tool_name: str, settings: Settings) -> str:
-    """Return a tool's listed name, with a dot after `cortex` if `mcp.tool_names` is `dotted`."""
     return tool_name.replace("_", ".", 1) if settings.mcp_tool_names == "dotted" else tool_name
 
 

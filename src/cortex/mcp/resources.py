@@ -93,7 +93,6 @@ async def _read_text(session: ClientSession, calling: Calling, uri: str) -> tupl
 
 
 def _build_request(uri: str) -> Request[Any]:
-    """Return the request that reads a resource. Raises NotFound or Invalid."""
     match _split_uri(uri):
         case "facts", name:
             return ShowFact(id=name, history=True)

@@ -26,7 +26,6 @@ T = TypeVar("T")
 
 
 def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
-    """Build the SDK's server with Cortex's handlers. `at` returns the caller's session."""
     catalog = tools.ToolCatalog()
 
     def bind_session(

@@ -113,7 +113,6 @@ class ClientSession:
         return hosts.gets_structured(self.settings, client.client_info.name if client else "")
 
     def _get_context(self, app: App, caller: Caller) -> Context:
-        """Return the context for this caller, reusing the last one since the caller rarely changes."""
         if self._last is None or self._last.caller is not caller:
             self._last = replace(app.context, caller=caller)
         return self._last
@@ -167,7 +166,6 @@ class LazyApp:
 
 
 def make_owner_identifier(settings: Settings, resolver: ProjectResolver) -> Identify:
-    """Return the function that identifies the caller if the database's owner started the client."""
     cached: Caller | None = None
 
     async def identify(calling: Calling) -> Caller:

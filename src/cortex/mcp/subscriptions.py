@@ -97,7 +97,6 @@ async def unsubscribe(session: ClientSession, _calling: Calling, params: Unsubsc
 async def listen(
     session: ClientSession, calling: Calling, params: SubscriptionsListenRequestParams
 ) -> SubscriptionsListenResult:
-    """Send changes on this request's response stream, until the client closes it."""
     # Each client gets its own bus. On a shared one, it would hear of changes that it may not see.
     bus, subscriptions = InMemorySubscriptionBus(), Subscriptions(session)
 

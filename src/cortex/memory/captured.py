@@ -116,7 +116,6 @@ def find_own_tag(agent: str) -> str | None:
 
 
 def is_used(tx: Tx, fact_id: str) -> bool:
-    """Check whether any fact has this id, even a retracted or forgotten one."""
     return query_value(tx, "SELECT 1 FROM fact WHERE id = ?", (fact_id,)) is not None
 
 

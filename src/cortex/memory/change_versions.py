@@ -30,7 +30,6 @@ def read_versions(tx: Tx, names: tuple[str, ...] | None) -> Versions:
 
 
 def has_only_grown(before: Versions, current: Versions) -> bool:
-    """Check whether the only changes between two versions are added facts or vectors."""
     return len(before) == len(current) and all(map(_has_only_grown, before, current))
 
 
@@ -49,7 +48,6 @@ def mark_changed(tx: Tx, names: Iterable[str]) -> None:
 
 
 def mark_added(tx: Tx, names: Iterable[str]) -> None:
-    """Record that facts were added to these projects, and that nothing else changed."""
     for name in names:
         tx.execute("UPDATE project SET version = random() WHERE name = ?", (name,))
 

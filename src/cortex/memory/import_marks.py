@@ -39,9 +39,7 @@ class FilePart(NamedTuple):
         return bool(name) and (self.key or "").startswith(f"{name}#")
 
     def identify(self) -> bytes:
-        """Return the bytes that identify the part. The file's name, title and outer headings may change, so are
-        omitted.
-        """
+        """Return the part's identity. It omits the file's name, title and outer headings, which may change."""
         text, label = self.content, self.key
         if self.is_section:
             label, path = None, msgspec.json.decode(self.meta or "{}").get("path")
@@ -52,7 +50,6 @@ class FilePart(NamedTuple):
 
 
 def derive_secret(key: "NodeKey") -> bytes | None:
-    """Derive the HMAC key of the marks, or return None if there is no signing key."""
     return hmac.digest(key.read_seed(""), b"cortex-import-marks/v1", "sha256") if key.exists() else None
 
 
@@ -92,7 +89,6 @@ def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
 
 
 def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
-    """Check whether a ledger entry was written in a batch with others, as the entries of an import are."""
     # Storing one fact can also write extra entries, for the facts that it replaces and for a pin. These do not count.
     query = (
         "SELECT 1 FROM transactions AS t JOIN transactions AS e ON e.log = t.log AND e.idx >= t.batch"
@@ -103,7 +99,6 @@ def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
 
 
 def is_import_entry(tx: Tx, log: int, idx: int) -> bool:
-    """Check whether a ledger entry belongs to a batch that ends with an import entry."""
     return query_value(tx, build_is_import_sql("?", "?"), (log, idx)) == 1
 
 

@@ -223,7 +223,6 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     stale: Staleness | None = None
 
     def with_dates(self, since: str | None, until: str | None) -> "Filters":
-        """Return these filters, limited to facts whose `valid_from` is in an inclusive range."""
         return msgspec.structs.replace(self, since=since and str(since), until=until and str(until))
 
     def without_false(self, known_at: str | None = None) -> "Filters":

@@ -37,7 +37,6 @@ def read_fact_id(digest: bytes) -> str:
 
 
 def can_mark(tx: Tx, actor: str) -> bool:
-    """Check whether an agent is vouched for, so that its marks count."""
     return not query_value(tx, f"SELECT {build_unvouched_sql(':actor')}", {"actor": actor})
 
 
@@ -59,7 +58,6 @@ def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, projec
 
 
 def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
-    """Return the value of a fact's mark, including changes in the current transaction, or 0 if it has none."""
     subject = mark + fact_id[8:]
     last = query_value(tx, f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {COUNTS}", (subject,))
     return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])

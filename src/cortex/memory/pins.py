@@ -31,12 +31,10 @@ def list_pinned_rows(tx: Tx) -> list[int]:
 
 
 def is_pinned(tx: Tx, log: "LogAppender", fact_id: str) -> bool:
-    """Check whether a fact is pinned, including changes in the current transaction."""
     return bool(marks.read_mark(tx, log, PIN, fact_id))
 
 
 def set_pinned(tx: Tx, log: "LogAppender", fact_id: str, project: str, *, pinned: bool) -> bool:
-    """Pin or unpin a fact, and return whether that changed anything."""
     if is_pinned(tx, log, fact_id) == pinned:
         return False
     marks.write_mark(tx, log, PIN, fact_id, project, int(pinned))
@@ -56,7 +54,6 @@ def pass_pin(tx: Tx, log: "LogAppender", old_id: str, new_id: str, project: str)
 
 
 def pass_pin_by_key(tx: Tx, log: "LogAppender", new_id: str, project: str) -> None:
-    """Pin a new fact with a key if the key's previous value is pinned."""
     if (previous := query_value(tx, _PREVIOUS_VALUE, (new_id,))) is not None:
         pass_pin(tx, log, str(previous), new_id, project)
 

@@ -31,7 +31,6 @@ class ProjectAccess:
         return self.patterns is None or match_globs(map(to_glob, self.patterns), project)
 
     def to_sql(self, column: str) -> tuple[str, dict[str, Any]]:
-        """Return an SQL condition that is true if `column` names an accessible project, and its bindings."""
         if self.patterns is None:
             return "1", {}
         globs = {f"reach_{n}": to_glob(pattern) for n, pattern in enumerate(self.patterns)}

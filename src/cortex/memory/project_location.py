@@ -74,7 +74,6 @@ class RenameWatcher:
         self._next_check = 0.0
 
     def follow(self, name: str) -> str:
-        """Return the current name of the project `name`."""
         if (now := time.monotonic()) < self._next_check:
             return name
         self._next_check = now + RENAME_CHECK_SECONDS

@@ -23,7 +23,6 @@ def find_number(tx: Tx, name: str) -> int | None:
 
 
 def has_facts(tx: Tx, name: str) -> bool:
-    """Check whether a project has any facts, including retracted ones."""
     return query_value(tx, "SELECT 1 FROM revision WHERE project_id = ? LIMIT 1", (find_number(tx, name),)) is not None
 
 
@@ -32,7 +31,6 @@ def keep_with_facts(tx: Tx, names: Iterable[str]) -> tuple[str, ...]:
 
 
 def follow_renames(tx: Tx, name: str) -> str:
-    """Return the current name of the project that was last called `name`, according to the ledger."""
     if find_number(tx, name) is not None:
         return name
     present = name

@@ -60,7 +60,6 @@ def strip_links(meta: Mapping[str, Any] | None) -> dict[str, Any] | None:
 
 
 def find_successor(tx: Tx, fact: Fact, reach: ProjectAccess) -> Fact | None:
-    """Return the fact that replaced this one, unless it is forgotten, inaccessible or in another database."""
     link = read_link(fact)
     if link is None or link == PRIVATE:
         return None
@@ -75,7 +74,6 @@ def find_successor(tx: Tx, fact: Fact, reach: ProjectAccess) -> Fact | None:
 
 
 def _map_accessible(tx: Tx, query: str, bindings: dict[str, str], reach: ProjectAccess) -> dict[str, str]:
-    """Map the facts that a query finds to their projects, skipping inaccessible and forgotten facts."""
     rows: list[Any] = tx.execute(query, bindings).fetchall()
     return {
         one: str(name)
@@ -86,7 +84,6 @@ def _map_accessible(tx: Tx, query: str, bindings: dict[str, str], reach: Project
 
 
 def find_private_successor(tx: Tx, shared_id: str) -> str | None:
-    """Return the id of the private fact that most recently replaced a shared fact."""
     rows: list[Any] = tx.execute(
         f"""SELECT fact_id FROM revision WHERE instr(meta, '"{REPLACES_SHARED}"') AND instr(meta, ?)"""
         " ORDER BY retired_at IS NULL DESC, id DESC LIMIT 1",
@@ -112,7 +109,6 @@ def list_predecessors(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[Fact]:
 
 
 def read_earlier(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
-    """Return the facts that this one replaced, then those that they replaced, and so on."""
     chain, seen = [fact], {fact.id}
     for newer in chain:  # the list grows during the loop
         if len(chain) > CHAIN_MAX:
@@ -124,7 +120,6 @@ def read_earlier(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
 
 
 def read_later(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
-    """Return the fact that replaced this one, then its replacement, and so on."""
     chain = {fact.id: fact}
     # Two nodes can replace two facts with each other, so a chain can be a cycle.
     while len(chain) <= CHAIN_MAX and (newer := find_successor(tx, fact, reach)) and newer.id not in chain:

@@ -14,7 +14,6 @@ class Staleness(msgspec.Struct, frozen=True):
     recorded_by: str
 
     def to_sql(self, bindings: dict[str, Any]) -> str:
-        """Return an SQL condition on a revision aliased `r`, and add its values to `bindings`."""
         bindings |= {"outdated_ids": msgspec.json.encode(self.outdated_ids).decode(), "recorded_by": self.recorded_by}
         return (
             "(r.fact_id IN (SELECT value FROM json_each(:outdated_ids))"

@@ -99,7 +99,6 @@ def compute_effective_now(tx: Tx, now: str) -> str:
 
 
 def clamp_clock_step(now: str, last: str) -> str:
-    """Return `last` if it is ahead of `now` by at most CLOCK_STEP_SECONDS, else `now`."""
     if last > now and times.parse(last) - times.parse(now) <= timedelta(seconds=limits.CLOCK_STEP_SECONDS):
         return last
     return now

@@ -18,7 +18,6 @@ def find_unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
 
 
 def build_unvouched_sql(name: str) -> str:
-    """Return SQL that tests whether the SQL expression `name` is an unvouched agent."""
     # Agent names are case-insensitive. The level "untrusted" is ignored if it only results from a first vote for which
     # Cortex created the key. It counts if the agent brought its own key or the admin key lowered the level. The
     # redundant `kind <> 'vote'` lets SQLite use the partial index of non-vote events.

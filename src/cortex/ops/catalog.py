@@ -22,7 +22,6 @@ _outputs: dict[type[Struct], Output] = {}
 
 
 def load_module_operations(module: str) -> tuple[Operation, ...]:
-    """Import a module and register its operations, including those in tuples, without loading any others."""
     values = list(vars(importlib.import_module(module)).values())
     items = (item for value in values for item in (value if isinstance(value, tuple) else (value,)))
     operations = tuple(item for item in items if isinstance(item, Operation))
@@ -32,7 +31,6 @@ def load_module_operations(module: str) -> tuple[Operation, ...]:
 
 
 def load_everyday_operations() -> tuple[Operation, ...]:
-    """Load the operations that store, search and read facts."""
     from cortex.ops.facts import read, write  # imported late for fast start-up
     from cortex.ops.search import hook_facts, recall, search
 
@@ -41,7 +39,6 @@ def load_everyday_operations() -> tuple[Operation, ...]:
 
 
 def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
-    """Load the journal commands that change facts."""
     from cortex.ops.facts import commands, erase, retract_many  # imported late: reads do not need them
 
     return (
@@ -57,7 +54,6 @@ def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
 
 
 def load_memory_operations() -> tuple[Operation, ...]:
-    """Load all operations except those of code memory."""
     from cortex.ops import memory_operations  # imported late for fast start-up
 
     return memory_operations.OPERATIONS
@@ -65,7 +61,6 @@ def load_memory_operations() -> tuple[Operation, ...]:
 
 @functools.cache
 def load_operations() -> tuple[Operation, ...]:
-    """Load all operations, with those of code memory last."""
     from cortex.ops.code import operations as code  # imported late: many processes never use code memory
 
     operations = (*load_memory_operations(), *code.OPERATIONS)

@@ -88,7 +88,6 @@ def open_client(ctx: Context) -> CodeClient:
 
 
 def describe_caller(caller: Caller) -> JobCaller:
-    """Convert a caller to the form that jobs receive."""
     try:
         folder = None if caller.folder is None else str(caller.folder.absolute())
     except OSError:

@@ -107,7 +107,6 @@ class PrivateHandle:
         return replace(own, caller=ctx.caller, progress=ctx.progress, emit=ctx.emit, called=ctx.called)
 
     async def keeps_user(self) -> bool:
-        """Check whether facts of the project `user` are stored in the private database."""
         from cortex.memory import private_facts  # imported late: most stores do not need it
 
         return self.exists() and await (await self.open()).database.read(private_facts.has_private_user_project)
@@ -117,7 +116,6 @@ class PrivateHandle:
         return None if self._app is None else self._app.context.database.version()
 
     def close(self) -> None:
-        """Close the private database if it was opened."""
         with self._opening:
             app, self._app = self._app, None
         if app is not None:
@@ -185,11 +183,9 @@ class Context:
         return response
 
     def now(self) -> str:
-        """Return the current time in the stored format."""
         return self.clock()
 
     def new_id(self) -> str:
-        """Return a new UUIDv7."""
         return ids.uuid7(times.to_micros(self.now()))
 
     def new_salt(self) -> bytes:

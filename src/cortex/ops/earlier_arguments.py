@@ -48,7 +48,6 @@ def parse_json_text(name: str, text: str) -> Any:
 
 
 def _rename_type(arguments: dict[str, Any], fields: tuple[str, ...]) -> dict[str, Any]:
-    """Rename `fact_type` to `type` in a request that writes a fact, or to `types` in one that filters facts."""
     name = "type" if "type" in fields else "types"
     if "fact_type" not in arguments or name not in fields:
         return arguments
@@ -94,7 +93,6 @@ def _is_fact_batch(parsed: object) -> bool:
 
 
 def _apply_defaults(fact: object, shared: dict[str, Any]) -> object:
-    """Fill the missing fields of a fact in a batch from the call's other arguments."""
     fact = {"content": fact} if isinstance(fact, str) else _rename_in_fact(fact)
     if not isinstance(fact, dict):
         return fact

@@ -128,7 +128,6 @@ def project_name(ctx: Context, project: str | None) -> str:
 
 
 def list_projects(ctx: Context, project: str | None, *, every: bool) -> tuple[str, ...] | None:
-    """Return the projects that a listing covers, or None for all projects."""
     if every and project is not None:
         raise Invalid("`project` and `all_projects` cannot be combined", "pass only one of them")
     return None if every else (project_name(ctx, project),)
@@ -166,12 +165,10 @@ def filters(
 
 
 def view(as_of: str | None, known_at: str | None, now: str) -> TimeView:
-    """Build the time view of a request. Valid time and recorded time both default to now."""
     return TimeView(as_of=as_of or now, known_at=known_at)
 
 
 def check_range(since: str | None, until: str | None) -> None:
-    """Raise Invalid if `since` is after `until`."""
     if since is not None and until is not None and since > until:
         raise Invalid(f"since ({since}) is after until ({until})", "swap them; a duration such as 7d counts back")
 
@@ -235,7 +232,6 @@ def encode_meta(meta: dict[str, Any] | None) -> str | None:
 
 
 def encode_tags(tags: list[str]) -> str:
-    """Encode tags as a JSON array for storage, in order and without duplicates."""
     return msgspec.json.encode(list(dict.fromkeys(tags))).decode() if tags else "[]"
 
 
@@ -243,7 +239,6 @@ _TIMES = list_fields_of_type("time")
 
 
 def as_stored(fact: Any) -> dict[str, Any]:
-    """Return the FACT_FIELDS of a request or fact in their stored form."""
     values = dict(zip(FACT_FIELDS, get_fact_fields(fact)))  # noqa: B905  # `get_fact_fields` returns one value per field
     for name in _TIMES:
         if (time := values[name]) is not None:

@@ -25,7 +25,6 @@ class FileField:
 
 @functools.cache
 def file_fields(request: type[Request[Any]]) -> tuple[FileField, ...]:
-    """Return the fields of a request type that name files."""
     described = inspect.type_info(request)
     assert isinstance(described, inspect.StructType)
     uses = ((field.encode_name, _find_use(field.type)) for field in described.fields)
@@ -33,7 +32,6 @@ def file_fields(request: type[Request[Any]]) -> tuple[FileField, ...]:
 
 
 def list_paths(value: object) -> list[str]:
-    """Return the paths in a field's value."""
     if isinstance(value, str):
         return [value]
     return [path for path in value if isinstance(path, str)] if isinstance(value, list | tuple) else []

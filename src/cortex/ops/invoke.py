@@ -41,7 +41,6 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
 
 
 async def invoke_request(ctx: Context, request: Request[Any], *, decoded: bool = False) -> Struct:
-    """Run the operation that `request` belongs to."""
     operation = BY_REQUEST.get(type(request))
     if operation is None:
         raise Invalid(f"{type(request).__name__} is not a request", "see cortex.requests for the available requests")
@@ -64,7 +63,6 @@ async def _run_shared(ctx: Context, operation: Operation, request: Request[Any])
 
 
 def permit(grant: Permissions, operation: Operation) -> None:
-    """Raise Forbidden unless these permissions allow the operation."""
     if not grant.allows(operation.scope):
         raise Forbidden(
             f"{operation.name} needs the scope {operation.scope!r}, but this API key has {grant.scope!r}",

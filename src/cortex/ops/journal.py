@@ -170,7 +170,6 @@ class LocalJournal:
         self._key = key
 
     async def commit(self, command: Command[R]) -> R:
-        """Apply `command` in the writer's next transaction."""
         key_id = ACTING_KEY.get()
         result: R = await self._database.write_in_scope(
             self._open_ledger_writer, lambda end: end.apply(command, key_id)

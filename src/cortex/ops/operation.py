@@ -38,7 +38,6 @@ Effect = Literal["read", "write"]
 
 
 def schema_custom(kind: type) -> dict[str, Any]:
-    """Return the JSON schema of a custom field type."""
     if issubclass(kind, Instant):
         # Avoid the format date-time, because a validating client would reject "2026-11-12" and "7d".
         return {"type": "string", "examples": ["2026-11-12", "7d", "2026-11-12T09:00:00Z"]}

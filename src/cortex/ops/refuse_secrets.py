@@ -72,7 +72,6 @@ def check_secrets(
 
 
 def check_reason(reason: str | None, *, allow_secret: bool) -> None:
-    """Raise Sensitive if a vote's reason contains a secret, unless that is allowed."""
     if reason is not None and not allow_secret:
         refuse_secret("reason", reason, _SECRET_HINT)
 

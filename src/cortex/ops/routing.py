@@ -23,7 +23,6 @@ Route = Callable[[BothFiles, Any], Awaitable[Any]]
 async def route_locally(
     ctx: Context, operation: Operation, request: Any, run: Callable[[Context, Operation, Any], Awaitable[Any]]
 ) -> Any:
-    """Route a request between the private database and the shared database of `ctx`, on which `run` operates."""
     # A local backup must work even if the private database cannot be opened.
     if ROUTES.get(operation.name) in (None, _back_up):
         return await run(ctx, operation, request)
@@ -127,7 +126,6 @@ async def _verify(both: BothFiles, request: Any) -> Any:
 
 
 async def _diagnose(both: BothFiles, request: Any) -> Any:
-    """Return the shared database's checks, plus the private database's failed checks."""
     shared = await both.shared(request)
     failed = [one for one in (await both.private(request)).checks if not one.ok and one not in shared.checks]
     added = [structs.replace(one, name=f"private {one.name}") for one in failed]
@@ -135,7 +133,6 @@ async def _diagnose(both: BothFiles, request: Any) -> Any:
 
 
 async def _run_on_both(both: BothFiles, request: Any) -> Any:
-    """Run a request on both databases, and add up the counts."""
     shared = await both.shared(request)
     try:
         private = structs.asdict(await both.private(request))

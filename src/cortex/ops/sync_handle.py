@@ -108,7 +108,6 @@ class SyncHandle:
             self.refresh()
 
     def current_loop(self) -> Syncing | None:
-        """Return the sync loop, or None if there are no peers."""
         if time.monotonic() >= self._check_at:
             self.refresh()
         return self._loop
@@ -130,11 +129,9 @@ class SyncHandle:
             self.current_loop()
 
     async def sync_now(self, progress: Progress = ignore_progress) -> dict[str, RoundResult | CortexError]:
-        """Run a round with every peer, and return the outcomes by peer."""
         return {} if self._loop is None else await self._loop.sync_now(progress)
 
     async def ask_peers(self, message: "SyncMessage") -> dict[str, "SyncMessage | CortexError"]:
-        """Return each peer's reply to one message, or its error."""
         return {} if self._loop is None else await self._loop.ask_peers(message)
 
     async def confirm_changes(self) -> Confirmations:
@@ -145,7 +142,6 @@ class SyncHandle:
         return [] if self._loop is None else self._loop.list_peer_states()
 
     def close(self) -> None:
-        """Stop the loop permanently."""
         with self._changing:
             old, self._loop, self._device = self._loop, None, None
         if old is not None:

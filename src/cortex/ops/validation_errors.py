@@ -48,12 +48,10 @@ class _Place:
 
     @property
     def fields(self) -> list[inspect.Field]:
-        """The fields of the object that is expected at this position."""
         return [field for kind in self.types if isinstance(kind, inspect.StructType) for field in kind.fields]
 
     @property
     def unknown_fields(self) -> list[str]:
-        """The keys at this position that are not known fields."""
         known = {field.encode_name for field in self.fields}
         return [str(name) for name in self.value if name not in known] if isinstance(self.value, dict) else []
 
@@ -109,7 +107,6 @@ def _enter_item(place: _Place, index: str) -> _Place:
 
 
 def _unwrap_type(kind: inspect.Type) -> tuple[inspect.Type, ...]:
-    """Return the members of a type, with unions expanded and metadata removed."""
     if isinstance(kind, inspect.Metadata):
         return _unwrap_type(kind.type)
     if isinstance(kind, inspect.UnionType):

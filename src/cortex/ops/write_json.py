@@ -8,7 +8,6 @@ from cortex.ops import fields
 
 
 def write_answer(response: Struct, path: str) -> str:
-    """Write a response as JSON to a new file, atomically. Return its absolute path."""
     target = fields.parse_path(path)
     files.write_atomically(target, msgspec.json.format(msgspec.json.encode(response)))
     return str(target.absolute())

@@ -55,7 +55,6 @@ class Authenticator:
         return self._keys.readmit(hashed)
 
     async def close(self) -> None:
-        """Finish recording the last use of API keys."""
         await self._keys.flush_usage()
 
     def build_context(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Context:
@@ -101,7 +100,6 @@ class Authenticator:
         )
 
     def _choose_project(self, admitted: ApiKeyAccess, requested: str) -> str:
-        """Return the default project: the client's, else the API key's only project, else the server's own."""
         if requested:
             return project_detection.check_name(requested)
         patterns = admitted.grant.reach.patterns

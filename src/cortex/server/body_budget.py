@@ -53,7 +53,6 @@ class BodyBudget:
 
 
 def replay_first(first: Message, receive: Receive) -> Receive:
-    """Wrap `receive` so that it first returns a message that was already read from it."""
     pending = [first]
 
     async def receive_replayed() -> Message:

@@ -123,7 +123,6 @@ async def _answer_preflight(headers: dict[bytes, bytes], send: Send) -> None:
 
 
 def _add_cors_headers(send: Send, origin: bytes) -> Send:
-    """Wrap `send` to add the headers that let a page from `origin` read the response."""
     more = [(b"access-control-allow-origin", origin), (b"access-control-expose-headers", b"*"), (b"vary", b"origin")]
 
     async def send_with_cors(message: Message) -> None:

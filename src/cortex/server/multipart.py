@@ -111,7 +111,6 @@ class MultipartWriter:
     def build_part_header(
         self, name: str, filename: str | None = None, *, kind: str = "application/octet-stream"
     ) -> bytes:
-        """Return the boundary and headers that precede a part's content."""
         file = "" if filename is None else f'; filename="{quote(filename, safe="")}"'
         about = f'Content-Disposition: form-data; name="{quote(name, safe="/")}"{file}\r\nContent-Type: {kind}'
         return f"\r\n--{self._boundary}\r\n{about}\r\n\r\n".encode()

@@ -72,7 +72,6 @@ def build_error_headers(error: CortexError) -> dict[str, str]:
 
 
 def build_response(scope: Scope, error: CortexError, status: int | None = None) -> Response:
-    """Build the error response, and record the error kind for the log. `status` overrides the usual one."""
     request_info(scope).error = error.kind
     headers = {"cache-control": "no-store", "x-content-type-options": "nosniff", **build_error_headers(error)}
     if isinstance(error, HttpError):

@@ -82,7 +82,6 @@ async def serve(
 
 
 def make_config(site: ASGIApp, secure: ssl.SSLContext | None, **options: Any) -> uvicorn.Config:
-    """Add the uvicorn options that all of Cortex's servers share."""
     return uvicorn.Config(
         site,
         interface="asgi3",
@@ -156,7 +155,6 @@ class MainServer(BoundedServer):
 
 
 def _raise_file_limit(count: int) -> None:
-    """Raise the soft limit on open files to `count`, as far as the hard limit allows."""
     if sys.platform == "win32":
         return
     import resource

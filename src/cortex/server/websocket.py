@@ -47,7 +47,6 @@ class Socket(WebSocketsSansIOProtocol):
         super().connection_lost(exc)
 
     def is_overdue(self, now: float, *, crowded: bool) -> bool:
-        """Check whether a large incoming message has stalled for too long."""
         progress = self._arriving.size // limits.HTTP_PACE_BYTES
         if progress != self._progress:
             self._progress, self._since = progress, now

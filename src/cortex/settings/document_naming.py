@@ -76,7 +76,6 @@ def list_folder_prefixes(folder: Path, context: NamingContext) -> list[str]:
 
 
 def escape_name(name: str) -> str:
-    """Percent-encode the characters that a fact key cannot contain."""
     if name.isprintable():
         return name
     return "".join(char if char.isprintable() else _escape_character(char) for char in name)

@@ -114,7 +114,6 @@ def find_checkout(cwd: Path, *, home: Path) -> Checkout | None:
 
 
 def read_remote_owner(root: Path) -> str | None:
-    """Return the lowercase owner in the remote of the repository at `root`, or None without a remote."""
     _, common = _find_repository(root, root.parent)
     name = None if common is None else _name_after_remote(common)
     return None if name is None else name.partition("/")[0].lower()
@@ -235,7 +234,6 @@ def _clean(text: str) -> str:
 
 
 def _fit(name: str) -> str:
-    """Shorten a name that is too long, and append a digest of the full name."""
     return name if len(name) <= limits.NAME_CHARS_MAX else _append_digest(name, name.encode())
 
 
@@ -314,7 +312,6 @@ def _find_remote_url(config: str) -> str | None:
 
 
 def _parse_remote_header(header: re.Match[str]) -> str | None:
-    """Return the remote's name from `[remote "origin"]`, or from the older form `[remote.origin]`."""
     section, _, dotted = header[1].partition(".")
     if section.lower() != "remote":
         return None
@@ -342,7 +339,6 @@ def _read_text(file: Path, max_bytes: int) -> str | None:
 
 
 def resolve_path(path: Path) -> Path:
-    """Return the absolute path, with symbolic links resolved as far as possible."""
     try:
         return path.resolve()
     except (OSError, RuntimeError, ValueError):  # a loop of links, a NUL, a deleted working directory

@@ -136,7 +136,6 @@ class Settings(Struct, frozen=True, kw_only=True):
 
     @property
     def node_key_path(self) -> Path:
-        """The file with the signing key, by default next to the database."""
         return self.node_key or self.db.with_name(self.db.name + ".key")
 
     @property

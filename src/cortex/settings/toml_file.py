@@ -34,7 +34,6 @@ def read(file: Path, max_bytes: int) -> str:
 
 
 def parse(text: str, file: Path) -> dict[str, object]:
-    """Parse a text. Raises Invalid with the line number if it is not TOML."""
     if not text:
         return {}
     import tomllib  # too slow to import for a hook without a settings file

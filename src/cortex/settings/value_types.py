@@ -214,7 +214,6 @@ def _read_surreal_urls(raw: RawSetting) -> Value:
 
 
 def _is_network(name: str) -> bool:
-    """Check whether a name is an IP address or a network in CIDR notation."""
     try:
         ip_network(name)
     except ValueError:

@@ -16,7 +16,6 @@ _COLUMNS = (
 
 
 def build_bundle(tx: Tx, log: Log, progress: Progress) -> Bundle:
-    """Return the bundle of the votes log. It does not contain the text of any reason."""
     stored = logs.open_log(tx)
     notes = stored.list_notes()
     if query_value(tx, "SELECT cluster FROM member") is not None:

@@ -114,7 +114,6 @@ def parse_tally(text: str) -> tuple[Verdict, bool, float]:
 
 
 def get_effective_verdict(verdict: Verdict, resolved: int) -> Verdict:
-    """Return the verdict that readers see. An admin's resolution overrides the votes."""
     if resolved:
         return "verified" if resolved > 0 else "disputed"
     return verdict

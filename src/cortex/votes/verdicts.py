@@ -64,7 +64,6 @@ def require_agent(tx: Tx, name: str) -> Agent:
 
 
 def find_agent_like(tx: Tx, name: str) -> str | None:
-    """Return the registered name that equals `name`, ignoring case, or None."""
     registered = query_value(tx, "SELECT name FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,))
     return None if registered is None else str(registered)
 
@@ -78,7 +77,6 @@ def decay_evidence(stored: Agent, rules: Policy, day: int) -> tuple[int, int]:
 
 
 def apply_vote(tx: Tx, rules: Policy, ballot: Ballot, weight: int, *, vouched: bool, leaf: int, ts: str) -> None:
-    """Replace the agent's previous vote on the revision, if any, and recompute the verdict."""
     digest = bytes.fromhex(ballot.fact_digest)
     row = _read_tally(tx, ballot.fact, digest)
     before: Any = None
@@ -208,7 +206,6 @@ def _read_tally(tx: Tx, fact: str, digest: bytes) -> _Tally:
 
 
 def _judge(tx: Tx, rules: Policy, row: _Tally, ts: str) -> None:
-    """Recompute a tally's verdict and the time at which it becomes final, and write the row."""
     sigma, tenths, verdict = tally.judge(row.sums, rules)
     row.due = _compute_due_time(rules, row, verdict, ts)
     if verdict != row.verdict or not row.there:

@@ -50,7 +50,6 @@ def embed_parameters(settings: Settings, texts: Mapping[str, str]) -> dict[str, 
 
 
 def query_mirror(settings: Settings, text: str, parameters: Mapping[str, Any]) -> Any:
-    """Run a query, and return the result of its last statement as JSON-compatible values."""
     if is_embedded(settings) and not (settings.mirror_folder / ENGINE_FOLDER).exists():
         raise NotFound(f"there is no mirror in {settings.mirror_folder}", "run `cortex mirror sync` to create it")
     lock = hold_mirror(settings.mirror_folder) if is_embedded(settings) else nullcontext()

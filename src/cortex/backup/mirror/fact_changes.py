@@ -55,7 +55,6 @@ def read_position(tx: Tx) -> MemoryPosition:
 
 
 def read_marks(tx: Tx, fact_id: str) -> list[tuple[str, str]]:
-    """Return a fact's current marks, as rows for the manifest's `mark` table."""
     return list(tx.execute(_MARKS_OF_FACT, (fact_id,)))
 
 
@@ -92,6 +91,5 @@ def _has_renames(tx: Tx, before: MemoryPosition) -> bool:
 
 
 def _compare_marks(tx: Tx, manifest: MirrorManifest) -> Iterator[str]:
-    """Return the ids of the facts whose marks differ between the database and the manifest."""
     merged = heapq.merge(tx.execute(_ALL_MARKS), manifest.db.execute("SELECT * FROM mark ORDER BY fact, mark"))
     return (fact_id for (fact_id, _), copies in groupby(merged) if len(list(copies)) == 1)

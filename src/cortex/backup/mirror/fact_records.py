@@ -58,7 +58,6 @@ def read_fact(tx: Tx, fact_id: str) -> list[MirrorRecord]:
 
 
 def read_entity(tx: Tx, encoded_key: str) -> list[MirrorRecord]:
-    """Return an entity's record, or an empty list if no fact mentions the entity any more."""
     key = decode_key(encoded_key)
     return [
         MirrorRecord(key, encoded_key, {"project": project, "name": name, "kind": kind, "facts": facts})

@@ -22,7 +22,6 @@ def hold_mirror(folder: Path) -> Iterator[None]:
 
 
 def is_awaited(folder: Path) -> bool:
-    """Check whether another process is waiting for the mirror's lock."""
     with _open_lock(folder / "waiting.lock") as handle, try_lock(handle) as is_free:
         return not is_free
 

@@ -85,7 +85,6 @@ class MirrorManifest:
         return [key for (key,) in self.db.execute(sql, (scope, after, last, limit))]
 
     def list_targets(self, keys: Iterable[str]) -> set[RecordKey]:
-        """Return the keys of the records that these edges point to."""
         sql = "SELECT target FROM record WHERE key = ? AND target NOT NULL"
         return {decode_key(target) for key in keys for (target,) in self.db.execute(sql, (key,))}
 

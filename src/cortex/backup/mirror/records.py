@@ -34,6 +34,5 @@ class MirrorRecord(Struct, frozen=True):
 def make_edge(
     table: str, owner: str, source: RecordKey, target: RecordKey, fields: dict[str, Any], label: str = ""
 ) -> MirrorRecord:
-    """Create an edge whose id is a hash of its owner, source, target and `label`."""
     name = hashlib.blake2b(msgspec.json.encode((owner, source, target, label)), digest_size=12).hexdigest()
     return MirrorRecord(RecordKey(table, name), owner, {"in": source, "out": target, **fields})

@@ -7,7 +7,6 @@ from cortex.settings import Settings
 
 
 def require_mirror(settings: Settings) -> None:
-    """Raise an error unless a mirror is configured and the SDK is installed."""
     if not settings.surreal_url:
         raise Invalid("no mirror is configured", "set surreal.url (CORTEX_SURREAL_URL) to `embedded` or to a server")
     if find_spec("surrealdb") is None:

@@ -43,7 +43,6 @@ class MirrorSession:
     notes: list[str] = field(default_factory=list)
 
     def sync_facts(self) -> Iterator[str]:
-        """Check that the mirror matches the manifest, then send the facts and entities that changed."""
         if not self.writer.matches_mirror():
             if self.writer.has_history:
                 self.notes.append("SurrealDB does not match the last sync, so the mirror is being rebuilt.")
@@ -91,7 +90,6 @@ def make_connection(settings: Settings) -> SurrealConnection:
 
 @contextmanager
 def open_session(settings: Settings) -> Iterator[MirrorSession]:
-    """Open the mirror for reading, without taking its lock."""
     try:
         with ExitStack() as stack:
             memory = connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms, pages_kib=_PAGES_KIB)

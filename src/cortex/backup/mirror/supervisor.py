@@ -21,7 +21,6 @@ logger = logging.getLogger("cortex.mirror")
 
 @asynccontextmanager
 async def supervise_follower(settings: Settings, wake_deriver: Callable[[], None]) -> AsyncIterator[None]:
-    """Keep a follower running during the block, and log its output."""
     tasks = [asyncio.create_task(_keep_running(settings)), asyncio.create_task(_keep_deriving(wake_deriver))]
     try:
         yield

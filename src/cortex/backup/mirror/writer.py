@@ -61,7 +61,6 @@ class MirrorWriter:
         return self.manifest.read_state(_STATE, WriterState) not in (None, self._state)
 
     def reset(self) -> None:
-        """Empty the mirror's tables and the manifest."""
         batch = max(self._state.attempted, schema.read_head(self._connection).batch) + 1
         self._state = WriterState(self._state.name, self._memory_id, batch, batch)
         with self.manifest.db:

@@ -13,7 +13,6 @@ class ChunkReader:
         self._rest = b""
 
     def read(self, size: int) -> bytes:
-        """Return the next `size` bytes, or fewer at the end of the stream."""
         parts = []
         while size and (chunk := self._rest or next(self._chunks, b"")):
             part, self._rest = chunk[:size], chunk[size:]

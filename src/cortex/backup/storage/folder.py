@@ -40,6 +40,5 @@ class FolderStorage:
             raise Unavailable(f"cannot delete {self.locate(name)}: {error.strerror}", "check its owner") from None
 
     def find_mount_point(self) -> str:
-        """Return the mount point of the file system that holds the folder."""
         path = self.path.resolve()
         return str(next(filter(os.path.ismount, (path, *path.parents)), path.anchor))

@@ -35,7 +35,6 @@ def list_series(storage: Storage, kind: ArchiveKind) -> list[NumberedFile]:
 
 
 def choose_next_name(storage: Storage, kind: ArchiveKind, writer: str) -> str:
-    """Return a file name whose number is higher than any existing one."""
     number = max((file.number for file in list_series(storage, kind)), default=0) + 1
     return f"cortex-{number:06}-{times.parse(times.now()):%Y%m%dT%H%M%SZ}-{writer}.{kind}"
 

@@ -34,7 +34,6 @@ _OTHER_PAIR = compile_lazily(
 
 
 def find_passwords(text: str, lowered: str) -> Iterator[Match]:
-    """Yield the passwords of the connection strings in a text. `lowered` is the text in lowercase."""
     if "@" in text:
         for kind, pattern in (("password in a URL", _URL), ("password", _ORACLE), ("password", _WITHOUT_SCHEME)):
             for login in pattern().finditer(text):

@@ -182,7 +182,6 @@ def _find_private_keys(text: str) -> Iterator[Match]:
 
 
 def _find_in_commands(text: str) -> Iterator[Match]:
-    """Yield the passwords in command lines, in `.netrc`, and in `user:password@tcp(host)`."""
     for command in _COMMANDS().finditer(text):
         if command[0].startswith("@"):
             password = _BEFORE_ADDRESS().search(text, max(0, command.start() - 257), command.start())

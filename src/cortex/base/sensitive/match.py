@@ -20,7 +20,6 @@ def remove_overlaps(matches: list[Match]) -> tuple[Match, ...]:
 
 
 def describe_place(text: str, match: Match) -> str:
-    """Describe a match's position, such as `character 12`. Include the line if the text has several."""
     line = text.count("\n", 0, match.start) + 1
     character = match.start - text.rfind("\n", 0, match.start)
     return f"line {line}, character {character}" if "\n" in text else f"character {character}"

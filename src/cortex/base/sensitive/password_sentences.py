@@ -82,7 +82,6 @@ def mentions_password(lowered: str) -> bool:
 
 
 def find_passwords(text: str, lowered: str) -> Iterator[Match]:
-    """Yield the passwords that the sentences of a text reveal. `lowered` is the text in lowercase."""
     favourites = (word in lowered for word in password_words.FAVOURITE_PASSWORDS)
     if not (_STRONG_PASSWORD_HINT().search(text) or _PLAIN_PASSWORD_HINT().search(lowered) or any(favourites)):
         return

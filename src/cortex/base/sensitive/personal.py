@@ -38,7 +38,6 @@ def find(text: str) -> tuple[Match, ...]:
 
 
 def _is_account(text: str) -> bool:
-    """Check the check digits of an IBAN (ISO 13616)."""
     plain = text.replace(" ", "")
     rearranged = "".join(str(int(char, 36)) for char in plain[4:] + plain[:4])
     return int(rearranged) % 97 == 1

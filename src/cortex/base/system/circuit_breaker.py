@@ -49,7 +49,6 @@ class Breaker:
 
     @property
     def state(self) -> State:
-        """The state: `closed` allows all requests, `open` none, and `half-open` one trial."""
         if self._failures < self._failures_max:
             return "closed"
         return "open" if self._clock() < self._open_until else "half-open"

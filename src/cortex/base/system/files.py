@@ -82,7 +82,6 @@ def create_file_at(target: Path) -> Iterator[Path]:
 
 @contextmanager
 def create_file(target: Path) -> Iterator[BinaryIO]:
-    """Like `create_file_at`, but yield the file open for writing."""
     with create_file_at(target) as temporary, temporary.open("wb") as file:
         yield file
 

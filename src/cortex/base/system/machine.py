@@ -24,7 +24,6 @@ def get_machine_name() -> str:
 
 
 def name_agent_here(client: str) -> str:
-    """Return the name of a client's agent on this machine, such as `claude-code@laptop`."""
     plain = re.sub(r"[^A-Za-z0-9_-]+", "-", get_machine_name()).strip("-")
     return f"{client}@{plain}"[: limits.AGENT_CHARS_MAX] if plain else client
 

@@ -26,7 +26,6 @@ def measure_container_free_mb(cgroup: Path = Path("/sys/fs/cgroup")) -> int | No
 
 
 def trim() -> None:
-    """Return unused memory to the system, if the C library supports it."""
     gc.collect()
     if sys.platform == "linux":
         import ctypes  # slow to load, and a command never trims

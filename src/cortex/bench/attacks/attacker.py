@@ -64,7 +64,6 @@ class Attacker:
         return logs.require_log(self.sql)
 
     def find_vote(self, agent: str, fact: str) -> int:
-        """Return the row id of an agent's last vote on a fact."""
         return int(
             self.read_value(
                 "SELECT max(id) FROM vote_ledger WHERE agent_id = ? AND fact_id = ?", (agent, self.built.facts[fact])
@@ -226,7 +225,6 @@ class Attacker:
         self.seal_state()
 
     def seal_state(self) -> None:
-        """Update `vote_seal` to match the last remaining checkpoint."""
         self.sql.execute(
             "UPDATE vote_seal SET (checkpoints, sealed_size, sealed_at) ="
             " (SELECT id, tree_size, created_at FROM vote_checkpoints ORDER BY id DESC LIMIT 1)"

@@ -65,11 +65,9 @@ class BuiltLedger:
 
     @property
     def receipts(self) -> list[Path]:
-        """The receipt files of the agents that hold their own keys."""
         return sorted((self.home / "agents" / agent_keys.get_log_folder(self.origin)).glob("*.receipts"))
 
     def copy(self, folder: Path) -> Path:
-        """Copy the database and its node key to `folder`, and return the new path."""
         folder.mkdir(parents=True, exist_ok=True)
         shutil.copy(self.path, folder / self.path.name)
         shutil.copy(f"{self.path}.key", folder / f"{self.path.name}.key")
@@ -194,7 +192,6 @@ class _Script:
             reason = None
 
     async def _make_checkpoint(self) -> str:
-        """Create a checkpoint that both witnesses cosign."""
         self._advance_clock(seconds=1)
         head = await self._app.call(MakeVoteCheckpoint())
         note = cosign_note(head.note, self._witnesses)
@@ -222,7 +219,6 @@ class _Script:
 
 
 def cosign_note(note: str, witnesses: Iterable[WitnessSigner]) -> str:
-    """Add the witnesses' cosignatures to a note, dated at the ledger's start."""
     seconds = times.to_micros(START) // 1_000_000
     checkpoint.parse(note)
     return cosignature.add_lines(note, [cosignature.cosign(note, witness, seconds) for witness in witnesses])

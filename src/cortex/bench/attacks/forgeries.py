@@ -34,7 +34,6 @@ _OTHER_LOG = "cortex/votes/0000000000000000/0000000000000000"
 
 
 def forge_admin_event(at: Attacker, kind: str) -> Signed:
-    """Return an event that names the admin key but is signed by a stranger."""
     return _sign_event(_make_event(at, kind, _get_admin_public_key(at).hex()))
 
 
@@ -44,7 +43,6 @@ def sign_as_stranger(at: Attacker, kind: str) -> Signed:
 
 
 def sign_for_other_log(at: Attacker) -> Signed:
-    """Return a resolution that the admin key signed for another log."""
     return _sign_event(
         msgspec.structs.replace(_make_event(at, "resolve", _get_admin_public_key(at).hex()), log=_OTHER_LOG),
         _load_admin_key(at),
@@ -72,12 +70,10 @@ def sign_new_agent(at: Attacker) -> Signed:
 
 
 def forge_vote(at: Attacker) -> Signed:
-    """Return a vote by dan that names dan's key but is signed by a stranger."""
     return _sign_event(_make_ballot(at, "dan", encode_public_key(_load_agent_key(at, "dan"))))
 
 
 def sign_stranger_vote(at: Attacker) -> Signed:
-    """Return a vote by dan that names a stranger's key and is signed with it."""
     return _sign_event(_make_ballot(at, "dan", encode_public_key(STRANGER)))
 
 
@@ -95,7 +91,6 @@ def sign_revoked_key_vote(at: Attacker) -> Signed:
 
 
 def sign_rotated_key_vote(at: Attacker) -> Signed:
-    """Return a vote by bob that is signed with bob's key from before its rotation."""
     path = agent_keys.get_agent_path(at.built.home, at.built.origin, "bob").with_suffix(".old")
     return _sign_vote(at, "bob", _load_key(path))
 
@@ -105,7 +100,6 @@ def sign_revoked_agent_vote(at: Attacker) -> Signed:
 
 
 def sign_custody_vote(at: Attacker) -> Signed:
-    """Return another vote by eve, signed with the key that the server holds for her."""
     eve = _load_key(agent_keys.get_custody_path(at.built.home, at.built.origin, "eve"))
     return _sign_event(_make_ballot(at, "eve", encode_public_key(eve), fact="ice", vote=-1), eve)
 

@@ -87,7 +87,6 @@ def _make_rows(attack: Attack, level: str, findings: AttackFindings) -> Iterator
 def run_attack(
     attack: Attack, level: str, built: BuiltLedger, folder: Path, memories: Collection[str] = verifiers.MEMORIES
 ) -> AttackFindings:
-    """Attack a copy of the ledger in `folder`, and return the findings for each kind of evidence in `memories`."""
     at = Attacker(built, folder)
     try:
         attack.run(at)

@@ -12,7 +12,6 @@ _HEAVY = 5_000_000
 
 
 def _edit_vote(change: str) -> AttackStep:
-    """Return an attack step that changes columns of the target vote."""
     return lambda at: at.update_entry(at.target, change)
 
 

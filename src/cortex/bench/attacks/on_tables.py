@@ -17,7 +17,6 @@ def _remove_checkpoint(at: Attacker) -> None:
 
 
 def _strip_cosignatures(prefix: str) -> AttackStep:
-    """Return an attack step that removes the cosignatures of witnesses whose names start with `prefix`."""
 
     def run(at: Attacker) -> None:
         for number, note in list(at.sql.execute("SELECT id, note FROM vote_checkpoints")):
@@ -43,7 +42,6 @@ def _replace_table_with_view(at: Attacker) -> None:
 
 
 def _edit_fact(change: str) -> AttackStep:
-    """Return an attack step that changes columns in the revision of a fact that has votes."""
 
     def run(at: Attacker) -> None:
         at.sql.execute(f"UPDATE revision SET {change} WHERE fact_id = ?", (at.built.facts["sky"],))
@@ -61,7 +59,6 @@ def _edit_earlier_text(at: Attacker) -> None:
 
 
 def _add_forgotten_reason(at: Attacker) -> None:
-    """Give a vote on a forgotten fact a reason again."""
     event_id = at.read_value("SELECT event_id FROM vote_ledger WHERE id = ?", (at.find_vote("bob", "tea"),))
     at.sql.execute("INSERT INTO vote_reason VALUES (?, ?, x'00', 'guessed')", (event_id, at.built.facts["tea"]))
 

@@ -63,7 +63,6 @@ def report_attack(
 
 
 def _verify_as_owner(built: BuiltLedger, path: Path, name: str, receipts: list[Path]) -> frozenset[str]:
-    """Return the codes that `cortex vote-ledger verify` reports with the evidence `name`."""
     home, flags = path.parent / name.replace(" ", "-"), dict[str, object]()
     home.mkdir(exist_ok=True)
     if name == REMEMBERED:
@@ -84,7 +83,6 @@ def _verify_as_owner(built: BuiltLedger, path: Path, name: str, receipts: list[P
 
 
 def export_bundle(path: Path, target: Path) -> Path | None:
-    """Export the owner's bundle. Return None if the database can no longer be exported."""
     never = {"checkpoint_leaves": _NEVER, "checkpoint_seconds": _NEVER, "home": path.parent / NOTHING}
     try:
         fixture.run(path, lambda app: app.call(ExportVotes(path=str(target))), **never)
@@ -94,7 +92,6 @@ def export_bundle(path: Path, target: Path) -> Path | None:
 
 
 def verify_as_outsider(built: BuiltLedger, bundle: Path, name: str, receipts: list[Path]) -> frozenset[str]:
-    """Return the codes that `verify.py` reports for a bundle with the evidence `name`."""
     trust, saved = bundle.with_name("trust.txt"), bundle.with_name("saved.txt")
     trust.write_text(built.trust)
     saved.write_text(built.saved)

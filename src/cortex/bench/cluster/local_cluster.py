@@ -43,7 +43,6 @@ class LocalCluster:
             self.wait_until_healthy()
 
     def join(self, node: LocalNode, token: str | None = None) -> None:
-        """Join a node to the cluster through a running member, and start it."""
         seed = next(member for member in self.nodes if member.process is not None)
         token = token or wait_for("a token", lambda: seed.run("cluster", "token"))["token"]
         command = ("cluster", "join", *node.member_options, "--peers", f"{seed.host}:{seed.port}", "--token", token)
@@ -54,7 +53,6 @@ class LocalCluster:
         self.nodes = [*self.nodes, node]
 
     def wait_for_leader(self) -> LocalNode:
-        """Wait until all running members report the same leader, and return it."""
         running = [node for node in self.nodes if node.process is not None]
 
         def find_leader() -> LocalNode | None:

@@ -85,7 +85,6 @@ class LocalNode:
 
     @property
     def member_options(self) -> list[str]:
-        """The name and address options for `cluster init` and `cluster join`."""
         ports = ["--member-port", str(self.member_port), "--etcd-port", str(self.etcd_port)]
         return ["--node-id", self.name, "--advertise", self.host, *ports]
 
@@ -133,7 +132,6 @@ class LocalNode:
         wait_for(f"{self.name} to serve", check_serving)
 
     def stop(self) -> None:
-        """Stop the node with SIGTERM, as a service manager does."""
         assert self.process is not None, "the node is not running"
         self.process.terminate()
         self.process.wait(WAIT_SECONDS)
@@ -173,7 +171,6 @@ class LocalNode:
         return pids
 
     def read_log_tail(self) -> str:
-        """Return the end of the output of `serve`, without access log lines."""
         lines = self._log.read_text(errors="replace").splitlines() if self._log.exists() else []
         return "\n".join(line for line in lines if "cortex.serving.access" not in line)[-_LOG_TAIL_CHARS:]
 

@@ -38,7 +38,6 @@ def store_shared_facts(nodes: Sequence[LocalNode], count: int) -> list[str]:
 
 
 def read_content(node: LocalNode, fact: str) -> str | None:
-    """Return a fact's text from one node, or None if the node does not have the fact."""
     try:
         return str(node.call("GET", f"/v1/facts/{fact}")["content"])
     except NotFound:
@@ -78,7 +77,6 @@ class Workload:
         return call
 
     def read_votes(self, node: LocalNode, seconds: float = REQUEST_SECONDS) -> ReadCall | None:
-        """Do one linearizable read. Return None if it fails."""
         fact, start, call = self._random.choice(self.facts), time.monotonic(), None
         with self._record_outcome("read", node):
             votes = node.call("GET", f"/v1/facts/{fact}/votes?consistency=linearizable", None, seconds)["votes"]
@@ -88,7 +86,6 @@ class Workload:
         return call
 
     def store_fact(self, node: LocalNode, seconds: float = REQUEST_SECONDS) -> str | None:
-        """Store one new fact and return its id, or None if the call fails."""
         body, fact = {"content": f"Job {uuid.uuid4().hex[:12]} ran on {node.name}"}, None
         with self._record_outcome("store", node):
             fact = str(node.call("POST", "/v1/facts", body, seconds)["id"])

@@ -63,7 +63,6 @@ class ScratchClone(NamedTuple):
         return _run_command([*CORTEX, *words], self.root, self.environ)
 
     def add_worktree(self, name: str) -> Path:
-        """Check out a new branch in a worktree next to the clone."""
         folder = self.root.parent / name
         run_git(self.root, "worktree", "add", "-q", "-b", f"benchmark-{name}", str(folder))
         return folder
@@ -93,7 +92,6 @@ def prepare(task: Task) -> list[Figure]:
 
 @contextmanager
 def open_clone(task: Task) -> Iterator[ScratchClone]:
-    """Yield a fresh clone. Afterwards, stop its worker and delete it."""
     origin = _locate_origin(task)
     if not origin.with_suffix(".json").exists():
         raise Unavailable("no project has been prepared for this benchmark")
@@ -110,7 +108,6 @@ def open_clone(task: Task) -> Iterator[ScratchClone]:
 
 
 def run_git(folder: Path, *words: str) -> bytes:
-    """Run git without the user's configuration and hooks."""
     if shutil.which("git") is None:
         raise Unavailable("git is not installed")
     environ = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}

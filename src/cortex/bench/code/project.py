@@ -41,7 +41,6 @@ class _Module(NamedTuple):
 
 
 def generate_project(files: int) -> Iterator[tuple[str, str]]:
-    """Yield the path and text of each file."""
     return islice(_generate_files(random.Random(SEED)), files)  # noqa: S311  # seeded for repeatable runs
 
 

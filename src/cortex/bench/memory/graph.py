@@ -55,7 +55,6 @@ def generate_names(count: int) -> list[str]:
 
 
 def probe(task: Task) -> list[Figure]:
-    """Run the graph benchmarks on a database with `task.size` facts."""
     with fixture.open_throwaway(task.path / f"graph-{task.size}.db") as app, asyncio.Runner() as loop:
         loop.run(fixture.store(app, generate_facts(task.size)))
         while loop.run(app.call(ListEntities(limit=1))).pending:
@@ -90,7 +89,6 @@ def _measure_graph(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
 def _time_requests(
     app: App, loop: asyncio.Runner, requests: Sequence[Request[Any]], rounds: int, percent: int
 ) -> list[float]:
-    """Return the given percentile of the request times in each round."""
     percentiles = []
     for _ in range(rounds):
         laps = []

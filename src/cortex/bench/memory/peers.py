@@ -39,7 +39,6 @@ class Store(Protocol):
 
 
 def find_version(name: str) -> str | None:
-    """Return a package's installed version, or None if it is not installed."""
     try:
         return importlib.metadata.version(name)
     except importlib.metadata.PackageNotFoundError:
@@ -104,7 +103,6 @@ class _FactEncoder:
         self._ids: Iterator[int] = count()
 
     def encode(self, texts: Iterable[Text]) -> tuple[list[str], list[Text], Any]:
-        """Return the arguments for `Store.add`."""
         chosen = list(texts)
         vectors = self._numpy.stack([self.embed_text(text.content) for text in chosen])
         return [str(next(self._ids)) for _ in chosen], chosen, vectors

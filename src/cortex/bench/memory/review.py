@@ -97,7 +97,6 @@ def probe(task: Task) -> list[Figure]:
 
 
 def compare_sizes(task: Task) -> list[Figure]:
-    """Compare the largest database that `probe` measured with the smallest."""
     runs = {
         int(path.stem.removeprefix("review-")): msgspec.json.decode(path.read_bytes(), type=dict[str, float])
         for path in task.path.glob("review-*.json")

@@ -41,7 +41,6 @@ def fill(task: Task) -> list[Figure]:
 
 
 def probe(task: Task) -> list[Figure]:
-    """Measure search, recall and full verification on a database with `task.size` facts."""
     with fixture.open_throwaway(fixture.locate_facts_db(task.path, task.size)) as app, asyncio.Runner() as loop:
         return _measure_database(app, loop, task)
 
@@ -64,7 +63,6 @@ def _split_into_rounds(make: Callable[[int], list[str]], *, quick: bool) -> list
 def measure_latencies(
     size: int, scope: str, rounds: list[list[str]], ask: Callable[[str], object], *, target: Target | None = None
 ) -> list[Figure]:
-    """Time the queries, and return p50, p95 and mean CPU time, with one sample per round."""
     walls, cpus = [], []
     for queries in rounds:
         laps = []
@@ -85,7 +83,6 @@ def measure_latencies(
 
 
 def measure_memory(size: int) -> Figure:
-    """Report this process's resident memory after it has searched `size` facts."""
     return figures.build_memory_figure(
         f"memory of the process that searched {size:,} facts", [clock.read_resident_mib()]
     )

@@ -38,7 +38,6 @@ class _SlowFile(apsw.VFSFile):
 
 
 def probe(task: Task) -> list[Figure]:
-    """Compare concurrent stores with group commit and with one commit per store."""
     disk = _SlowDisk()
     _, rounds = store.choose_sizes(quick=task.quick)
     shared, each = task.path / "slow.db", task.path / "slow-each.db"

@@ -40,7 +40,6 @@ def measure_version(task: Task) -> list[Figure]:
 
 
 def measure_start_hook(task: Task) -> list[Figure]:
-    """Time the session start hook on `task.size` facts, without a server."""
     return _time_hook(task, "hook at the start of a session", "SessionStart", [""] * (1 if task.quick else 50))
 
 
@@ -137,7 +136,6 @@ class _CommandRuns:
 
 
 def measure_mcp_server(task: Task) -> list[Figure]:
-    """Measure the MCP server over stdio, as an editor starts it, on `task.size` facts."""
     spawns = 1 if task.quick else 5
     sessions = [asyncio.run(_run_mcp_session(task, embedding=False)) for _ in range(spawns)]
     name = f"MCP server on {task.size:,} facts, after {len(_CALLS)} calls: memory"

@@ -72,7 +72,6 @@ def compare_sizes(task: Task) -> list[Figure]:
 
 
 def _measure_batches(sources: Sequence[Path], folder: Path, batches: int, label: str) -> list[float]:
-    """Return the mean CPU time of a batch in a copy of each database."""
     texts = corpus.generate_facts((batches + 1) * BATCH, label=label)
     totals = [0.0] * len(sources)
     with ExitStack() as stack:

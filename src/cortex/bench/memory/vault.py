@@ -16,7 +16,6 @@ _SECTION_WORDS = 125
 
 
 def write_vault(folder: Path, notes: int) -> None:
-    """Write notes of 1,000 words each, with properties, headings, tags and links."""
     (folder / ".obsidian").mkdir(parents=True)
     words = (
         word for text in corpus.generate_facts(notes * _SECTIONS * _SECTION_WORDS) for word in text.content.split()

@@ -34,13 +34,11 @@ class SimulatedClient:
         self.briefing = self._run_hooks("SessionStart", source="startup")
 
     def submit_prompt(self, prompt: str) -> str:
-        """Run the prompt hook, and return the text that it adds."""
         shown = self._run_hooks("UserPromptSubmit", prompt=prompt)
         self.transcript.add_prompt(prompt)
         return shown
 
     def finish_turn(self, answer: str) -> None:
-        """Record the agent's last message and run the stop hook."""
         self.transcript.add_answer(answer)
         self._run_hooks("Stop", last_assistant_message=answer, stop_hook_active=False)
 
@@ -56,7 +54,6 @@ class SimulatedClient:
         self._user.run_background_commands()
 
     def end_session(self) -> None:
-        """Exit as the client does: run the end hook and stop the server."""
         self._run_hooks("SessionEnd", reason="other")
         self.stop_server()
 
@@ -100,7 +97,6 @@ class SimulatedClient:
 
 
 def _extract_context(output: str) -> str:
-    """Return the part of a hook's output that the model sees."""
     if not output.startswith("{"):
         return output.strip()
     return str(json.loads(output).get("hookSpecificOutput", {}).get("additionalContext", ""))

@@ -158,7 +158,6 @@ class _Player:
         return older is not None and older.subject == update.subject and (older.version or 0) < (update.version or 0)
 
     def _call_tool(self, client: SimulatedClient, tool: str, arguments: dict[str, Any]) -> str | None:
-        """Call a tool and return its reply, or None if the call failed."""
         reply, succeeded = client.call_tool(tool, arguments)
         if not succeeded:
             self._problems.append(f"{tool} failed on {self._user.read_clock():%Y-%m-%d}: {reply}")

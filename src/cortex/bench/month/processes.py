@@ -109,7 +109,6 @@ class SimulatedUser:
         self.env = inherited | folders | {"TZ": "UTC0", "GIT_CONFIG_NOSYSTEM": "1", **NO_RESIDENT}
 
     def set_clock(self, moment: datetime) -> None:
-        """Set the clock for processes started from now on. The clock keeps running from that time."""
         self.shift_seconds = round(moment.timestamp() - time.time())
 
     def read_clock(self) -> datetime:

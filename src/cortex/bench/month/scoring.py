@@ -68,7 +68,6 @@ class LineJudge:
             self._outdated.setdefault(question.subject, []).extend(question.outdated)
 
     def judge_question(self, question: StoryQuestion, texts: HookTexts) -> JudgedQuestion:
-        """Judge the briefing and the prompt hook's output of one session."""
         seen: set[_Statement | str] = set()
         at_start = self._judge_output("start", texts.at_start, seen)
         at_prompt = self._judge_output("prompt", texts.at_prompt, seen)

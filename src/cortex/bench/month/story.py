@@ -75,7 +75,6 @@ class Story(Struct, frozen=True, kw_only=True):
 
 
 def read_story(path: Path) -> Story:
-    """Read and validate a story. Raises Invalid with the location of the first error."""
     try:
         with path.open("rb") as file:
             data = file.read(STORY_BYTES_MAX + 1)

@@ -120,7 +120,6 @@ def play_story(order: PlayOrder, folder: Path) -> None:
 
 
 def ask_questions(folder: Path) -> tuple[MonthScore, list[JudgedQuestion]]:
-    """Ask and score the questions of the story played in `folder`. This is safe to repeat."""
     order = records.read_order(folder)
     played = msgspec.json.decode((folder / records.PLAYED).read_bytes(), type=PlayRecord)
     _run_probe("ask month", folder)
@@ -151,7 +150,6 @@ def ask_questions(folder: Path) -> tuple[MonthScore, list[JudgedQuestion]]:
 
 
 def review_story(folder: Path, before: list[JudgedQuestion]) -> ReviewScore:
-    """Review the month that was played in a folder, and ask its questions again."""
     _run_probe("review month", folder)
     items, keystrokes = msgspec.json.decode((folder / records.REVIEWED).read_bytes(), type=tuple[int, int])
     score, after = ask_questions(folder)

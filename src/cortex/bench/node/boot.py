@@ -12,12 +12,10 @@ _BOOTS, _BOOTS_QUICK = 7, 1
 
 
 def measure_full_text_boot(task: Task) -> list[Figure]:
-    """Measure start-up without an embedder, as on a small device."""
     return _measure_boots(task, "start to first search", embedding=False, expected=figures.below(1_000))
 
 
 def measure_hybrid_boot(task: Task) -> list[Figure]:
-    """Measure start-up with the embedder, up to the first hybrid search."""
     return _measure_boots(task, "start to first search by meaning", embedding=True, expected=figures.below(1_500))
 
 

@@ -157,7 +157,6 @@ class Checker:
 
 
 def probe(task: Task) -> list[Figure]:
-    """Measure the cache hit rate and count wrong results."""
     projects = PROJECTS_QUICK if task.quick else PROJECTS
     path = task.path / f"{_NAME}.db"
     slots = list(_generate_slots(projects))
@@ -215,7 +214,6 @@ def _build_query(served: ServedNode, slot: Slot) -> bytes:
 
 
 def _read_cache_lookups(served: ServedNode) -> dict[str, float]:
-    """Return the query cache's hit and miss counts from the server's metrics."""
     metrics = node_process.send_request(served, served.encode_request("GET", "/metrics")).body.decode()
     counts = {"hit": 0.0, "miss": 0.0}
     for result, count in _LOOKUPS.findall(metrics):

@@ -84,7 +84,6 @@ def encode_request(method: str, path: str, key: str, body: bytes = b"", **header
 
 
 def drive(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = parse_http_reply) -> Load:
-    """Run each client script on its own connection to the server on `port`, for `seconds`."""
     with asyncio.Runner(loop_factory=_choose_loop_factory()) as runner:
         return runner.run(drive_async(port, talks, seconds, framing))
 

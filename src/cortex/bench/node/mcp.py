@@ -47,7 +47,6 @@ def measure_network(task: Task) -> list[Figure]:
 
 
 def measure_stdio(task: Task) -> list[Figure]:
-    """Measure MCP over stdio, as an editor uses it: one client, one call at a time."""
     path = fixture.locate_facts_db(task.path, task.size)
     with node_process.run_command(path, "mcp", "start", embedding=False) as process:
         queries = rest.list_distinct_queries(task.size, _QUESTIONS)
@@ -80,7 +79,6 @@ def _encode_message(method: str, number: int | None, params: object = None) -> b
 
 
 def _generate_calls(queries: list[str]) -> Talk:
-    """Yield search tool calls that cycle through the queries."""
     for number in count(1):
         arguments = {"query": queries[number % len(queries)], "project": "project-1"}
         _reply = yield _encode_message("tools/call", number, {"name": "cortex_search", "arguments": arguments}) + b"\n"
@@ -93,7 +91,6 @@ def _add_handshake(calls: Talk) -> Talk:
 
 
 def _send_over_http(served: ServedNode, calls: Talk) -> Talk:
-    """Send each message as a separate POST request in one MCP session."""
     post = partial(served.encode_request, "POST", "/mcp", accept="application/json, text/event-stream")
     reply = yield post(_encode_message("initialize", 0, _INITIALIZE))
     start = reply.head.lower().index(_SESSION) + len(_SESSION)
@@ -104,7 +101,6 @@ def _send_over_http(served: ServedNode, calls: Talk) -> Talk:
 
 
 def _send_over_websocket(served: ServedNode, calls: Talk) -> Talk:
-    """Upgrade the connection to a WebSocket, then send the messages on it."""
     yield served.encode_request(
         "GET", "/mcp", connection="Upgrade", upgrade="websocket", sec_websocket_version="13",
         sec_websocket_protocol="mcp", sec_websocket_key="Y29ydGV4IGJlbmNobWFyaw==",
@@ -148,7 +144,6 @@ def _parse_line(buffer: bytes) -> tuple[int, LoadReply] | None:
 
 
 def _mark_failure(reply: LoadReply) -> LoadReply:
-    """Give status 500 to a reply whose body reports an error."""
     wrong = any(sign in reply.body for sign in _WRONG)
     return LoadReply(500, reply.head, reply.body) if wrong else reply
 

@@ -15,7 +15,6 @@ from cortex.ops.search.embed import EmbedFacts
 
 
 def make(task: Task) -> list[Figure]:
-    """Create a database with `task.size` facts and an admin API key."""
     make_file(
         fixture.locate_facts_db(task.path, task.size), lambda app: fixture.store(app, corpus.generate_facts(task.size))
     )
@@ -38,7 +37,6 @@ def make_file(path: Path, fill: Callable[[App], Coroutine[Any, Any, None]], *, s
 
 
 def embed(task: Task) -> list[Figure]:
-    """Embed the facts in the database that `make` created."""
     with fixture.open_with_embedder(fixture.locate_facts_db(task.path, task.size)) as app:
         pending = fixture.run_in_loop(app, lambda app: app.call(EmbedFacts())).pending
     if pending:
@@ -47,7 +45,6 @@ def embed(task: Task) -> list[Figure]:
 
 
 def read_api_key(path: Path) -> str:
-    """Return the API key for a database that this module created or copied."""
     return _locate_key_file(path).read_text()
 
 

@@ -23,7 +23,6 @@ Drive = Callable[[float], Load]
 def measure_load(
     name: str, node: ServedNode, talk: Callable[[], Talk], clients: int, targets: Mapping[str, Target], *, quick: bool
 ) -> list[Figure]:
-    """Measure `clients` concurrent HTTP clients that each run the script `talk`."""
 
     def drive(seconds: float) -> Load:
         return http_load.drive(node.port, [talk() for _ in range(clients)], seconds)

@@ -62,7 +62,6 @@ def list_client_counts(*, quick: bool) -> tuple[int, ...]:
 
 
 def measure_stores(task: Task) -> list[Figure]:
-    """Measure durable single stores and batches of 100."""
     path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), "stores")
     with node_process.run_server(path) as served:
         return measure_store_rates(served, {"rate": figures.at_least(2_000)}, "", quick=task.quick)
@@ -80,7 +79,6 @@ def measure_with_embedder(task: Task) -> list[Figure]:
 
 
 def measure_edge_mode(task: Task, *, embedding: bool = False) -> list[Figure]:
-    """Measure a server's memory in edge mode, with or without the embedder."""
     suffix, limit_mib = (" with the embedder", 200) if embedding else ("", 128)
     with node_process.run_server(
         fixture.locate_facts_db(task.path, task.size), "--edge-mode", embedding=embedding
@@ -128,14 +126,12 @@ def list_distinct_queries(size: int, count: int) -> list[str]:
 
 
 def generate_new_queries(size: int) -> Iterator[str]:
-    """Yield an endless stream of queries that rarely repeat."""
     known = [text.content for text in islice(corpus.generate_facts(size), _KNOWN)]
     for number in itertools.count():
         yield from corpus.generate_queries(_KNOWN, known, label=f"edge {number}")
 
 
 def repeat(asked: list[bytes]) -> Talk:
-    """Act as a client that cycles through the same requests."""
     for each in itertools.cycle(asked):
         _reply = yield each
 
@@ -151,7 +147,6 @@ def _build_fact_body(text: corpus.Text) -> dict[str, str]:
 
 
 def _measure_with_wrk(served: ServedNode, *, quick: bool) -> list[Figure]:
-    """Cross-check the cached search rate with `wrk`, if it is installed."""
     name, program = f"kept search, {BUSY} clients, by wrk: rate", shutil.which("wrk")
     if program is None:
         return [figures.skip_figure(name, "/s", "wrk is not installed")]

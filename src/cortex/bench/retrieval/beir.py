@@ -46,7 +46,6 @@ def read_lines(intake: Intake, path: Path) -> Iterator[tuple[str, bytes]]:
 
 
 def check_file_size(intake: Intake, path: Path) -> None:
-    """Raise an error if the path is not a file or is larger than BENCH_DATA_BYTES_MAX."""
     size = files.check_size(path)
     if size > limits.BENCH_DATA_BYTES_MAX:
         raise intake.make_error(path.name, f"the file is too large: {size} bytes (limit {limits.BENCH_DATA_BYTES_MAX})")

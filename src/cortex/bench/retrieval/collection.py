@@ -124,12 +124,10 @@ class Intake:
 
 
 def is_readable(text: str) -> bool:
-    """Check whether the text has visible characters, as a fact's content must."""
     return any(char.isprintable() and not char.isspace() for char in text)
 
 
 def quote_name(text: str) -> str:
-    """Quote and shorten a name from the data for use in a message."""
     return repr(text if len(text) <= 60 else f"{text[:59]}…")
 
 
@@ -151,7 +149,6 @@ def decode_json(data: bytes) -> Any:
 
 
 def split_into_batches(documents: list[Document]) -> Iterator[list[Document]]:
-    """Split documents into batches that fit one store request."""
     batch: list[Document] = []
     size = 0
     for document in documents:

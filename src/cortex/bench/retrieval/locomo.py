@@ -29,7 +29,6 @@ def is_sample(value: Any) -> bool:
 
 
 def read(source: str, samples: list[Any]) -> Collection:
-    """Build a collection in which each conversation is a part and each session is a thread."""
     intake = Intake(source)
     for number, sample in enumerate(samples, 1):
         where = f"sample {number}"

@@ -36,7 +36,6 @@ def locate_answers_file(folder: Path, mode: str) -> Path:
 
 
 def store(task: Task) -> list[Figure]:
-    """Store every document, and save the mapping from fact ids to document ids."""
     for folder in _list_folders(task):
         _store_collection(folder)
     return []
@@ -52,7 +51,6 @@ def embed(task: Task) -> list[Figure]:
 
 
 def ask(task: Task) -> list[Figure]:
-    """Ask every question once, and write the results to a file."""
     answers = [one for folder in _list_folders(task) for one in _ask_collection(folder, cast("Mode", task.mode))]
     locate_answers_file(task.path, task.mode).write_bytes(msgspec.json.encode(answers))
     return []
@@ -104,7 +102,6 @@ async def _search(app: App, question: Question, mode: Mode, top_k: int) -> list[
 
 
 def _set_clock(app: App, collection: Collection) -> None:
-    """Freeze the clock at the time of the collection's question, if it has one."""
     if asked_at := collection.questions[0].asked_at:
         app.context = replace(app.context, clock=lambda: asked_at)
 

@@ -87,7 +87,6 @@ NAMES = Judged.__struct_encode_fields__
 
 
 def judge(question: Question, answered: Answered) -> Judged:
-    """Score one question's hits against its relevant documents."""
     relevances = [question.relevant.get(name, 0.0) for name in answered.found[:TOP_K]]
     places = [place for place, worth in enumerate(relevances, 1) if worth > 0]
     in_5 = sum(place <= 5 for place in places)
@@ -118,12 +117,10 @@ def _sum_session_gains(are_right: Sequence[bool]) -> float:
 
 
 def score_sessions(judged: Sequence[SessionJudged]) -> SessionScores:
-    """Average the session-level measures of one mode over all questions."""
     return _bootstrap_intervals(_to_array(judged), SESSION_NAMES)
 
 
 def score(judged: Sequence[Judged], answers: Sequence[Answered]) -> Scores:
-    """Aggregate the measures and latencies of one mode over all questions."""
     walls = [answered.ms for answered in answers]
     latency = Percentiles(_round_value(figures.percentile(walls, 50)), _round_value(figures.percentile(walls, 95)))
     return Scores(**_bootstrap_intervals(_to_array(judged)), latency_ms=latency)

@@ -121,7 +121,6 @@ class _DataSet:
 
 
 def run(options: Options, progress: Progress) -> Retrieval | RetrievalSets:
-    """Measure the dataset passed with --data, or the bundled datasets."""
     started_at, started = times.now(), time.monotonic()
     sets = _read_sets(options)
     needed = limits.BENCH_FACT_BYTES * max(size for one in sets for size in one.batch_sizes)
@@ -145,7 +144,6 @@ def run(options: Options, progress: Progress) -> Retrieval | RetrievalSets:
 
 
 def _flatten_result(result: RetrievalSets) -> Retrieval:
-    """Convert a result with a single dataset to the flat format."""
     return Retrieval(
         suite=result.suite,
         started_at=result.started_at,
@@ -156,7 +154,6 @@ def _flatten_result(result: RetrievalSets) -> Retrieval:
 
 
 def read_bundled_sets() -> Iterator[Collection]:
-    """Yield the bundled datasets: dialogues, standard library functions and transcripts."""
     yield _read_bundled(DIALOGUES)
     yield docstrings.read()
     yield _read_bundled(TRANSCRIPTS)

@@ -86,7 +86,6 @@ def measure_first_result(task: Task) -> list[Figure]:
 
 
 def measure_mcp_memory(task: Task) -> list[Figure]:
-    """Measure the MCP server's memory with and without the embedder."""
     expected = _MCP_MIB.get(task.size, (None, None))
     with _open_with_local_model(task):
         pass

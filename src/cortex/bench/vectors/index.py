@@ -72,7 +72,6 @@ def measure_embedder(task: Task) -> list[Figure]:
 
 
 def make(task: Task) -> list[Figure]:
-    """Write `task.size` vectors and the query vectors to the folder, for all products to use."""
     opened, note = _choose_embedder(task)
     texts = _collect_paragraphs(_TEXTS_QUICK if task.quick else _TEXTS)
     query_count = _QUERIES_QUICK if task.quick else QUERIES
@@ -150,7 +149,6 @@ def _read_docstring_paragraphs(path: Path) -> Iterator[str]:
 
 
 def load_vectors(folder: Path, size: int) -> NDArray[np.float32]:
-    """Return the first `size` vectors, memory-mapped."""
     mapped: NDArray[np.float32] = np.load(_locate_vectors_file(folder), mmap_mode="r")[:size]
     return mapped
 
@@ -161,7 +159,6 @@ def load_queries(folder: Path) -> NDArray[np.float32]:
 
 
 def find_exact_neighbours(folder: Path, size: int) -> list[set[int]]:
-    """Return each query's true nearest neighbours among the first `size` vectors."""
     query_vectors, vectors = load_queries(folder), load_vectors(folder, size)
     best = np.full((len(query_vectors), 0), 0.0, dtype=np.float32)
     places = np.full((len(query_vectors), 0), 0, dtype=np.int64)
@@ -206,7 +203,6 @@ def fill(task: Task) -> list[Figure]:
 
 
 def probe(task: Task) -> list[Figure]:
-    """Measure nearest-neighbour search in the database that `fill` created."""
     with fixture.open_with_embedder(_locate_database(task)) as app, asyncio.Runner() as loop:
         return loop.run(_measure_index(app, task, VectorIndex(model_files.VERSION)))
 

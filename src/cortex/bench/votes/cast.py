@@ -26,7 +26,6 @@ _EACH, _EACH_QUICK = 100, 5
 
 
 def probe(task: Task) -> list[Figure]:
-    """Measure single, concurrent and batched votes in one small database."""
     rounds = _ROUNDS_QUICK if task.quick else _ROUNDS
     alone, each = (_ALONE_QUICK, _EACH_QUICK) if task.quick else (_ALONE, _EACH)
     return fixture.run(task.path / "voting.db", lambda app: _measure_voting(app, rounds, alone, each))
@@ -69,7 +68,6 @@ async def _measure_sequential(app: App, facts: Sequence[str], rounds: int, alone
 
 
 async def _measure_concurrent(app: App, facts: Sequence[str], rounds: int, each: int) -> list[Figure]:
-    """Measure concurrent agents that each vote on one fact after another, waiting for each response."""
     names = [f"voter-{number}" for number in range(VOTERS)]
     await asyncio.gather(*(app.call(CastVote(id=facts[0], vote=1, agent=name)) for name in names))
     speeds: list[float] = []

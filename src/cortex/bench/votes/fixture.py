@@ -34,7 +34,6 @@ _AGAINST_ONE_IN = 7
 
 
 def locate_votes_db(folder: Path, size: int) -> Path:
-    """Return the path of the database with `size` votes, which the probes of a run share."""
     return folder / f"votes-{size}.db"
 
 
@@ -48,7 +47,6 @@ def fill(task: Task) -> list[Figure]:
 
 
 def make(path: Path, size: int) -> None:
-    """Create a database whose votes log has `size` votes by ten agents."""
     with fixture.open_throwaway(path) as app:
         fixture.run_in_loop(app, lambda opened: _fill(opened, size))
 

@@ -44,7 +44,6 @@ def locate_plot_file(folder: Path) -> Path:
 
 
 def probe(task: Task) -> list[Figure]:
-    """Plot the runs that the other probes saved, in the format `task.mode`."""
     # Put matplotlib's font cache in the temporary folder, so that it is deleted too.
     os.environ["MPLCONFIGDIR"] = str(task.path)
     matplotlib = importlib.import_module("matplotlib")

@@ -162,7 +162,6 @@ def build_world(scenario: Scenario, seed: int, facts: int) -> World:
 
 
 def generate_votes(scenario: Scenario, known: World, seed: int) -> list[Voting]:
-    """Return all votes in time order."""
     all_votes = [
         *_generate_honest_votes(scenario, known, _make_rng(seed, "honest")),
         *_generate_liar_votes(scenario, known, _make_rng(seed, "liars")),

@@ -59,7 +59,6 @@ class SimulatedRun(Struct, frozen=True, kw_only=True):
 
 
 def simulate(scenario: Scenario, seed: int, facts: int) -> SimulatedRun:
-    """Apply a scenario's votes in time order, and return the outcome."""
     world = scenarios.build_world(scenario, seed, facts)
     with _open_log(world) as (tx, log):
         history = _cast_votes(tx, log, world, scenarios.generate_votes(scenario, world, seed))
@@ -73,7 +72,6 @@ def simulate(scenario: Scenario, seed: int, facts: int) -> SimulatedRun:
 
 @contextmanager
 def _open_log(world: World) -> Iterator[tuple[Tx, Log]]:
-    """Yield an in-memory votes log with the agents registered one day before the first vote."""
     tx = apsw.Connection(":memory:")
     try:
         # The single transaction is never rolled back, so it needs no journal.
@@ -104,7 +102,6 @@ def _open_log(world: World) -> Iterator[tuple[Tx, Log]]:
 
 
 def _cast_votes(tx: Tx, log: Log, world: World, votes: Sequence[Voting]) -> list[ReputationSnapshot]:
-    """Apply the votes, and return periodic snapshots of the reputations."""
     facts = [(_make_id("fact", number), _derive_key(f"fact {number}")) for number in range(len(world.truth))]
     keys = {name: _derive_key(name) for name in (*world.vouched, *world.identities)}
     history = [_snapshot_reputations(tx, 0.0)]
@@ -146,7 +143,6 @@ def _count_verdicts(tx: Tx, world: World) -> Verdicts:
 
 
 def _snapshot_reputations(tx: Tx, at_s: float) -> ReputationSnapshot:
-    """Return each group's mean effective reputation at a given time."""
     day = verdicts.to_day(_format_time(at_s))
     rows: list[Any] = tx.execute("SELECT name, level, for_e6, against_e6, day FROM vote_agent").fetchall()
     groups: dict[str, list[int]] = {}

@@ -50,7 +50,6 @@ def choose_sizes(*, quick: bool) -> tuple[int, int]:
 
 
 def locate_runs_file(folder: Path, key: str) -> Path:
-    """Return the path where a scenario's runs are saved during a benchmark."""
     return folder / f"runs {key}.json"
 
 

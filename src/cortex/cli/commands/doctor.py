@@ -125,7 +125,6 @@ def _check_renamed_project(settings: Settings) -> list[Check]:
 
 
 def _check_clients(settings: Settings) -> list[Check]:
-    """Check the clients on this machine that Cortex is installed in, and their hooks."""
     installed = (
         []
         if project_detection.find_user_home() is None

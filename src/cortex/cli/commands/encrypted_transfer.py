@@ -20,7 +20,6 @@ from cortex.ops.transfer.import_request import ImportFiles
 
 
 def export_encrypted(request: ExportFacts, options: Globals, passphrase_file: BinaryIO | None) -> int:
-    """Export to the file, folder or URL in `request.output`, and print the report."""
     if request.output is None:
         raise Invalid("an encrypted export needs --output", "pass a file, a folder or s3://BUCKET/PREFIX/")
     request.check()
@@ -49,7 +48,6 @@ def is_encrypted_source(source: str) -> bool:
 
 
 def import_encrypted(request: ImportFiles, options: Globals, passphrase_file: BinaryIO | None, *, watch: bool) -> int:
-    """Import the encrypted export in `request.paths`, and print the report."""
     if watch or len(request.paths) > 1:
         raise Invalid("cannot import an encrypted export with other paths or --watch", "pass only the export")
     settings = load(options).settings

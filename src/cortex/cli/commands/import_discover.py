@@ -197,7 +197,6 @@ def _print_discovery(result: Discovery, *, as_json: bool) -> None:
 
 
 def _format_discovery(result: Discovery) -> Iterator[str]:
-    """Yield each file with its result, then the skipped files with reasons, then the total."""
     dry_run = not result.imported
     for project, group in itertools.groupby(result.files, key=lambda each: each.project):
         yield f"into {one_line(project)}:"

@@ -231,7 +231,6 @@ def _apply_plans(plans: list[Plan], scope: config_paths.Scope, home: Path, choic
 
 
 def _set_recording(plan: Plan, choices: Choices) -> None:
-    """Turn the activity record of a client on, or turn it off and clear it."""
     client_settings, host = plan.settings, plan.host
     record = ActivityRecord.locate(client_settings)
     project = locate_project(client_settings, get_current_folder()).name if plan.scope == "project" else None
@@ -387,9 +386,7 @@ async def _add_and_vouch(app: App, agent: str) -> str | None:
 
 
 def _check_agent(server_settings: Settings, agent: str) -> None:
-    """Raise Forbidden if the API key belongs to another agent, because the server would reject all of the client's
-    requests.
-    """
+    """Raise Forbidden if the API key belongs to another agent, since the server would reject every request."""
     try:
         call_operation(structs.replace(server_settings, agent=agent), ListProjects())
     except Unavailable as error:

@@ -86,7 +86,6 @@ def print_installed(results: list[InstallResult], options: Globals) -> int:
 
 
 def format_plan(plans: Mapping[str, list[PlanItem]]) -> list[str]:
-    """Format the plan items of all clients as a wrapped list. An item that several clients share appears once."""
     topics: dict[str, dict[str, list[str]]] = {}
     for client, items in sorted(plans.items(), key=lambda each: -len(each[1])):
         for item in items:

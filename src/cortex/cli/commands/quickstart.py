@@ -120,7 +120,6 @@ def quickstart(ctx: click.Context, document: Path | None) -> int:
 
 
 def _build_settings(folder: Path, user_settings: Settings) -> Settings:
-    """Return settings for a database in `folder`. Only the embedder's settings are the user's."""
     flags: dict[str, object] = {"db": folder / "memory.db", "project": _PROJECT, "agent": "quickstart"}
     flags |= {name: getattr(user_settings, name) for name in Settings.__struct_fields__ if name.startswith("embedder_")}
     return settings_module.load(flags=flags, environ={"CORTEX_HOME": str(folder / "home")}, cwd=folder)

@@ -96,7 +96,6 @@ def _check_options(
 
 
 def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, yes: bool) -> "ReviewOutcome":
-    """Decide all pending items of the requested kinds. Items that these decisions create wait for the next review."""
     from msgspec import structs
 
     from cortex.cli.run import call_operation

@@ -28,7 +28,6 @@ ImportChanged = Callable[[Collection[Path]], None]
 
 
 def read_stamps(paths: Iterable[Path]) -> dict[Path, FileStamp | None]:
-    """Return the current stamp of each file, or None for a missing file."""
     return {path: _read_stamp(path) for path in paths}
 
 

@@ -62,7 +62,6 @@ def _format_finding(finding: AuditSuggestion, screen: Screen) -> Iterator[str]:
 
 
 def _make_paths_relative(command: str, project: str) -> str:
-    """Rewrite an editor command so that its document path is relative to the working directory."""
     program, name, *_ = shlex.split(command)
     if program != "$EDITOR":
         return command

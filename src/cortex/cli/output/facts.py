@@ -141,7 +141,6 @@ def _format_replaced(fact: WrittenFact, screen: Screen) -> Iterator[str]:
 
 
 def _format_replacement_chain(result: "FactView | FactHistory", fact: Fact, screen: Screen) -> Iterator[str]:
-    """Yield the facts that replaced this one, and those that it replaced."""
     if read_link(fact) is not None and not result.replaced_by:
         yield "replaced by a fact that is private, forgotten or in a project that you cannot access"
     for heading, chain in (("replaced by:", result.replaced_by), ("replaces:", result.replaced)):
@@ -213,7 +212,6 @@ def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
 
 
 def _format_votes(fact: "FactView", screen: Screen) -> Iterator[str]:
-    """Yield the fact's score and verdict, the unmet conditions for a verdict, and each vote with its weight."""
     if not fact.votes and fact.verdict == "none":
         return
     from cortex.cli.output import votes  # only `show` prints votes, so other commands skip this import

@@ -10,7 +10,6 @@ from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
 
 
 def render_entities(result: EntityList, screen: Screen) -> Iterator[str]:
-    """Render one entity per line: `redis  name  facts: 3`."""
     width = max((count_cells(one_line(entity.name)) for entity in result.entities), default=0)
     for entity in result.entities:
         yield screen.line([(_format_entity(entity, min(width, 40)), False)])
@@ -22,7 +21,6 @@ def render_entities(result: EntityList, screen: Screen) -> Iterator[str]:
 
 
 def render_neighbourhood(result: Neighbourhood, screen: Screen) -> Iterator[str]:
-    """Render the entity, its edges, and the entities that are more than one hop away."""
     yield screen.line(
         [(one_line(result.entity), True), (f"  {one_line(result.kind)}{_format_evidence(result.evidence)}", False)]
     )
@@ -40,7 +38,6 @@ def render_neighbourhood(result: Neighbourhood, screen: Screen) -> Iterator[str]
 
 
 def render_path(result: EntityPath, screen: Screen) -> Iterator[str]:
-    """Render the path on one line, then each edge with its supporting facts."""
     if result.nodes:
         yield screen.line([(" → ".join(one_line(node.name) for node in result.nodes), True)])
         yield from _format_edges(result.edges, screen)

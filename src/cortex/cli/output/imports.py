@@ -49,7 +49,6 @@ def format_counts(result: ImportReport | FileImported, *, dry_run: bool) -> str:
 
 
 def format_remarks(file: FileImported) -> Iterator[str]:
-    """Yield a file's notes, its skipped parts with reasons, and the error that stopped its import."""
     yield from (f"  note: {one_line(text)}" for text in file.notices)
     for skip in file.skips:
         yield f"  skipped {one_line(skip.where)}: {one_line(skip.reason)}{'' if skip.loss else ' (nothing lost)'}"
@@ -62,7 +61,6 @@ def format_remarks(file: FileImported) -> Iterator[str]:
 
 
 def format_skipped_files(files: Iterable[SkippedFile]) -> Iterator[str]:
-    """Yield one line per reason for skipping files in folders and archives."""
     by_reason = defaultdict(list)
     for each in files:
         by_reason[each.reason].append(each.path)

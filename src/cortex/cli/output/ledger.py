@@ -141,7 +141,6 @@ def render_history(result: LedgerHistory, screen: Screen) -> Iterator[str]:
 
 
 def render_external_report(report: ExternalReport, screen: Screen) -> Iterator[str]:
-    """Render the offline verifier's checks and findings."""
     for checked in report.checked:
         yield one_line(checked)
     for finding in report.findings:
@@ -174,7 +173,6 @@ def render_votes_verification(report: VotesReport, screen: Screen) -> Iterator[s
 
 
 def _list_attestations(witnesses: Iterable[WitnessResult], stamp: StampedNote | None) -> Iterator[str]:
-    """Yield a line for each witness, and one for the timestamp."""
     for result in witnesses:
         detail = "" if result.told is None else f" ({one_line(result.told)})"
         yield f"{_OUTCOMES[result.outcome]} {one_line(result.witness)}{detail}"

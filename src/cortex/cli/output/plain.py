@@ -12,7 +12,6 @@ _INDENT = "  "
 
 
 def render_fields(result: Struct, screen: Screen) -> Iterator[str]:
-    """Render the fields of a result as aligned lines, with nested values indented."""
     yield from _format_fields(_list_fields(result), "", 0)
 
 
@@ -26,7 +25,6 @@ def render_fields_except(result: Struct, excluded: Iterable[str]) -> Iterator[st
 
 
 def format_pairs(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """Format name and value pairs as aligned lines."""
     rows = list(pairs)
     width = max((count_cells(name) for name, _ in rows), default=0)
     for name, value in rows:

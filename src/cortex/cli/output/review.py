@@ -20,7 +20,6 @@ _GAP = " │ "
 
 
 def format_item(item: ReviewItem, screen: Screen, width: int, *, in_full: bool = False) -> list[str]:
-    """Format the facts and the evidence of an item within `width` columns."""
     roles = {one.role for one in item.facts}
     if roles in ({"older", "newer"}, {"before", "now"}) and (screen.width or 0) >= COLUMNS_WIDTH_MIN:
         half = (width - len(_GAP)) // 2
@@ -43,7 +42,6 @@ def format_item(item: ReviewItem, screen: Screen, width: int, *, in_full: bool =
 
 
 def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -> list[str]:
-    """Format a fact's text, followed by its id, author and age."""
     fact = shown.fact
     label = "" if shown.role == "fact" else f"{shown.role}: "
     text = terminal.wrap(label + terminal.one_line(fact.content), width)
@@ -72,7 +70,6 @@ def _truncate_lines(lines: list[str], limit: int) -> list[str]:
 
 
 def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
-    """Format the queue for non-interactive output: each item with its id and its actions."""
     titles = {group.kind: f"{group.title} ({group.count})" for group in queue.groups}
     for item in queue.items:
         if item.kind in titles:

@@ -143,7 +143,6 @@ class ForwardedInvocation(Invocation):
             self._output.append((name, data))
 
     def read_input(self, bytes_max: int) -> bytes:
-        """Ask the client to read its standard input, and return the data."""
         data = self._ask_client("input", bytes_max, self.input_seconds)
         if not isinstance(data, bytes):
             raise TimeoutError(f"standard input did not end within {self.input_seconds:g} s")

@@ -28,9 +28,7 @@ class InstalledFiles:
         self._stamps = {path: _read_stamp(path) for path in (*paths, *self._modules.values())}
 
     def have_changed(self) -> bool:
-        """Check the data files and the imported modules. Other modules do not matter, because Python has not read them
-        yet.
-        """
+        """Check the data files and the imported modules. Python has not read the other modules yet."""
         imported = map(self._modules.__getitem__, self._modules.keys() & sys.modules.copy().keys())
         return any(_read_stamp(path) != self._stamps[path] for path in (*self._always, *imported))
 

@@ -25,7 +25,6 @@ class ModelCache:
         self._models: dict[object, tuple[Embedder, float]] = {}
 
     def open(self, folder: Path, model: LocalModel) -> "Embedder":
-        """Return the model in a folder, loading it if necessary. Errors from loading propagate."""
         statuses = (stat_or_none(folder / file.name) for file in model.files)
         key = model.version, *(status and (status.st_dev, status.st_ino, status.st_mtime_ns) for status in statuses)
         with self._lock:

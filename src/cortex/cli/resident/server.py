@@ -131,7 +131,6 @@ class ResidentServer(DaemonServer):
             process_memory.trim()
 
     def follow_order(self, connection: Connection, order: bytes) -> bool:
-        """Run a command, or handle a request for the model."""
         kind, *details = marshal.loads(order)  # noqa: S302 - from a process of this user  # nosec B302
         self._needs_trim = True
         if kind in ("run", "open") and self._installed.have_changed():

@@ -36,7 +36,6 @@ def count_fitting(items: list[ReviewItem], screen: Screen, height: int) -> int:
 
 
 def draw_page(session: ReviewSession, screen: Screen) -> list[str]:
-    """Return the lines of a page: the heading, the items, the latest messages and the keys."""
     width, queue = _measure_width(screen), session.queue
     if not session.page:
         return _wrap([*session.messages, "", "You have reached the end. u undo · q quit"], width)
@@ -56,7 +55,6 @@ def draw_page(session: ReviewSession, screen: Screen) -> list[str]:
 
 
 def draw_item(item: ReviewItem, screen: Screen) -> list[str]:
-    """Return the lines of one item with its full text."""
     return format_item(item, screen, _measure_width(screen), in_full=True)
 
 

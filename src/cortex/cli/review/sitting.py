@@ -17,7 +17,6 @@ _ALTERNATE_SCREEN, _NORMAL_SCREEN, _CLEAR = b"\x1b[?1049h", b"\x1b[?1049l", b"\x
 
 
 def review_at_terminal(settings: Settings, request: ListReview) -> int:
-    """Read keys until the user quits, and return the exit code."""
 
     def call(review_request: Request[Any]) -> Any:
         return call_operation(settings, review_request)

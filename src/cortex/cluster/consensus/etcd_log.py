@@ -86,7 +86,6 @@ class EtcdLog:
         self._page_batches = PAGE_BATCHES_MAX
 
     async def read_revision(self) -> int:
-        """Return etcd's revision, which is the cheapest way to check whether anything changed."""
         request = {"key": self._epoch, "serializable": True, "count_only": True}
         return (await self._etcd.call_as(_Transaction, "/v3/kv/range", request, seconds=READ_SECONDS)).header.revision
 
@@ -119,7 +118,6 @@ class EtcdLog:
         return self._parse_page(response, asked)
 
     async def begin(self, epoch: str) -> None:
-        """Create the cluster's history, unless it already exists."""
         await self._transact(
             {"compare": [_require_absent(self._epoch)], "success": [_put(self._epoch, epoch.encode())]}
         )

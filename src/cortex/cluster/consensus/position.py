@@ -27,11 +27,9 @@ class OrderPosition(Struct, frozen=True, kw_only=True):
 
     @property
     def applied(self) -> int:
-        """The number of batches applied."""
         return sum(self.next.values()) - len(self.next)
 
     def get_next_number(self, node: str) -> int:
-        """Return the number of the node's first unapplied batch."""
         return self.next.get(node, 1)
 
 

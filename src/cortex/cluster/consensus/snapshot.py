@@ -23,7 +23,6 @@ _TABLES = (*_DERIVED, "vote_ledger", "vote_merkle_roots", "api_key")
 
 
 async def write_snapshot(ctx: Context, path: Path) -> None:
-    """Write a consistent copy of the consensus tables and their position to `path`."""
     await ctx.database.read(lambda tx: _write(tx, path))
 
 

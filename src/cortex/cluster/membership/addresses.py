@@ -18,7 +18,6 @@ _PORT_ATTEMPTS = 50
 
 
 def parse_peer(peer: str, default_port: int = limits.SERVE_PORT) -> tuple[str, int]:
-    """Parse `host`, `host:port` or a URL into a host and port."""
     try:
         parts = urlsplit(peer if "://" in peer else f"//{peer}")
         if parts.hostname:

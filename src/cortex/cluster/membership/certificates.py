@@ -43,12 +43,10 @@ def make_key() -> str:
 
 
 def identify_key(key: str) -> str:
-    """Return the member id for a private key."""
     return _hash_public_key(_load_key(key).public_key())
 
 
 def identify_certificate(der: bytes) -> str:
-    """Return the member id for a certificate."""
     return _hash_public_key(x509.load_der_x509_certificate(der).public_key())
 
 
@@ -84,7 +82,6 @@ def read_authority(certificate_path: Path, key_path: Path) -> CertificateAuthori
 
 
 def make_authority(cluster: str, parent: CertificateAuthority | None) -> CertificateAuthority:
-    """Create a cluster's CA, signed by `parent` or self-signed."""
     key = make_key()
     builder = _begin_certificate(f"Cortex cluster {cluster}", key, is_authority=True)
     if parent is not None:

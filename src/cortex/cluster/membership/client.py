@@ -40,7 +40,6 @@ class MemberClient:
             return await response.aread()
 
     async def call_any(self, members: Iterable[RosterEntry], topic: str, body: object = None) -> bytes:
-        """Try the members in order, and return the first successful response."""
         failures = []
         for member in members:
             try:

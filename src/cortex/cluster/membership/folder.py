@@ -65,7 +65,6 @@ class MemberFolder:
             return msgspec.json.decode(self.roster.read_bytes(), type=Roster)
 
     def write_roster(self, roster: Roster) -> None:
-        """Save the roster, and revoke the certificates of removed members."""
         with self._explain_errors():
             removed = [entry.id for entry in roster.entries if entry.removed]
             files.replace_atomically(self.revoked, certificates.make_revocation_list(self.read_authority(), removed))

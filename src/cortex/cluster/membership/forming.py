@@ -20,7 +20,6 @@ class PeerSurvey:
 
 
 async def survey_peers(peers: PeerList) -> PeerSurvey:
-    """Query all listed nodes concurrently, including this one."""
     survey = PeerSurvey()
 
     async def ask(peer: ListedNode) -> None:

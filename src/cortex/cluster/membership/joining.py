@@ -35,7 +35,6 @@ _SERVE_NOTE = (
 
 
 async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
-    """Found a cluster, and create the token for its other founding members."""
     notes = await found_cluster(ctx, request)
     return _issue_token(ctx, MemberFolder(ctx.settings), max(1, request.size - 1), request.ttl, [_SERVE_NOTE, *notes])
 
@@ -61,7 +60,6 @@ async def found_cluster(ctx: Context, request: InitCluster) -> list[str]:
 
 
 def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
-    """Create a token that lets one node join through this member."""
     folder = MemberFolder(ctx.settings)
     roster = folder.read_roster()
     check_may_admit(roster, roster.get_entry(folder.read_own_id()))

@@ -36,7 +36,6 @@ _FORCED_NOTE = (
 
 
 async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange:
-    """Remove this node, or the named one, from the cluster."""
     folder = MemberFolder(ctx.settings)
     if request.force:
         return await _leave_by_force(ctx, folder, request.node_id)

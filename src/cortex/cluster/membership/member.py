@@ -113,7 +113,6 @@ class ClusterMember:
         return self._caught_up and not self.peers.own.removed
 
     def get_status(self) -> ClusterStatus:
-        """Return the cluster status as of the last heartbeats."""
         peers = self.peers
         peers.contacts[peers.own.id].received = time.monotonic()
         current = status.build_status(peers.roster, peers.own, peers.contacts)
@@ -125,7 +124,6 @@ class ClusterMember:
         return structs.replace(current, etcd_version=version, warnings=warnings)
 
     async def refresh_status(self) -> ClusterStatus:
-        """Exchange heartbeats now, and return the updated status."""
         await self.spread_heartbeat()
         stored, current = await self.context.database.read(read_stored_status), self.get_status()
         if stored.cluster is None:
@@ -133,7 +131,6 @@ class ClusterMember:
         return structs.replace(current, conflicts=stored.conflicts, warnings=[*stored.warnings, *current.warnings])
 
     async def make_heartbeat(self) -> Heartbeat:
-        """Build and record this member's current heartbeat."""
         progress = await self.context.database.read(lambda tx: tables.read_progress(tx, self.peers.roster))
         etcd, consensus = self._etcd_status, self._journal.status()
         has_leader = etcd is not None and etcd.leader is not None and not etcd.is_learner
@@ -150,7 +147,6 @@ class ClusterMember:
         return heartbeat
 
     async def spread_heartbeat(self) -> None:
-        """Exchange heartbeats with all members, waiting briefly for their responses."""
         await self._mark_if_removed()
         heartbeat = await self.make_heartbeat()
         others = self.peers.list_others()
@@ -188,7 +184,6 @@ class ClusterMember:
         return EtcdClient(self._cleanup.enter_context(open_socket_path(self.peers.folder.path)))
 
     def _spawn(self, name: str, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Start a task, unless the previous task with this name is still running."""
         if not self.stopped and (name not in self._tasks or self._tasks[name].done()):
             self._tasks[name] = asyncio.create_task(work())
 

@@ -74,7 +74,6 @@ class PeerDirectory:
             logger.info("the members are now %s", ", ".join(member.node for member in roster.members))
 
     def record_heartbeat(self, member: RosterEntry, heartbeat: Heartbeat) -> None:
-        """Record a member's heartbeat, and merge its roster into this one."""
         self.contacts[member.id] = PeerContact(heartbeat, times.now(), time.monotonic())
         self.save_roster(self.roster.merge(heartbeat.roster))
 

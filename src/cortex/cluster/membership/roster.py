@@ -60,7 +60,6 @@ class Roster(Struct, frozen=True, kw_only=True):
         return self.get_entry(self.first).node
 
     def get_entry(self, member_id: str) -> RosterEntry:
-        """Return the entry for an id, which must be in the roster."""
         return next(entry for entry in self.entries if entry.id == member_id)
 
     def find_member(self, node: str) -> RosterEntry | None:
@@ -74,11 +73,9 @@ class Roster(Struct, frozen=True, kw_only=True):
         return roster
 
     def remove_member(self, entry: RosterEntry) -> "Roster":
-        """Return a roster in which this member is permanently removed."""
         return self._merge_entries([structs.replace(entry, removed=True)])
 
     def merge(self, other: "Roster") -> "Roster":
-        """Return the union of this roster and another member's."""
         return structs.replace(self._merge_entries(other.entries), founders=self.founders or other.founders)
 
     def _merge_entries(self, entries: Iterable[RosterEntry]) -> "Roster":
@@ -94,5 +91,4 @@ class Roster(Struct, frozen=True, kw_only=True):
 
 
 def format_address(host: str, port: int) -> str:
-    """Format a host and port for a URL, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -136,7 +136,6 @@ class MemberRoutes:
 
 
 def _check_entry(roster: Roster, entry: RosterEntry) -> None:
-    """Raise an error unless a node may join with this entry."""
     if any(known.id == entry.id and known.removed for known in roster.entries):
         raise Conflict("this node's key belongs to a removed member", "delete its folder <db>.cluster, and join again")
     others = [member for member in roster.members if member.id != entry.id]

@@ -33,14 +33,12 @@ def build_status(roster: Roster, own: RosterEntry, contacts: Mapping[str, PeerCo
 
 
 def describe_waiting(roster: Roster) -> str:
-    """Describe the members that a forming cluster still needs."""
     missing = roster.size - len(roster.members)
     last = "a third member" if roster.size == 3 else "one more member"
     return f"voting needs {last if missing == 1 else f'{missing} more members'}"
 
 
 def count_missing_facts(member: Heartbeat, others: Sequence[Heartbeat]) -> int:
-    """Count the ledger entries that this member lacks and at least one other member has."""
     origins = {origin for other in others for origin in other.logs}
     longest = {origin: max(other.logs.get(origin, 0) for other in others) for origin in origins}
     return sum(max(0, size - member.logs.get(origin, 0)) for origin, size in longest.items())

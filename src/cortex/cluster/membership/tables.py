@@ -14,7 +14,6 @@ _ORIGIN_CHARS = 16
 
 
 def read_cluster_id(tx: Tx) -> str | None:
-    """Return the id of the database's cluster, or None if it is standalone."""
     [(cluster,)] = tx.execute("SELECT cluster FROM member")
     return None if cluster is None else str(cluster)
 
@@ -65,7 +64,6 @@ def count_vote_entries(tx: Tx) -> int:
 
 
 def read_progress(tx: Tx, roster: Roster) -> Heartbeat:
-    """Return the heartbeat fields that come from the database."""
     return Heartbeat(
         roster=roster,
         version=__version__,

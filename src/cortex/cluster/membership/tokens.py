@@ -37,7 +37,6 @@ class _IssuedToken(Struct):
 
 
 def issue_token(path: Path, issuer: RosterEntry, *, uses: int, now: str, expires_at: str) -> str:
-    """Create a token, and record its digest in the file `path`."""
     secret, host = secrets.token_bytes(16), issuer.host.encode()
     with private_files.lock_exclusively(path):
         issued = {digest: token for digest, token in _read_issued_tokens(path).items() if token.expires_at > now}

@@ -138,7 +138,6 @@ def _describe_choice(queued: QueuedVote) -> tuple[object, ...]:
 
 
 def find_last_queued_row(tx: Tx) -> int:
-    """Return the row id of the newest queued vote, or 0 if there is none."""
     return query_integer(
         tx, "SELECT ifnull((SELECT id FROM hub_ballot WHERE error IS NULL ORDER BY id DESC LIMIT 1), 0)"
     )

@@ -83,7 +83,6 @@ class SyncLoop:
         self._position_at_start: object = None
 
     def start(self) -> None:
-        """Start syncing automatically."""
         self._started = True
         self._position_at_start = self._ctx.database.try_read_now(self._read_position)
         self._thread.submit(self._watch())
@@ -115,7 +114,6 @@ class SyncLoop:
         return await self._run_once(ctx, operation, request)
 
     async def sync_now(self, progress: Progress = ignore_progress) -> dict[str, Outcome]:
-        """Run a round with every peer, and return the outcomes by peer name."""
         return await self._thread.run(self._sync_all(None, progress))
 
     async def ask_peers(self, message: SyncMessage) -> dict[str, SyncMessage | CortexError]:

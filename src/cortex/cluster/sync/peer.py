@@ -50,7 +50,6 @@ class PeerConnection:
         self._http = open_client(peer.tls, use_proxy=use_proxy, base_url=peer.url, headers=headers)
 
     async def exchange(self, deflated: bytes) -> bytes:
-        """Send a compressed sync message, and return the JSON response."""
         silence = LARGE_SILENCE_SECONDS if len(deflated) > LARGE_BYTES else SILENCE_SECONDS
         request = self._http.build_request(
             "POST",
@@ -62,7 +61,6 @@ class PeerConnection:
         return await self._send(request)
 
     async def call(self, request: Request[R]) -> R:
-        """Run an operation on the peer."""
         operation = BY_REQUEST[type(request)]
         call = http.to_http(operation, request)
         body = await self._send(

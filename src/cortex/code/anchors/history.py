@@ -70,7 +70,6 @@ def _find_removal(reader: UnitReader, git: Git, record: AnchorRecord, head: str)
 
 
 def _cite_at(reader: UnitReader, git: Git, record: AnchorRecord, commit: str) -> AnchorRecord | None:
-    """Return the record of the symbol at the same address in a commit, preferring an unchanged overload."""
     blob = git.run("rev-parse", "--verify", "--quiet", f"{commit}:{record.path}").strip()
     units = reader.list_former_units(record.path, blob) if blob else []
     hashes = [unit.body_hash for unit in units if unit.qualified_name == record.name]

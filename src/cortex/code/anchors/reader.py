@@ -59,7 +59,6 @@ class UnitReader:
         return units or [_make_file_unit(entry.blob)]
 
     def cite(self, placed: PlacedUnit, *, inferred: bool = False) -> AnchorRecord:
-        """Build an anchor record for the current version of a symbol."""
         return AnchorRecord(
             workspace=self.workspace.record.name,
             path=placed.path,
@@ -72,14 +71,12 @@ class UnitReader:
         )
 
     def read_body(self, placed: PlacedUnit) -> str:
-        """Return a symbol's source text, dedented."""
         return _cut_body(self._read_source(placed.path), placed.unit)
 
     def is_secret(self, path: str) -> bool:
         return is_secret_file(path) or is_secret_file(path, self._read_source(path))
 
     def list_units_at(self, path: str, blob: str) -> list[Unit]:
-        """List the symbols of an earlier version of a file, in the same way as `list_units`."""
         return self.list_former_units(path, blob) or [_make_file_unit(blob)]
 
     def is_missing_from_file(self, record: AnchorRecord) -> bool:

@@ -58,7 +58,6 @@ class SuccessorSearch:
 
     @cached_property
     def changed_paths(self) -> set[str]:
-        """The files that are new or different since the cited commit."""
         return {path for path, entry in self._reader.tree.files.items() if self._former_files.get(path) != entry}
 
     def find(self, score_min: float = SCORE_MIN) -> PlacedUnit | None:

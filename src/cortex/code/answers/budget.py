@@ -22,7 +22,6 @@ _TOKEN_CHARS_MAX = 5
 
 
 def fit_listing(listing: UnitListing, max_tokens: int) -> UnitListing:
-    """Shorten a listing until its text fits in `max_tokens`."""
 
     def is_within_budget(answer: UnitListing) -> bool:
         chars_max = max_tokens * _TOKEN_CHARS_MAX

@@ -48,7 +48,6 @@ def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallRepor
 
 
 def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallReport:
-    """Find the functions that the symbols call, both inside and outside the tree."""
     units = find_code_units(inquiry, question.name)
     first: list[UnitStep] = []
     outside: list[OutsideName] = []

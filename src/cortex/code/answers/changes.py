@@ -57,7 +57,6 @@ def compare_units(path: str, old: Sequence[Unit], new: Sequence[Unit]) -> list[U
 
 
 def list_unit_changes(inquiry: Inquiry, tree: Tree, path: str, old_blob: str | None) -> list[UnitChange]:
-    """List the symbols of a file that changed since `old_blob`. `tree` can be any tree of the workspace."""
     blobs = old_blob, tree.files[path].blob if path in tree.files else None
     old, new = (inquiry.workspace.units_of(tree, path, blob) if blob else [] for blob in blobs)
     if path in tree.files and not new:
@@ -110,7 +109,6 @@ def find_dangling_uses(
 
 
 def list_use_edges(inquiry: Inquiry, resolver: Resolver, unit: UnitId) -> list[CodeEdge]:
-    """List the calls and other uses of a symbol, or the imports of a file."""
     if unit.ordinal == MODULE_UNIT:
         return list(inquiry.ask(resolver.importers, unit.path))
     return [*inquiry.ask(resolver.callers, unit), *inquiry.ask(resolver.references, unit)]

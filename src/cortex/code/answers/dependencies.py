@@ -45,7 +45,6 @@ def list_imports(inquiry: Inquiry, path: str) -> list[CodeEdge]:
 
 
 def list_importers(inquiry: Inquiry, path: str) -> list[CodeEdge]:
-    """List the edges that lead into a file. This is the reverse of `list_imports`."""
     edges = list(inquiry.ask(inquiry.resolver.importers, path))
     if inquiry.view.language(path) in _SHARED_PACKAGES:
         for ordinal in range(1, len(inquiry.view.units(path))):

@@ -113,7 +113,6 @@ def _list_all_edges(inquiry: Inquiry, question: DrawCodeGraph) -> Iterator[CodeE
 
 
 def _list_edges_around(inquiry: Inquiry, question: DrawCodeGraph, units: Sequence[UnitId]) -> Iterator[CodeEdge]:
-    """Yield the edges that lead to and from the symbols, nearest first."""
 
     def follow(unit: UnitId, *, forward: bool) -> Sequence[CodeEdge]:
         if question.imports:
@@ -165,7 +164,6 @@ def _join_edges(
 
 
 def _draw_all_calls(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
-    """Return the resolver's own call graph, which follows the conventions of call graph benchmarks."""
     graph = inquiry.resolver.call_graph(
         question.possible, deadline=inquiry.deadline, check_cancelled=inquiry.check_cancelled
     )

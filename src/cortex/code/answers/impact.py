@@ -84,7 +84,6 @@ class _BoundedWalk:
 
 
 def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
-    """Report the affected symbols by depth, the risk level, and the tests to run."""
     spread = _trace_impact(inquiry, question.name, question.depth, max(question.limit, ITEMS_DEFAULT))
     tests = _select_tests(inquiry, spread)
     origins = set(spread.origins) - {step.unit for step in spread.dangling}

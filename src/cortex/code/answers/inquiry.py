@@ -68,7 +68,6 @@ class Inquiry:
         )
 
     def cut(self, items: Sequence[T], limit: int) -> list[T]:
-        """Return the first `limit` items, and count the rest as omitted."""
         self.omitted += max(0, len(items) - limit)
         return list(items[:limit])
 
@@ -93,11 +92,9 @@ class Inquiry:
         return edge_list.edges
 
     def has_edges(self, path: str) -> bool:
-        """Check whether call analysis supports the file's language."""
         return self.view.language(path) in WITH_EDGES
 
     def list_units(self, path: str) -> list[Unit]:
-        """List a file's symbols. An unparsed file has only its module symbol."""
         return self.view.units(path) or [Unit("module", "", "", 1, len(self.read_lines(path)) or 1, 0, 0)]
 
     def get_unit(self, unit: UnitId) -> Unit:
@@ -112,7 +109,6 @@ class Inquiry:
         return locate_unit(unit.path, self.get_unit(unit))
 
     def find_named(self, name: str, limit: int | None = None) -> list[UnitId]:
-        """Find up to `limit` symbols with exactly this name."""
         files = ((path, self.view.units(path)) for path in self.view.find_files_defining(name))
         named = (
             UnitId(path, ordinal) for path, units in files for ordinal, unit in enumerate(units) if unit.name == name
@@ -147,7 +143,6 @@ class Inquiry:
         return broken | {path: f"syntax error at line {line}" for path, line in self.view.syntax_errors.items()}
 
     def check_files(self, paths: Iterable[str]) -> None:
-        """Add any of these files that are not fully parsed to the result's `unparsed` list."""
         broken = self.list_broken()
         self.unparsed |= {path: broken[path] for path in paths if path in broken}
 
@@ -180,7 +175,6 @@ class Inquiry:
 
 
 def make_file_unit_id(path: str) -> UnitId:
-    """Return the id of the symbol that represents a file and its top-level code."""
     return UnitId(path, MODULE_UNIT)
 
 

@@ -62,7 +62,6 @@ def _outline_units(inquiry: Inquiry, roots: Sequence[UnitId], limit: int, first_
 
 
 def _walk_members(inquiry: Inquiry, root: UnitId) -> Iterator[tuple[UnitId, int]]:
-    """Yield `root` and the named symbols inside it, each with its depth."""
     inner_depths: dict[UnitId, int] = {}
     for member in inquiry.list_members(root):
         unit = inquiry.get_unit(member)

@@ -132,7 +132,6 @@ def _find_path(inquiry: Inquiry, name: str) -> list[str]:
 
 
 def _find_files(inquiry: Inquiry, name: str) -> list[str]:
-    """Find files by path, path suffix or module name."""
     if paths := _find_path(inquiry, name):
         return paths
     if paths := [path for path in inquiry.view.files_named(posixpath.basename(name)) if path.endswith(f"/{name}")]:

@@ -82,7 +82,6 @@ def _load_ranking(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:
 
 
 def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[str]:
-    """Yield a line for the root and for each large folder, with the number of files in each subfolder."""
     sizes = Counter(folder for path in files for folder in paths.ancestors(path))
     weights = Counter(folder for path in primary for folder in paths.ancestors(path))
     children = defaultdict(list)

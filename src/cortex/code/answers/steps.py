@@ -44,7 +44,6 @@ class UnitStep(NamedTuple):
 
 
 def list_incoming_steps(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
-    """List the steps from `origin` to the sources of the edges."""
     return merge_edges(inquiry.locate(origin).address, ((_find_source(inquiry, edge), edge) for edge in edges))
 
 
@@ -126,7 +125,6 @@ def select_followed(inquiry: Inquiry, edges: Sequence[CodeEdge]) -> Sequence[Cod
 
 
 def report_steps(inquiry: Inquiry, steps: Sequence[UnitStep], limit: int, *, code: bool = False) -> list[RelatedUnit]:
-    """Add the steps to the result's edge counts, and describe the nearest and most certain ones."""
     inquiry.edges.update(step.certainty for step in steps)
     ordered = sorted(steps, key=lambda step: (step.depth, step.doubt, step.relation == "import", step.unit))
     return [describe_step(inquiry, step, code=code) for step in inquiry.cut(ordered, limit)]
@@ -147,7 +145,6 @@ def describe_step(inquiry: Inquiry, step: UnitStep, *, code: bool = False) -> Re
 
 
 def report_outside(inquiry: Inquiry, via: str, edges: Iterable[CodeEdge]) -> list[OutsideName]:
-    """Count and name the edges whose target is not in the tree."""
     names = sorted({(edge.name, edge.certainty) for edge in edges if edge.target is None})
     inquiry.edges.update(certainty for _, certainty in names)
     return [OutsideName(name=name or "(computed)", via=via, resolved=sure == "outside") for name, sure in names]

@@ -35,7 +35,6 @@ _Runner = Callable[[Sequence[UnitLocation], str, bytes], list[str]]
 
 
 def is_test_file(path: str) -> bool:
-    """Check whether a test runner would collect the file, judging by its name."""
     return _TEST_FILE.search(path) is not None and not ("src/main/" in path and path.endswith((".java", ".kt")))
 
 

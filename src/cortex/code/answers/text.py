@@ -43,7 +43,6 @@ def format_answer(answer: CodeAnswer) -> list[str]:
 
 
 def format_uncut(answer: CodeAnswer) -> list[str]:
-    """Format a result, ignoring its token budget."""
     body = [escape_line(line) for line in _FORMATTERS[type(answer)](answer)]
     if isinstance(answer, UnitListing) and (answer.max_tokens or _TIGHT_TOKENS) < _TIGHT_TOKENS:
         return [*body, *format_footer(answer)[:-1], f"Tree: {format_label(answer.tree.name)}"]
@@ -51,7 +50,6 @@ def format_uncut(answer: CodeAnswer) -> list[str]:
 
 
 def format_footer(answer: CodeAnswer, *, with_edges: bool = True) -> list[str]:
-    """Format a result's caveats, edge counts and tree."""
     lines = list(answer.notes)
     if answer.omitted:
         lines.append(f"{answer.omitted:,} more not shown: over the limit or token budget.")
@@ -98,7 +96,6 @@ def escape_closing_tags(text: str) -> str:
 
 
 def join_some(names: Sequence[str], limit: int = _NAMES_MAX) -> str:
-    """Join the first `limit` names, and say how many more there are."""
     return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")
 
 
@@ -167,7 +164,6 @@ def _format_definition(unit: UnitDetails) -> Iterator[str]:
 
 
 def _format_related(unit: RelatedUnit, *, defined: bool = False, via: bool = False) -> str:
-    """Format one line with the location of the use, or with `defined`, of the symbol's definition."""
     lines = [unit.line] if defined or not unit.at_lines else unit.at_lines
     place = ",".join(map(str, lines[:_NAMES_MAX])) + ",…" * (len(lines) > _NAMES_MAX)
     remark = _parenthesize(_CERTAINTY_WORDS.get(unit.certainty), _RELATION_WORDS.get(unit.relation, unit.relation))

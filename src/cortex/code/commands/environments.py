@@ -56,7 +56,6 @@ class PathMap:
 
 
 def is_environment(folder: Path) -> bool:
-    """Check whether a folder is `node_modules` or a Python virtual environment."""
     return os.access(folder if folder.name == "node_modules" else folder / "pyvenv.cfg", os.R_OK)
 
 

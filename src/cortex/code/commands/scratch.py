@@ -30,7 +30,6 @@ def make_scratch_folder() -> Iterator[Path]:
 
 
 def export_files(folder: Path, files: Mapping[str, FileEntry], read: Callable[[str], bytes]) -> list[str]:
-    """Write `files` into a temporary folder, and return the paths that were skipped as too large."""
     left_out = []
     for path, entry in files.items():
         targets.check_path(path)

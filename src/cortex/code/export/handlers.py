@@ -37,7 +37,6 @@ def read_stamps(ctx: JobContext, job: jobs.ReadExportStamps) -> jobs.ExportStamp
 
 
 def export_sources(ctx: JobContext, job: jobs.ExportSources) -> jobs.SourcePage:
-    """Export the next page of files. A file is never split across pages."""
 
     def read_page(opened: OpenedTree) -> jobs.SourcePage:
         stamps, files, items = _make_stamps(opened), [], 0

@@ -252,7 +252,6 @@ class BranchDestination(Destination):
 
 
 def open_destination(ctx: JobContext, workspace: Workspace, source: FlushSource, job: FlushJob[Any]) -> Destination:
-    """Open the target that a job names. The default is the worktree that the source was forked from."""
     if job.branch and job.to:
         raise Invalid("cannot flush to both a folder and a branch", "specify only one of them")
     if job.branch:

@@ -10,7 +10,6 @@ ReadExpression = Callable[[int], ex.Expression]
 
 
 def find_last_name(read: ReadExpression, index: int) -> str:
-    """Return an expression's last name, such as `b` for `a.b`, `a.b[0]` and `a.b()`, or "" if it has none."""
     for _ in range(_STEPS_MAX):
         match read(index):
             case ex.NameExpr(name=name) | ex.AttributeExpr(name=name) | ex.ImportExpr(name=name):
@@ -45,5 +44,4 @@ def split_access_path(read: ReadExpression, index: int) -> tuple[ex.NameExpr, li
 
 
 def format_key_step(key: ex.Expression) -> str:
-    """Return the access path step for a constant key, or "" for any other key."""
     return f"[{key.value!r}]" if isinstance(key, ex.ConstantExpr) and key.value is not None else ""

@@ -89,7 +89,6 @@ class FormBuilder:
         return index
 
     def name(self, name: str, node: Node) -> int:
-        """Add a reference to a variable, function or type."""
         index = len(self.expressions)
         self.expressions.append(ex.NameExpr(name, self.scope_index, node.start_point[0] + 1, self.block_index))
         bindings = self.scope.bindings.get(name) if self.scope.kind == "function" else None
@@ -168,7 +167,6 @@ class FormBuilder:
         return self._add(ex.CollectionExpr(type_name, element, key), element)
 
     def union(self, options: Sequence[int]) -> int:
-        """Add an expression that may be any of several values or types."""
         return options[0] if len(options) == 1 else self._add(ex.UnionExpr(tuple(options)), more_operands=options)
 
     def element(self, owner: int, position: int | None = None) -> int:
@@ -176,7 +174,6 @@ class FormBuilder:
         return self._add(ex.ElementExpr(owner, position), owner)
 
     def spread(self, owner: int) -> int:
-        """Add `*owner` in a list of arguments or items."""
         self._spreads.add(len(self.expressions))
         return self._add(ex.SpreadExpr(owner), owner)
 
@@ -212,7 +209,6 @@ class FormBuilder:
 
     @property
     def unit(self) -> Unit:
-        """The innermost open symbol."""
         return self.units[self.scope.unit]
 
     def function(
@@ -341,12 +337,10 @@ class FormBuilder:
         self._add(ex.ReturnExpr(self.scope_index, value), value)
 
     def add_yield(self, value: int) -> None:
-        """Add `yield value`, which makes the open function a generator."""
         self.scope.yields.append(value)
         self._add(ex.ReturnExpr(self.scope_index, value), value)
 
     def bind(self, name: str, value: int, visibility: Visibility = "scope") -> None:
-        """Declare or assign a name in the open scope."""
         self._bind(ex.AssignExpr(name, self.scope_index, value), self.block_index, visibility)
 
     def bind_in(self, scope: int, name: str, value: int) -> None:
@@ -403,11 +397,9 @@ class FormBuilder:
         self.units[self.scope.unit].complexity += 1
 
     def move_to(self, scope: int, block: int) -> None:
-        """Continue in a scope and block that were opened earlier."""
         self.scope, self.scope_index, self.block_index = self.scopes[scope], scope, block
 
     def finish(self, error_lines: Sequence[int] = ()) -> ParsedFile:
-        """Return the file's symbols, mentioned names and encoded IR."""
         for scope in self.scopes:
             self._index_scope(scope)
         units = []

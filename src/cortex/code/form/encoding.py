@@ -124,7 +124,6 @@ class Form:
         self._links = _unpack_numbers("Q", stored.links)
 
     def scope(self, index: int) -> FormScope:
-        """Read a scope. The file's top-level scope has index 0."""
         scope = self._decoded_scopes.get(index)
         if scope is None:
             scope = self._decoded_scopes[index] = self._scopes.read(index)
@@ -132,7 +131,6 @@ class Form:
         return scope
 
     def list_by_key(self, key: str) -> list[int]:
-        """List the expressions indexed under a key from `keys.py`."""
         code = crc32(key.encode(errors="replace"))
         position = bisect_left(self._list_hashes, code)
         while position < self._lists.count and self._list_hashes[position] == code:
@@ -152,7 +150,6 @@ class Form:
         return enumerate(map(self.expression, range(scope.start, min(scope.end, self.expression_count))), scope.start)
 
     def list_consumers(self, operand: int) -> list[int]:
-        """List the expressions that use the value of `operand`."""
         links, first, indexes = self._links, operand << LINK_SHIFT, []
         position = bisect_left(links, first)
         while position < len(links) and links[position] >> LINK_SHIFT == operand:

@@ -80,7 +80,6 @@ class Lowering:
                 self.lower(child)
 
     def lower_each(self, node: Node | None) -> list[int]:
-        """Lower a node's children, except comments, and return their values."""
         return [self.lower(child) for child in list_code_children(node)]
 
     def lower_last(self, node: Node) -> int:
@@ -107,7 +106,6 @@ class Lowering:
         """Ignore a node that does not affect the intermediate representation."""
 
     def text(self, node: Node | None) -> str:
-        """Return the source of a node, or "" if it is missing."""
         return "" if node is None else self.source[node.start_byte : node.end_byte].decode("utf-8", "replace")
 
     def field_text(self, node: Node, field: str) -> str:
@@ -115,12 +113,10 @@ class Lowering:
 
 
 def list_code_children(node: Node | None) -> list[Node]:
-    """List the named children of a node, except comments."""
     return [] if node is None else [child for child in node.named_children if not child.is_extra or child.is_error]
 
 
 def find_error_lines(root: Node) -> list[int]:
-    """Return the first few lines that contain syntax errors."""
     lines: set[int] = set()
     pending = [root] if root.has_error else []
     while pending and len(lines) < ERROR_LINES_MAX:

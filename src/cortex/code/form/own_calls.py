@@ -17,7 +17,6 @@ _LEXICAL_KINDS = ("module", "function")
 def list_own_call_keys(
     expressions: Sequence[ex.Expression], scopes: Sequence[FormScope], lists: Mapping[str, list[int]]
 ) -> Iterator[str]:
-    """Yield a file's `OWN_CALLS` and `ADDED_MEMBER` keys."""
     file = _File(expressions, scopes)
     for name in {name for scope in scopes if scope.kind == "class" for name in scope.bindings}:
         uses = lists.get(name)

@@ -41,5 +41,4 @@ class DerivedBlob(Struct, frozen=True):
 
 
 def skip_blob(language: str | None, size: int, reason: SkipReason, detail: str = "") -> DerivedBlob:
-    """Build the record for a blob that is not parsed."""
     return DerivedBlob(BlobSummary(language, size, skip_reason=reason, skip_detail=detail))

@@ -56,7 +56,6 @@ def delete_blobs(tx: Tx, blobs: Iterable[int]) -> None:
 
 
 def list_quarantined(db: Tx) -> list[int]:
-    """List the blobs that crashed the parser or exceeded its limits."""
     return [blob for (blob,) in db.execute("SELECT id FROM blob WHERE skip_reason = 'quarantined'")]
 
 

@@ -29,7 +29,6 @@ def merge_segments(tx: "Tx") -> None:
 
 
 def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
-    """Find the blobs, in any tree, in which a name has this role."""
     # Return the blobs as one row. A common name has thousands, and fetching them row by row is slower than the search.
     listed = db.execute(
         "SELECT json_group_array(rowid) FROM name WHERE name MATCH ?", (encode_names(role, [name]),)
@@ -38,7 +37,6 @@ def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
 
 
 def list_defined(db: "Tx", blobs: Container[int]) -> list[str]:
-    """List the distinct symbol names in these blobs, sorted."""
     rows = db.execute("SELECT term, doc FROM name_instance WHERE term > ? AND term < ?", (DEFINED, MENTIONED))
     return [_decode(token) for token in dict.fromkeys(token for token, blob in rows if blob in blobs)]
 

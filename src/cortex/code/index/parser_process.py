@@ -15,7 +15,6 @@ _TRIM_AFTER_BYTES = 48 << 10
 
 
 def serve(seconds_max: float, bytes_max: int) -> None:
-    """Answer requests on standard input until it is closed."""
     responses = open_response_pipe()
     limit_memory(bytes_max)
     gc.freeze()

@@ -17,7 +17,6 @@ def insert_documents(tx: Tx, blob: int, documents: BlobDocuments) -> None:
 
 
 def delete_documents(tx: Tx, blobs: Iterable[int]) -> None:
-    """Delete the documents of blobs, and the vectors that no other blob needs."""
     unused = {key for (key,) in tx.execute("SELECT key FROM text_vector")}
     for blob in blobs:
         tx.execute("DELETE FROM search_blob WHERE blob = ?", (blob,))
@@ -50,13 +49,11 @@ def insert_vectors(tx: Tx, model: str, vectors: Mapping[int, bytes]) -> None:
 
 
 def read_vectors(db: Tx, model: str, keys: Sequence[int]) -> Iterator[tuple[int, bytes]]:
-    """Yield the key and vector for each of these keys that has a vector."""
     sql = "SELECT value, vector FROM json_each(?) CROSS JOIN text_vector ON text_vector.key = value AND model = ?"
     return db.execute(sql, (json.dumps(keys), model))
 
 
 def read_vectors_after(db: Tx, model: str, last_id: int) -> Iterator[tuple[int, bytes]]:
-    """Yield the keys and vectors that were stored after the row `last_id`."""
     return db.execute("SELECT key, vector FROM text_vector WHERE id > ? AND model = ?", (last_id, model))
 
 

@@ -47,7 +47,6 @@ _stemming = threading.Lock()
 
 
 def split_words(text: str) -> list[str]:
-    """Split a text into lowercase words, breaking identifiers at underscores, digits and capitals."""
     return [word.lower() for word in _WORD.findall(text)]
 
 

@@ -43,7 +43,6 @@ def read_differences(db: Tx, tree: int) -> list[PathChange]:
 
 
 def start_tree(tx: Tx, root: Path, base: str | None) -> None:
-    """Set a folder's base commit and clear its differences."""
     tree = tx.execute(
         "INSERT INTO tree (root, base, revision, seen_at) VALUES (?, ?, '', 0)"
         " ON CONFLICT (root) DO UPDATE SET base = excluded.base RETURNING id",
@@ -66,7 +65,6 @@ def save_changes(tx: Tx, root: Path, changes: Sequence[PathChange], revision: st
 
 
 def read_fingerprints(db: Tx, tree: int) -> "array[int]":
-    """Read the file fingerprints from a folder's last full scan."""
     packed = db.execute("SELECT fingerprints FROM tree_fingerprints WHERE tree = ?", (tree,)).get
     return array("q", packed if isinstance(packed, bytes) and len(packed) % 8 == 0 else b"")
 

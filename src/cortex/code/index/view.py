@@ -60,14 +60,12 @@ class IndexedTree:
 
     @property
     def resolver(self) -> Resolver:
-        """The resolver for the tree's current content."""
         if self._resolver is None:
             self._resolver = Resolver(self, self._find_rules)
         return self._resolver
 
     @property
     def info(self) -> TreeInfo:
-        """The description of the tree that every result includes."""
         tree, skipped = self.tree, self.skipped()
         left_out = [file.path for file in skipped if _may_hide_calls(file)]
         return TreeInfo(
@@ -124,7 +122,6 @@ class IndexedTree:
         return self.tree.read(path)
 
     def locate(self, path: str, start: str = "") -> str:
-        """See `Tree.locate`."""
         return self.tree.locate(path, start)
 
     def units(self, path: str) -> list[Unit]:

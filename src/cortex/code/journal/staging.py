@@ -113,7 +113,6 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
         self._sync_folders()
 
     def prune_folders(self) -> None:
-        """Remove the folders that the deletions left empty, as git does."""
         deleted = (change.path for change in self.changes if change.new is None)
         self._remove_empty([folder for path in deleted for folder in paths.ancestors(path) if folder])
 

@@ -42,7 +42,6 @@ def check_paths(changes: Sequence[PathChange]) -> None:
 
 
 def read_status(path: Path) -> os.stat_result | None:
-    """Return the result of `lstat`, or None if the path does not exist."""
     try:
         return path.lstat()
     except (FileNotFoundError, NotADirectoryError):

@@ -11,7 +11,6 @@ _DIRECTIVE = re.compile(r"#!|//go:|/[/*] ?(?:eslint-|@ts-|nolint)|# ?(?:rubocop:
 
 
 def read_doc_comment(source: bytes, node: Node, skipped_types: frozenset[str] = frozenset()) -> str:
-    """Return the comments directly above `node`, without markers. Nodes of `skipped_types` may be in between."""
     comments: list[str] = []
     for _ in range(_COMMENTS_MAX):
         previous = _find_previous(node)
@@ -40,7 +39,6 @@ def _find_previous(node: Node) -> Node | None:
 
 
 def _is_doc_comment(source: bytes, comment: Node, node: Node) -> bool:
-    """Check whether `comment` is a comment that starts its line, with no blank line between it and `node`."""
     if not comment.type.endswith("comment"):
         return False
     start = comment.start_byte

@@ -29,7 +29,6 @@ class ExpressionLowering(Lowering):
         return value
 
     def lower_string(self, node: Node) -> int:
-        """Lower a string. Its value is known unless it contains interpolation."""
         if all(part.type.endswith(_PLAIN_TEXT) for part in node.named_children):
             return self.builder.constant("string", self.read_unquoted(node))
         self.lower_children(node)
@@ -58,12 +57,10 @@ class ExpressionLowering(Lowering):
         return right if operator in ("&&", "and") else self.builder.union([left, right])
 
     def lower_conditional(self, node: Node) -> int:
-        """Lower a node with the fields `condition`, `consequence` and `alternative`."""
         self.lower_field(node, "condition")
         return self.lower_alternatives(map(node.child_by_field_name, ("consequence", "alternative")))
 
     def lower_alternatives(self, nodes: Iterable[Node | None]) -> int:
-        """Lower several nodes that may each be skipped, and return the union of their values."""
         values = []
         for node in filter(None, nodes):
             with self.builder.block():
@@ -105,5 +102,4 @@ class ExpressionLowering(Lowering):
 
 
 def find_children(node: Node | None, *types: str) -> list[Node]:
-    """Find the children of these types, including keywords."""
     return [] if node is None else [child for child in node.children if child.type in types]

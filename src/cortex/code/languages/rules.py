@@ -127,11 +127,9 @@ class LanguageRules:
         return False
 
     def module_files(self, module: str) -> Sequence[str]:
-        """List the files whose top-level names are the members of a module."""
         return sorted(self.tree.files_in(module.rstrip("/"))) if module.endswith("/") else [module]
 
     def find_submodule(self, module: str, name: str) -> str | None:
-        """Find the submodule `name` of a module whose files do not bind that name."""
         return None
 
     def list_implicit_modules(self, path: str) -> Sequence[str]:
@@ -176,5 +174,4 @@ class LanguageRules:
         return [*keys.import_words(posixpath.splitext(name)[0]), *keys.import_words(folder), ""]
 
     def module_name(self, path: str) -> str:
-        """Return the prefix for the qualified names of a file's symbols in the call graph."""
         return posixpath.splitext(path)[0].replace("/", ".")

@@ -35,7 +35,6 @@ class HeldLock(Struct, frozen=True, kw_only=True):
     seconds_left: int
 
     def describe(self) -> str:
-        """Describe the holder, target and reason in one line that stays the same while the lock is held."""
         agent, tree, target = (format_label(name, _NAME_CHARS_MAX) for name in (self.agent, self.tree, self.target))
         kind = "a shared" if self.mode == "shared" else "an exclusive"
         return f"{agent} in {tree} holds {kind} lock on {target}" + (f" ({quote(self.reason)})" if self.reason else "")

@@ -61,7 +61,6 @@ def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
 
 
 def find_edits(old: Sequence[H], new: Sequence[H]) -> Iterator[tuple[slice, slice]]:
-    """Yield each replaced range of `old`, with the range of `new` that replaces it."""
     old_start = new_start = 0
     for i, j in [*match_items(old, new), (len(old), len(new))]:
         if i > old_start or j > new_start:

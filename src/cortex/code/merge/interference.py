@@ -74,7 +74,6 @@ def _read_changes(base: UnitFinder, root: MergeNode, side: Side) -> _SideChanges
 
 
 def _read_functions(units: UnitFinder, spans: list[slice]) -> dict[str, list[bytes]]:
-    """Return the tokens of each function in or next to these lines."""
     lines = split_lines(units.root.source)
     offsets = [0, *accumulate(len(line) + 1 for line in lines)]
     functions: dict[str, list[bytes]] = {}
@@ -94,7 +93,6 @@ def _read_functions(units: UnitFinder, spans: list[slice]) -> dict[str, list[byt
 
 
 def _list_tokens(function: MergeNode) -> Iterator[bytes]:
-    """Yield the tokens of a function, without white space, comments and docstrings."""
     pending = [function]
     while pending:
         node = pending.pop()

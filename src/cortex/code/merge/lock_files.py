@@ -40,7 +40,6 @@ def list_lock_file_patterns() -> list[str]:
 
 
 def advise_on_lock_file(path: str) -> str | None:
-    """Return advice for resolving a conflict in a lock file, or None for any other file."""
     name = path.replace("\\", "/").rpartition("/")[2].lower()
     for patterns, command in _COMMANDS.items():
         if any(fnmatchcase(name, pattern) for pattern in patterns.split()):

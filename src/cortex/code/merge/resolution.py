@@ -33,7 +33,6 @@ def resolve_by_choice(merge: FileMerge, number: int, choice: ConflictChoice) -> 
 
 
 def resolve_with_text(merge: FileMerge, number: int, text: str) -> FileMerge:
-    """Resolve one conflict with the given text, converted to the file's line endings and encoding."""
     conflict = _find_conflict(merge, number)
     if conflict.kind == "binary":
         raise Invalid("this file is not merged as text", "choose a side")

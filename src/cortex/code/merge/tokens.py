@@ -33,7 +33,6 @@ def measure_indentation(line: bytes) -> int:
 
 
 def compile_word(word: bytes) -> re.Pattern[bytes]:
-    """Compile a pattern that matches `word` only as a whole word."""
     return re.compile(rb"(?<!\w)" + re.escape(word) + rb"(?!\w)")
 
 

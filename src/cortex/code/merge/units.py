@@ -32,7 +32,6 @@ class UnitFinder:
         return ".".join(names)
 
     def find_function(self, offset: int) -> MergeNode | None:
-        """Return the outermost named function that contains a byte offset."""
         return next((node for node in self.root.descend_to(offset) if _read_function_name(node)), None)
 
     def _is_member(self, node: MergeNode) -> bool:

@@ -72,7 +72,6 @@ class SiteLinker:
         return is_spelled and not targets.isdisjoint(UNKNOWNS)
 
     def may_match_by_name(self, definition: Definition) -> bool:
-        """Check whether this unresolved call may refer to a definition, judging by its name."""
         solver, scope = self.solver, self.solver.scope(definition)
         if self.name != scope.name or not _is_access_compatible(scope.flags, self.access):
             return False

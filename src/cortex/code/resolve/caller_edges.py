@@ -30,7 +30,6 @@ FALLBACK_EDGES_MAX = 50
 
 
 def find_caller_edges(solver: Solver, definition: Definition, guesses: bool = True) -> Iterator[CodeEdge]:
-    """Find the calls of a function, or the instantiations of a class."""
     finder = _CallerFinder(solver, definition, guesses)
     with solver.without_parameters():
         yield from finder.link_candidates()

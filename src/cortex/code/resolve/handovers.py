@@ -38,7 +38,6 @@ def is_handed_over(solver: Solver, site: Site) -> bool:
 
 
 def _list_destinations(solver: Solver, site: Site) -> list[ex.Expression]:
-    """List the expressions that a value flows into, directly or inside literals."""
     form, carriers, destinations = solver.form(site[0]), [site[1]], []
     for carrier in carriers:
         for index in form.list_consumers(carrier):

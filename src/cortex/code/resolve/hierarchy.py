@@ -19,7 +19,6 @@ from cortex.code.resolve.evaluate.values import (
 
 
 def find_base_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
-    """Find the edges from a class to its direct bases and to the structural interfaces that it satisfies."""
     if isinstance(cls, ClassValue):
         for base in classes.list_bases(solver, cls):
             yield from _link(solver, cls, base, "inherit")
@@ -30,7 +29,6 @@ def find_base_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
 
 
 def find_subclass_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
-    """Find the edges to a class from its direct subclasses, or to a structural interface from its implementations."""
     if isinstance(cls, ClassValue):
         for subclass in (*classes.list_subclasses(solver, cls), *_list_implementations(solver, cls)):
             yield from _link(solver, subclass, cls, "inherit")
@@ -233,7 +231,6 @@ def _is_implementation(solver: Solver, cls: ClassValue, interface: ClassValue) -
 
 
 def _list_interfaces(solver: Solver, cls: ClassValue, name: str) -> list[ClassValue]:
-    """List the structural interfaces that have a method `name` and that a class satisfies."""
     return [
         one
         for one in _list_classes_with(solver, keys.REQUIREMENT + name, cls.path)

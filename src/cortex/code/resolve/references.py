@@ -36,7 +36,6 @@ def find_reference_edges(
 
 
 def find_variable_calls(solver: Solver, unit: UnitId) -> Iterator[CodeEdge]:
-    """Find the references that call a variable. As with all references, parameters are not followed."""
     with solver.without_parameters():
         calls = (site for site in _find_variable_uses(solver, unit) if _is_called(solver, *site))
         yield from (edge for edge in _link_uses(solver, unit, None, calls) if edge.kind == "call")

@@ -54,17 +54,14 @@ class Resolver:
         self.recent_units: deque[UnitId] = deque(maxlen=_RECENT_UNITS_MAX)
 
     def callers(self, unit: UnitId, level: int = 1, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
-        """Find the calls of a function or property, or the instantiations of a class."""
         if level and guesses and unit not in self.recent_units:
             self.recent_units.append(unit)
         return self._run_query(_find_callers, (unit, guesses), deadline, level)
 
     def callees(self, unit: UnitId, level: int = 1, *, deadline: float | None = None) -> EdgeList:
-        """Find the calls in a symbol and in its lambdas."""
         return self._run_query(_find_unit_calls, (unit,), deadline, level)
 
     def calls_in(self, path: str, level: int = 1, *, deadline: float | None = None) -> EdgeList:
-        """Find the calls in all symbols of a file."""
         return self._run_query(_find_file_calls, (path,), deadline, level)
 
     def references(self, unit: UnitId, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
@@ -74,11 +71,9 @@ class Resolver:
         return self._run_query(_find_references, (unit, guesses), deadline)
 
     def bases(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
-        """Find the edges from a class to its direct bases and interfaces."""
         return self._run_query(_query_definition, (unit, hierarchy.find_base_edges), deadline)
 
     def subclasses(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
-        """Find the edges to a class or interface from its direct subtypes."""
         return self._run_query(_query_definition, (unit, hierarchy.find_subclass_edges), deadline)
 
     def overrides(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
@@ -90,11 +85,9 @@ class Resolver:
         return self._run_query(_query_definition, (unit, hierarchy.find_overrider_edges), deadline)
 
     def imports(self, path: str, *, deadline: float | None = None) -> EdgeList:
-        """Find the edges to the files and external modules that a file depends on."""
         return self._run_query(find_import_edges, (path,), deadline)
 
     def importers(self, path: str, *, deadline: float | None = None) -> EdgeList:
-        """Find the edges from the files that depend on a file."""
         return self._run_query(find_importer_edges, (path,), deadline)
 
     def qualified_name(self, unit: UnitId) -> str:
@@ -228,7 +221,6 @@ def _find_file_calls(solver: Solver, path: str) -> Iterable[CodeEdge]:
 
 
 def _find_graph_calls(solver: Solver, path: str, possible: bool) -> Iterable[CodeEdge]:
-    """Find the most certain edge from each symbol in a file to each of its callees."""
     edges = find_callee_edges(solver, path, 0, nested=True, possible=possible)
     ordered = sorted((edge for edge in edges if edge.kind in _GRAPH_KINDS), key=_rank_edge, reverse=True)
     return {(edge.source, edge.target, edge.name): edge for edge in ordered}.values()

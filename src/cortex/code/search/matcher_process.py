@@ -34,7 +34,6 @@ class FileMatches(Struct, frozen=True):
 
 
 def serve() -> None:
-    """Handle requests from standard input until it is closed."""
     responses = open_response_pipe()
     limit_memory(MEMORY_BYTES_MAX)
     while request := read_frame(sys.stdin.buffer):

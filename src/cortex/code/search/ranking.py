@@ -33,7 +33,6 @@ _NAME_SEPARATOR = re.compile(r"::|[.#/]")
 
 
 def weigh_units(table: UnitTable, query: WordQuery) -> Scores:
-    """Return the factor to apply to each symbol's score."""
     languages = query.languages or _PROGRAMMING_LANGUAGES
     weights = np.ones(table.size, np.float32)
     weights[table.mark_files(lambda file: file.language not in languages)] *= SIDE_FACTOR

@@ -38,7 +38,6 @@ class UnitSearcher(Resident):
         self._table = self._vectors = None
 
     def rank_units(self, inquiry: Inquiry, job: RunCodeSearch) -> CodeHits:
-        """Run a full-text, semantic or similarity search."""
         search, wanted, table = job.search, SearchFilter(inquiry, job.search), self._load_table(inquiry.view)
         vectors = self._load_vectors(inquiry.view, job.space) if job.space else None
         allowed = _mark_allowed(table, wanted)

@@ -87,7 +87,6 @@ class SimilarUnits:
         return scores
 
     def overlaps(self, unit_id: UnitId) -> bool:
-        """Check whether a symbol is the subject, is inside it or contains it."""
         subject, unit = self._inquiry.get_unit(self.subject), self._inquiry.get_unit(unit_id)
         is_same_file = unit_id.path == self.subject.path
         return is_same_file and unit.start_byte < subject.end_byte and subject.start_byte < unit.end_byte

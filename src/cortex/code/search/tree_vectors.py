@@ -35,11 +35,9 @@ class TreeVectors:
 
     @property
     def coverage(self) -> VectorCoverage:
-        """The number of texts that have a vector."""
         return VectorCoverage(self.space.model, int(self.is_embedded.sum()), int(np.count_nonzero(self.keys)))
 
     def catch_up(self) -> None:
-        """Load the vectors that any process has stored since the last call."""
         newest = search_rows.find_last_vector_id(self._db)
         self._load(search_rows.read_vectors_after(self._db, self.space.id, self.last_id))
         self.last_id = newest
@@ -73,7 +71,6 @@ class TreeVectors:
         return pick_best((agreement * self.is_embedded)[self._slots] * allowed, count)
 
     def measure_cosines(self, vector: bytes, positions: Positions) -> Scores:
-        """Return the cosine of each symbol's vector with `vector`, or NaN for a symbol without one."""
         query = np.frombuffer(vector, np.int8).astype(np.int32)
         cosines = np.full(len(self.keys), np.nan, np.float32)
         stored = search_rows.read_vectors(self._db, self.space.id, self.table.keys[positions].tolist())

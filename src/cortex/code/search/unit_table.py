@@ -66,7 +66,6 @@ class UnitTable:
         self._mean_length = int(self.lengths.sum()) / max(self._documents, 1)
 
     def list_units(self, position: int) -> list[UnitId]:
-        """List the symbol at a position, once for each identical file."""
         file = int(self._starts.searchsorted(position, "right")) - 1
         return [UnitId(path, int(position - self._starts[file])) for path in self.files[file].paths]
 

@@ -36,7 +36,6 @@ class UnitCollision(NamedTuple):
 
     @property
     def urgency(self) -> int:
-        """The sort rank, which is 0 for the most urgent relation."""
         return get_args(CollisionRelation).index(self.relation)
 
     def name_peer(self) -> tuple[str, str]:
@@ -126,7 +125,6 @@ class CollisionSearch:
 
 
 def quote_name(name: str) -> str:
-    """Sanitise a name from a repository for use in a one-line note."""
     return format_label(name, _NAME_CHARS_MAX)
 
 

@@ -54,7 +54,6 @@ def merge_session(ctx: JobContext, job: MergeSession) -> SessionMerge:
 def make_plan(
     ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeJob[Any], *tried: ConflictResolution
 ) -> MergePlan:
-    """Plan the merge that a job requests, using the session's stored decisions plus the `tried` ones."""
     session_guards.require_open(session)
     into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
     decisions = MergeDecisions(
@@ -66,7 +65,6 @@ def make_plan(
 def preview_plan(
     ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeJob[Any], top: str = ""
 ) -> SessionMerge:
-    """Describe a plan, with its collisions in all other trees and any lock that would block it."""
     report = reports.describe_plan(workspace, plan, job.limit, top)
     try:
         check_locks(workspace, plan.target, _make_batch(ctx, plan, job))

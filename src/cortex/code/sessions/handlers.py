@@ -59,7 +59,6 @@ def diff_session(ctx: JobContext, job: jobs.DiffSession) -> results.SessionChang
 
 
 def extend_session(ctx: JobContext, job: jobs.ExtendSession) -> results.SessionDetails:
-    """Add to the session's remaining time, up to the maximum time to live."""
     with opening.open_session(ctx, job) as (workspace, session):
         session_guards.require_open(session)
         now = times.now()
@@ -70,7 +69,6 @@ def extend_session(ctx: JobContext, job: jobs.ExtendSession) -> results.SessionD
 
 
 def update_session(ctx: JobContext, job: jobs.UpdateSession) -> results.SessionDetails:
-    """Update a session from its target. The notes in the result list what was and was not updated."""
     with opening.open_session(ctx, job) as (workspace, session):
         session_guards.require_running(session)
         return opening.describe_session(

@@ -68,7 +68,6 @@ def find_local_files(git: Git) -> LocalFiles:
 
 
 def bring_local_files(local: LocalFiles, folder: Path, *, link: bool = False) -> list[str]:
-    """Copy local files into a session's folder without overwriting anything. Return notes for the user."""
     notes, cloned, missing = _copy_settings(local, folder), [], []
     for path in _list_free(local.environments, folder):
         source, destination = local.source / path, folder / path
@@ -102,7 +101,6 @@ def _explain_missing(folder: Path, missing: list[str], *, link: bool) -> list[st
 
 
 def _suggest_install(folder: Path, environment: Path) -> str:
-    """Guess the command that creates an environment, from the files next to it."""
     project, name = folder / environment.parent, shlex.quote(environment.name)
     if environment.name == "node_modules":
         choices, fallback = _NODE_INSTALLS, "npm install"
@@ -127,7 +125,6 @@ def fill_scratch_folder(local: LocalFiles, folder: Path) -> list[str]:
 
 
 def describe_links(folder: Path, candidates: Iterable[str]) -> list[str]:
-    """Return a warning if any of these environments in a folder is shared with another folder."""
     linked = [
         one for one in candidates if environments.is_environment(folder / one) and environments.is_linked(folder, one)
     ]

@@ -29,7 +29,6 @@ def lock_sessions(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
 
 @contextmanager
 def open_session(ctx: JobContext, job: SessionJob[Any]) -> Iterator[tuple[Workspace, CodeSession]]:
-    """Yield the job's workspace and session. Hold the sessions lock if the job writes."""
     place = find_target(ctx, job)
     with (lock_sessions if job.writes else use_workspace)(ctx, place.record) as workspace:
         session = choose_session(ctx, workspace, job.session, place.root)
@@ -73,7 +72,6 @@ def open_named_target(ctx: JobContext, workspace: Workspace, name: str) -> Tree:
 
 
 def is_writable(tree: Tree) -> bool:
-    """Check whether a session can be merged into a tree."""
     return tree.root is not None or (isinstance(tree, VirtualTree) and tree.row.kind == "virtual")
 
 

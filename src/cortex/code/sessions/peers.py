@@ -53,7 +53,6 @@ def list_peers(
 
 
 def make_peer(workspace: Workspace, base: Tree, tree: Tree, paths: Collection[str] | None = None) -> PeerTree:
-    """Wrap an open tree as a peer, with its changes to `paths` (default: all)."""
     if paths is None:
         changes = sides.list_changes(workspace, base, tree)
     else:

@@ -45,7 +45,6 @@ def describe_files(old: Tree, new: Tree, changes: Sequence[PathChange], top: str
 
 
 def add_patches(old: Tree, new: Tree, files: Sequence[SessionFile]) -> list[SessionFile]:
-    """Add patches to the files, and stop once the size limit of a response is reached."""
     patched, size = [], 0
     for file in files:
         patch = format_patch(_make_side(old, file.old_path or file.path), _make_side(new, file.path))

@@ -21,7 +21,6 @@ def list_variables(session: CodeSession) -> dict[str, str]:
 def run_folder_script(
     ctx: JobContext, record: WorkspaceRecord, session: CodeSession, name: Literal["setup", "teardown"]
 ) -> list[str]:
-    """Run the command in the session's folder, if the workspace defines it, and return notes on the outcome."""
     assert session.folder is not None
     try:
         with use_workspace(ctx, record) as workspace:

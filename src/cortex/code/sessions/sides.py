@@ -51,7 +51,6 @@ def open_sides(workspace: Workspace, session: CodeSession, into: Tree | None = N
 
 
 def name_snapshot(session: CodeSession, role: Literal["base", "last"]) -> str:
-    """Return the name of the stored tree for a session's base, or for the last state of its folder."""
     return f"sessions/{session.id}/{role}"
 
 
@@ -146,12 +145,10 @@ def require_current(session: CodeSession, tree: Tree, action: str) -> None:
 
 
 def name_target(workspace: Workspace, tree: Tree) -> str:
-    """Return the name under which a session stores a tree as its target."""
     return workspace.store.name_root(tree.root) if tree.root else tree.name
 
 
 def open_target(workspace: Workspace, name: str) -> Tree | None:
-    """Open the tree with a name from `name_target`, or return None if it is gone."""
     if name == MAIN_TREE_NAME or Path(name).is_absolute():
         return open_worktree(workspace, workspace.trees.root / name)
     row = tree_rows.find_tree(workspace.work_db, name)
@@ -178,7 +175,6 @@ def list_changes(workspace: Workspace, base: Tree, tree: Tree) -> list[PathChang
 
 
 def build_side(base: Tree, tree: Tree, changes: list[PathChange]) -> DraftTree:
-    """Return the base with only these changes of a tree applied."""
     side = DraftTree(base)
     side.take_files(tree, (change.path for change in changes))
     return side

@@ -29,7 +29,6 @@ _DEFAULT_MARKER_LENGTH = 7
 
 
 def find_unfinished_command(tree: Tree) -> str | None:
-    """Return the git command that is in progress in a worktree, such as `rebase`, or None."""
     if not isinstance(tree, DiskTree) or tree.git_folders is None:
         return None
     private = tree.git_folders.private

@@ -65,7 +65,6 @@ def detect_language(path: str, head: bytes = b"") -> str | None:
 
 
 def list_name_patterns() -> list[str]:
-    """List lowercase glob patterns for the file names that identify a language."""
     return [*(f"*.{suffix}" for suffix in _BY_SUFFIX), *(name.lower() for name in _BY_FILE_NAME)]
 
 

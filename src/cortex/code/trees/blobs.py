@@ -23,7 +23,6 @@ _OPEN_FLAGS = os.O_RDONLY | sum(getattr(os, flag, 0) for flag in ("O_NONBLOCK", 
 
 
 def hash_blob(content: bytes, algorithm: str) -> str:
-    """Return git's blob id for this content. `algorithm` is sha1 or sha256."""
     digest = hashlib.new(algorithm, b"blob %d\0" % len(content), usedforsecurity=False)
     digest.update(content)
     return digest.hexdigest()
@@ -79,7 +78,6 @@ def fingerprint(entry: FileEntry, status: os.stat_result) -> int:
 
 
 def combine_fingerprint(blob: str, mode: int, stat_data: tuple[int, int, int, int, int]) -> int:
-    """Compute the fingerprint of an entry from the mode, inode, size, mtime and ctime of its file."""
     return hash((int(blob[:15], 16), mode, stat_data))
 
 
@@ -118,7 +116,6 @@ def _open_handle(path: str) -> tuple[int, int]:
 
 
 def decode_text(content: bytes) -> str | None:
-    """Decode UTF-8 content that has no NUL. Return None for anything else."""
     with suppress(UnicodeDecodeError):
         return None if b"\0" in content else content.decode()
     return None

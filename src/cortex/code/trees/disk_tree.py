@@ -85,7 +85,6 @@ class DiskTree(Tree):
         self._suspects.add(path)
 
     def distrust_stat_data(self) -> None:
-        """Make the next refresh read every file."""
         self.fingerprints, self._trusts_git_index = array("q"), False
         self.suspect()
 

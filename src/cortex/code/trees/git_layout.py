@@ -41,7 +41,6 @@ def real_path(path: Path) -> Path:
 
 
 def find_git_folders(root: Path) -> GitFolders | None:
-    """Return the git folders of the worktree or bare repository at exactly `root`, or None."""
     return _recall_main_folders(root, stamp_file(root / ".git")) or _read_git_folders(root)
 
 
@@ -99,7 +98,6 @@ def find_repository_root(root: Path, folders: GitFolders) -> Path:
 
 
 def list_linked_names(common: Path) -> list[str]:
-    """Return the names of the linked worktrees' folders in `.git/worktrees`."""
     try:
         return sorted(os.listdir(common / "worktrees"))  # noqa: PTH208 (there may be thousands)
     except OSError:

@@ -29,7 +29,6 @@ class GitRules:
         return inner in self.tracked.files or inner in self._tracked_folders
 
     def relative(self, path: str) -> str:
-        """Convert a tree path to a path relative to this repository."""
         return path.removeprefix(self._prefix)
 
     def select_ignored(self, untracked: Mapping[str, bool]) -> Collection[str]:

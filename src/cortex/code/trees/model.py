@@ -69,7 +69,6 @@ class TreeInfo(Struct, frozen=True, kw_only=True):
     notes: list[str] = []
 
     def describe(self) -> str:
-        """Describe the tree, and anything that makes results about it incomplete, in one line."""
         head = " at ".join(part for part in (self.branch, (self.commit or "")[:8]) if part)
         parts = [quote_path(self.root or f"{self.name} of {self.workspace}") + (f" ({head})" if head else "")]
         if self.pending:
@@ -85,7 +84,6 @@ def quote_path(path: str) -> str:
 
 
 def name_some(paths: list[str]) -> str:
-    """Format the first few paths and the number of remaining ones."""
     more = len(paths) - _NAMED_FILES_MAX
     return ", ".join(map(quote_path, paths[:_NAMED_FILES_MAX])) + (f" and {more:,} more" if more > 0 else "")
 

@@ -49,7 +49,6 @@ class OpenTrees:
         self._linked: dict[str, _LinkedWorktree] = {}
 
     def read_blob(self, blob: str) -> bytes | None:
-        """Read a blob from the workspace database or from git. Return None if neither has it."""
         content = self._read_stored(blob)
         try:
             return self.git.read_blob(blob) if content is None and self.git else content
@@ -107,7 +106,6 @@ class OpenTrees:
         return self.open_commit(commit)
 
     def open_commit(self, commit: str | None) -> Tree:
-        """Open the tree of a commit, or an empty tree for None."""
         key = f"commits/{commit or 'none'}"
         tree = self.by_key.get(key)
         if tree is None:

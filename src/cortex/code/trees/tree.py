@@ -108,7 +108,6 @@ class Tree:
         return []
 
     def list_notes(self) -> list[str]:
-        """Return notes on the tree's state, to be shown with query results."""
         return []
 
     def close(self) -> None:

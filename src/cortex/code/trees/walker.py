@@ -92,7 +92,6 @@ class FolderWalker:
             level = below
 
     def skip_unreadable(self, path: str, error: OSError) -> None:
-        """Record a path that cannot be read, unless it no longer exists."""
         if not isinstance(error, FileNotFoundError | NotADirectoryError):
             self.skipped[path] = SkippedPath(paths.printable(path) or ".", "unreadable", error.strerror or "")
 

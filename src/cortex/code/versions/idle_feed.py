@@ -24,7 +24,6 @@ class IdleFeed:
         self._folders_max = min(WATCHED_FOLDERS_MAX, _read_watch_limit() // _WATCHES_PART)
 
     def covers(self, root: Path) -> bool:
-        """Check whether writes in this worktree are reported."""
         return root in self._folders_by_root and self._feed is not None and not self._feed.failure
 
     def watch(self, root: Path, files: Iterable[str]) -> None:

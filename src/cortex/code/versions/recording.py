@@ -41,7 +41,6 @@ def register_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
 
 
 def record_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
-    """Record whatever differs between a refreshed folder and its versions."""
     row, cause = store.find_row(tree), "seen"
     if row is None:
         row, cause = register_tree(store, tree), "found"

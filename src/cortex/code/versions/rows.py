@@ -25,7 +25,6 @@ def list_trees(db: Tx, kind: StoredKind | None = None) -> list[StoredTree]:
 
 
 def insert_tree(tx: Tx, name: str, kind: StoredKind, base: str, origin: Tree, author: str | None) -> StoredTree:
-    """Add a tree that begins with the listing `base`, which was created from `origin`."""
     source = (None, None) if kind == "disk" else (str(origin.root or origin.name), origin.revision)
     row = tx.execute(
         "INSERT INTO tree VALUES (NULL, ?1, ?2, ?3, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?9) RETURNING *",
@@ -45,7 +44,6 @@ def insert_version(tx: Tx, tree: int, version: FileVersion) -> None:
 
 
 def find_version(db: Tx, tree: int, path: str, number: int | None = None) -> FileVersion | None:
-    """Return the version of a path with this number, by default the latest."""
     row = db.execute(
         f"SELECT {_COLUMNS} FROM version WHERE tree = ? AND path = ? AND number = coalesce(?, number)"
         " ORDER BY number DESC LIMIT 1",

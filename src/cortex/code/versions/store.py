@@ -78,7 +78,6 @@ class TreeStore:
         return tree
 
     def open_base(self, row: StoredTree) -> Tree:
-        """Open a stored tree in its initial state."""
         key = f"bases/{row.base}/{row.commit}"
         tree = self.trees.by_key.get(key)
         if tree is None:

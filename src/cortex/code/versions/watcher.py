@@ -186,9 +186,7 @@ class WorktreeWatcher:
         return reported
 
     def _visit(self, worktree: _Worktree, action: Callable[[_Worktree], None]) -> None:
-        """Run an action on a worktree. If it fails, close the worktree to be reopened later, so the others can
-        continue.
-        """
+        """Run an action on a worktree. On failure, close it until later, so that the others can continue."""
         started = time.thread_time()
         try:
             action(worktree)

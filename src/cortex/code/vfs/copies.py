@@ -30,7 +30,6 @@ SOURCE_BYTES_MAX = 1 << 30
 
 
 def snapshot_tree(ctx: JobContext, job: jobs.SnapshotTree) -> results.CopiedTree:
-    """Create a snapshot. Without a name, it gets a numbered one."""
     with open_versions(ctx, job) as opened:
         numbered = (f"snapshot-{number}" for number in count(1))
         name = job.name or next(name for name in numbered if not rows.find_tree(opened.store.db, name))

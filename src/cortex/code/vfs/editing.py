@@ -122,7 +122,6 @@ def collect_writes(files: Iterable[FileWrite]) -> list[FileWrite]:
 
 
 def check_expected(opened: VersionedTree, path: str, expected: int | None) -> None:
-    """Raise VersionConflict unless a file is at the version that the caller expects."""
     latest = opened.find_latest(path)
     if expected not in {None, latest.version} and (expected or latest.blob):
         raise VersionConflict(f"{path} is at version {latest.version}, not {expected}", "read it again")

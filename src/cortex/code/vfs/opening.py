@@ -181,7 +181,6 @@ class VersionedTree:
 
 
 def rebase_path(path: str, old_top: str, new_top: str) -> str:
-    """Return the new location of a path at or below `old_top` after that is renamed to `new_top`."""
     return paths.join(new_top, path.removeprefix(old_top).lstrip("/")).rstrip("/")
 
 

@@ -59,7 +59,6 @@ def read_file(ctx: JobContext, job: jobs.ReadFile) -> results.FileContent:
 
 
 def list_files(ctx: JobContext, job: jobs.ListFiles) -> results.FolderItems:
-    """List folders first, then files, each sorted by name."""
     with open_versions(ctx, job, job.path) as opened:
         top = opened.locate(job.path, follow=True)
         files = opened.require(top, at=job.at) if top else opened.select(top, at=job.at)

@@ -85,7 +85,6 @@ class CodeClient:
         raise Unavailable("the code worker exited before it responded", hint)
 
     def close(self) -> None:
-        """Release the lease on the worker, and close the resources that jobs opened in this process."""
         self._resources.close()
 
     def _connect(self, check: WaitCheck) -> "Channel | None":

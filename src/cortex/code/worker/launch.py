@@ -67,5 +67,4 @@ class WorkerLauncher:
 
 
 def stop_workers(code_folder: Path) -> list[int]:
-    """Stop a folder's workers from all installations, wait for them to exit, and return their process ids."""
     return launch.stop_processes(WorkerFiles(code_folder))

@@ -71,7 +71,6 @@ class JobRunner:
                 self._changed.notify_all()
 
     def close(self) -> None:
-        """Cancel running jobs, wait for them, and close the open resources."""
         self._closing.set()
         with self._changed:
             self._changed.wait_for(lambda: not self._running, CLOSE_SECONDS)

@@ -34,7 +34,6 @@ logger = logging.getLogger("cortex.code.worker")
 
 
 def main(handlers: Iterable[Handler] = HANDLERS) -> NoReturn:
-    """Serve the code folder that is passed as the first argument."""
     gc.freeze()
     gc.set_threshold(GC_THRESHOLD)
     files = WorkerFiles(Path(sys.argv[1]))
@@ -70,11 +69,9 @@ class WorkerServer(DaemonServer):
         self._job_types = {job.__name__: job for job in self._runner.handlers}
 
     def is_needed(self) -> bool:
-        """Check whether a client holds a lease, or a watcher has work."""
         return self._worker_files.is_leased() or WATCHERS.is_needed(self.idle_seconds)
 
     def close(self) -> None:
-        """Stop the jobs, close the workspaces, and send the last outcomes."""
         self.stopping.set()
         self._runner.close()
         super().close()

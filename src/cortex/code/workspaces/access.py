@@ -70,7 +70,6 @@ def open_tree(ctx: JobContext, job: TreeJob[Any], deadline: float | None = None)
 
 @contextmanager
 def open_workspace(ctx: JobContext, job: WorkspaceJob[Any]) -> Iterator[Workspace]:
-    """Open the job's workspace without refreshing any tree."""
     with use_workspace(ctx, find_target(ctx, job).record) as workspace:
         yield workspace
 
@@ -117,7 +116,6 @@ def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
 
 
 def choose_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | None) -> WorkspaceRecord:
-    """Return the accessible workspace with this name, id or root, or the newest one if `name` is None."""
     visible = [record for record in reversed(records) if ctx.caller.can_access(record.project)]
     if name is None and visible:
         return min(visible, key=lambda record: record.adopted)

@@ -32,7 +32,6 @@ STATUS_SECONDS = 2.0
 
 
 def index_code(ctx: JobContext, job: jobs.IndexCode) -> IndexStatus:
-    """Index a tree completely, and delete index data that no tree needs."""
     target = access.find_target(ctx, job)
     with access.use_workspace(ctx, target.record) as workspace:
         if job.rebuild:

@@ -40,7 +40,6 @@ class TreeLocation(NamedTuple):
 
 
 def locate_root(root: Path) -> TreeLocation:
-    """Return the location of the tree whose root is exactly this folder."""
     folders = find_git_folders(root)
     if folders is None:
         return TreeLocation(root, root)
@@ -84,7 +83,6 @@ def may_hold_source(folder: Path) -> bool:
 
 
 def detect_type(root: Path) -> WorkspaceType:
-    """Return the workspace type that the manifests in a root agree on, or "mixed"."""
     types = _list_manifest_types(root)
     return types.pop() if len(types) == 1 else "mixed"
 

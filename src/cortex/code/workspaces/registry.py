@@ -59,7 +59,6 @@ def change_registry(folder: Path) -> Iterator[None]:
 
 
 def adopt_workspace(folder: Path, location: TreeLocation, project: str) -> WorkspaceRecord:
-    """Return the workspace of a location, registering it under its folder's name if it is new."""
     with _lock_registry(folder) as records:
         if existing := _find_or_follow(folder, records, location):
             return existing

@@ -33,18 +33,15 @@ def may_write(session: CodeSession, path: str) -> bool:
 
 
 def may_read(session: CodeSession, path: str) -> bool:
-    """Check whether the session's read globs, or its explicit write globs, cover a path."""
     return not session.read or any(compile_globs(*globs).match_file(path) for globs in (session.read, session.write))
 
 
 def require_open(session: CodeSession) -> None:
-    """Refuse a session that was merged or abandoned."""
     if session.ended_at:
         raise Conflict(f"the session {session.name} was {session.state} at {session.ended_at}", "start a new one")
 
 
 def require_running(session: CodeSession) -> None:
-    """Refuse a session that has ended or expired."""
     require_open(session)
     if session.state == "expired":
         raise SessionExpired(

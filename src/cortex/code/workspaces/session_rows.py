@@ -32,7 +32,6 @@ def read_again(db: Tx, session: CodeSession) -> CodeSession:
 
 
 def find_by_folder(db: Tx, folder: str) -> CodeSession | None:
-    """Return the latest session in a worktree, whether open or ended."""
     return next(iter(_select(db, "folder = :folder", 1, folder=folder)), None)
 
 
@@ -54,7 +53,6 @@ def count_sessions(db: Tx, state: str) -> int:
 
 
 def list_following_folders(db: Tx, target: str) -> list[CodeSession]:
-    """Return the running `read_committed` sessions that have a folder and this target."""
     condition = "folder NOT NULL AND isolation = 'read_committed' AND ended_at IS NULL AND expires_at > :now"
     return _select(db, f"{condition} AND target = :target", target=target)
 
@@ -87,7 +85,6 @@ def update_session(tx: Tx, session: CodeSession, **columns: str | None) -> CodeS
 
 
 def delete_session(tx: Tx, session: CodeSession) -> None:
-    """Delete a session with the record of its merges."""
     tx.execute("DELETE FROM session WHERE id = ?", (session.id,))
 
 
@@ -107,13 +104,11 @@ def list_reads(db: Tx, session: CodeSession) -> dict[str, bool]:
 
 
 def save_reads(tx: Tx, session: CodeSession, paths: Iterable[str], *, outdated: bool) -> None:
-    """Add paths to the read set, or update their `outdated` flag."""
     values = [(session.id, path, outdated) for path in paths]
     tx.executemany("INSERT OR REPLACE INTO session_read VALUES (?, ?, ?)", values)
 
 
 def list_resolutions(db: Tx, session: CodeSession) -> list[ConflictResolution]:
-    """Return the stored decisions for the next merge."""
     rows = db.execute("SELECT * FROM session_resolution WHERE session = ?", (session.id,))
     return [ConflictResolution(*row[1:]) for row in rows]
 
@@ -124,7 +119,6 @@ def save_resolution(tx: Tx, session: CodeSession, resolution: ConflictResolution
 
 
 def clear_merge_state(tx: Tx, session: CodeSession) -> None:
-    """Drop the read set and the decisions."""
     tx.execute("DELETE FROM session_read WHERE session = ?", (session.id,))
     tx.execute("DELETE FROM session_resolution WHERE session = ?", (session.id,))
 

@@ -184,7 +184,6 @@ class Workspace(Resident):
             self._prune_views()
 
     def changes(self, tree: Tree, against: Tree | None = None) -> list[PathChange]:
-        """Return a refreshed tree's changes from another tree, by default from its HEAD."""
         return compare_trees(against or self.trees.open_commit(tree.head.commit), tree)
 
     def merge_base(self, tree: Tree, other: Tree) -> Tree | None:

@@ -98,7 +98,6 @@ def _check_file(file: FileWrite) -> None:
 
 
 def _check_batch(workspace: Workspace, tree: Tree, batch: WriteBatch, replaced: Sequence[FileVersion]) -> None:
-    """Check the session, the locks, and the revision and versions that the writer expects."""
     check_write(workspace, tree, batch)
     if batch.expected_revision not in {None, tree.revision}:
         raise VersionConflict(f"{tree.name} has changed since revision {batch.expected_revision}", "read it again")
@@ -113,7 +112,6 @@ def _check_batch(workspace: Workspace, tree: Tree, batch: WriteBatch, replaced: 
 
 
 def _check_folders(tree: Tree, files: Sequence[FileWrite]) -> None:
-    """Refuse a path that would be both a file and a folder."""
     added = {file.path for file in files if file.content is not None and file.path not in tree.files}
     if added:
         after = (tree.files.keys() | added) - {file.path for file in files if file.content is None}

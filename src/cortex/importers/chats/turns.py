@@ -86,14 +86,12 @@ def choose_branch(parents: Mapping[str, str], leaf: str) -> dict[str, None]:
 
 
 def join_text(content: object) -> str:
-    """Return the text of a message, ignoring any parts that are not text."""
     parts = content if isinstance(content, list) else [content]
     texts = (part.get("text") if isinstance(part, dict) and not part.get("thought") else part for part in parts)
     return "\n".join(text for text in texts if isinstance(text, str) and text)
 
 
 def get_object(value: Mapping[str, Any], key: str) -> dict[str, Any]:
-    """Return the object under `key`, or an empty dict if the value is not an object."""
     return child if isinstance(child := value.get(key), dict) else {}
 
 

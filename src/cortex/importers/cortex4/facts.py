@@ -172,13 +172,11 @@ def to_text(value: Value) -> str | None:
 
 
 def parse_number(raw: str) -> int | float | str:
-    """Parse the text as a number, or return it unchanged if it is not one."""
     parsed = _parse_json(raw)
     return parsed if isinstance(parsed, int | float) and not isinstance(parsed, bool) else raw
 
 
 def parse_time(raw: str | None) -> str | None:
-    """Convert a CORTEX 4 time to canonical form, or return None if it is not a time."""
     if not raw:
         return None
     raw = raw.strip()
@@ -249,7 +247,6 @@ def parse_confidence(written: str | None) -> Literal["stated", "inferred"]:
 
 
 def parse_tags(written: str | None) -> tuple[str, ...]:
-    """Parse tags from a JSON list or, for hand-written values, a comma-separated list."""
     parsed: object = _parse_json(written)
     if parsed is None:
         parsed = (written or "").split(",")

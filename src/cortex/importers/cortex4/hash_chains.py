@@ -82,7 +82,6 @@ class _Walk:
 
 
 def check(connection: apsw.Connection) -> list[ChainFinding]:
-    """Return a finding for each chained table that exists."""
     findings: list[ChainFinding] = []
     for log in _LOGS:
         columns = set(cortex4_facts.list_columns(connection, log.table))

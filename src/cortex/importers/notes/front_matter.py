@@ -81,7 +81,6 @@ def format_value(value: Value) -> str:
 
 
 def split_list(text: str) -> list[str]:
-    """Split a list at commas that are outside quotes and braces."""
     return [entry for groups in _LIST_ENTRY.findall(" ".join(text.split())) if (entry := "".join(groups).strip())]
 
 

@@ -47,7 +47,6 @@ def find_links(lines: Iterable[str], *, vault: bool = False, basic_memory: bool 
 
 
 def find_property_links(properties: Iterable[Property]) -> Iterator[NoteLink]:
-    """Yield the links in properties, using the property name as the predicate."""
     for prop in properties:
         for link in find_links([format_value(prop.value)]):
             yield NoteLink(prop.name[: limits.TYPE_CHARS_MAX], link.target)
@@ -59,6 +58,5 @@ def find_tags(lines: Iterable[str]) -> list[str]:
 
 
 def parse_observation_category(line: str) -> str | None:
-    """Return the category of a line such as `- [decision] Use tokens`, or None for any other line."""
     match = _OBSERVATION.match(line)
     return match[1].strip() if match else None

@@ -64,7 +64,6 @@ class NoteProperties:
         return format_value(self._by_name.get(name, ""))
 
     def format_text_lines(self) -> Iterator[str]:
-        """Yield one line for each property that describes the note's subject."""
         for prop in self.safe:
             if prop.name.lower() in {"description", "summary"}:
                 yield format_value(prop.value)

@@ -57,7 +57,6 @@ def find_field(name: str) -> str | None:
 
 
 def is_note_key(name: str) -> bool:
-    """Check whether a key indicates that its object is a note rather than a setting."""
     return find_field(name) == "content" and _RANKED[normalize_name(name)][1] < _WEAK_CONTENT_RANK
 
 
@@ -74,7 +73,6 @@ def parse_choices(options: Sequence[str]) -> list[tuple[str, str]]:
 
 
 def find_column(names: Sequence[str], column: str) -> str | None:
-    """Resolve a column that the user specified by name or by one-based number."""
     if column in names:
         return column
     if column.isdecimal() and len(column) < 6:

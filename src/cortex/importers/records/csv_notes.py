@@ -23,7 +23,6 @@ _SEP_LINE = re.compile(r'"?sep=([^"\r\n])"?[,;\t ]*(?:[\r\n]|$)', re.IGNORECASE)
 
 
 def parse_separator(option: str) -> str:
-    """Return the separator character for the user's option. Raises Invalid if it is not usable."""
     separator = _NAMES.get(option.lower(), option)
     if len(separator) != 1 or separator in '"\r\n\0':
         raise Invalid(

@@ -45,7 +45,6 @@ _decoder = json.JSONDecoder(object_pairs_hook=build_object, parse_constant=lambd
 
 
 def decode_cell(value: object) -> Any:
-    """Decode a cell that contains a JSON list or object. Return any other value unchanged."""
     if isinstance(value, str) and value.startswith(("[", "{")):
         try:
             return _decoder.decode(value)

@@ -60,7 +60,6 @@ def _list_dates(source: RecordSource, options: ReadOptions) -> Iterator[object]:
 
 
 def find_deletion(values: dict[str, Any]) -> str | None:
-    """Return the reason to skip a record that is marked as deleted or archived, or None."""
     for key, value in values.items():
         name = columns.normalize_name(key)
         if name in {"retiredat", "deletedat"} and _is_time_set(value):

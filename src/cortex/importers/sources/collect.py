@@ -165,9 +165,7 @@ class SourceFiles(ExitStack):
         return Path(self.enter_context(tempfile.TemporaryDirectory(prefix="cortex-import-")))
 
     def _copy_standard_input(self, source: SourceFile) -> SourceFile:
-        """Copy standard input to a file, named by its content hash so that different inputs do not supersede each
-        other.
-        """
+        """Copy standard input to a file named by its hash, so that different inputs do not supersede each other."""
         if sys.stdin is None or sys.stdin.isatty():
             raise Invalid("nothing is piped to standard input", "pipe a file in, or pass its path")
         path = self._make_temporary_folder() / (Path(source.name).name.strip(".") or "stdin")

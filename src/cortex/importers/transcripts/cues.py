@@ -19,12 +19,10 @@ _LESSON_CUES = "cause|lesson|gotcha|caveat|takeaway|next time|turns out|turned o
 
 
 def may_state_rule(prompt: str) -> bool:
-    """Check whether `find_rules` could find anything."""
     return _has_cue(prompt, _RULE_CUES)
 
 
 def may_hint_at_rule(prompt: str) -> bool:
-    """Check whether `hints_at_rule` could return True."""
     if len(prompt) > 2 * TYPED_PROMPT_CHARS and not any(mark in prompt for mark in _BLOCK_MARKS):
         return False
     if _has_cue(prompt, f"{_RULE_CUES}|{_HINT_CUES}"):
@@ -33,7 +31,6 @@ def may_hint_at_rule(prompt: str) -> bool:
 
 
 def may_hold_lesson(answer: str) -> bool:
-    """Check whether `find_lessons` could find anything."""
     return _has_cue(answer, _LESSON_CUES)
 
 

@@ -27,7 +27,6 @@ _WITHIN_CHARS = 4
 
 
 def strip_client_text(prompt: str) -> str:
-    """Return the text that the user wrote, without the elements that the client added."""
     if "</" not in prompt:
         return prompt.strip()
     inner = _QUERY().search(prompt)

@@ -158,7 +158,6 @@ def is_instruction(rule: str) -> bool:
 
 
 def strip_opener(rule: str) -> str:
-    """Remove a leading "remember that" or "from now on"."""
     return _OPENER().sub("", rule, count=1)
 
 
@@ -191,11 +190,9 @@ class StatedRules:
         return prompt.strip()
 
     def are_quoted_in(self, text: str) -> bool:
-        """Check whether the text contains a rule word for word."""
         return any(statement in _flatten(text) for statement in self._statements)
 
     def remove_echoes(self, answer: str) -> str:
-        """Return a reply without the sentences that repeat or paraphrase a rule."""
         if not (self._rules or self._saved_words):
             return answer
         return "\n".join(one for one in _SENTENCE_END().split(answer) if one and not self._is_echo(one))

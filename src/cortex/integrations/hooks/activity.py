@@ -18,7 +18,6 @@ _ANCESTORS_MAX = 3
 
 
 def note_use(config: Settings, event: Event, project: str) -> None:
-    """Record that the client has used the memory, and whether its hooks save sessions."""
     record = ActivityRecord.locate(config)
     record.mark("used", event.host)
     with suppress(OSError):  # the previous setting stays in effect, so at worst less is recorded

@@ -66,7 +66,6 @@ def get_action(event: str) -> HookAction | None:
 
 
 def is_for_recall(host: str, event: str) -> bool:
-    """Check whether an event needs a hook even with --no-keep."""
     action = get_action(event)
     return action in {"recall", "prompt"} or (action == "compact" and host in _SILENT_AFTER_COMPACTION)
 

@@ -4,7 +4,6 @@ from pathlib import Path
 
 
 def make_folder(home: Path, *names: str) -> Path:
-    """Return a subfolder of the hooks' folder, creating it if needed. Raises OSError."""
     folder = home
     home.parent.mkdir(parents=True, exist_ok=True)
     for name in ("", "hooks", *names):  # one by one, since `parents=True` would ignore the mode

@@ -110,7 +110,6 @@ def _read_followed(tx: Tx) -> dict[str, tuple[Fact, NoteOrigin]]:
 
 
 def _is_dismissed(tx: Tx, followed: dict[str, tuple[Fact, NoteOrigin]], fact_id: str) -> bool:
-    """Check whether the user retracted, replaced, forgot or shared a fact."""
     if fact_id not in followed:
         return captured.is_used(tx, fact_id)
     fact, origin = followed[fact_id]

@@ -80,7 +80,6 @@ def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
 
 
 def find_root(folder: Path) -> Path:
-    """Return the main worktree of a folder's repository, or the folder itself outside a repository."""
     checkout = project_detection.find_checkout(folder, home=project_detection.find_user_home() or Path(folder.anchor))
     return checkout.root if checkout else project_detection.resolve_path(folder)
 
@@ -115,7 +114,6 @@ def _read_json(path: Path) -> dict[str, Any]:
 
 
 def list_folder(folder: Path) -> MemoryListing:
-    """List a memory folder without following the links in it."""
     listing = MemoryListing()
     waiting = [(folder, 1)]
     for place, depth in waiting:  # the list grows as subfolders are found

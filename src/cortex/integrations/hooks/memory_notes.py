@@ -115,7 +115,6 @@ def _find_folders(group: str) -> tuple[str, ...] | None:
 
 
 def _split_items(lines: list[str]) -> Iterator[tuple[list[str], str]]:
-    """Yield each paragraph and each top-level list item, with the headings above it."""
     headings: dict[int, str] = {}
     item: list[str] = []
     in_code = is_after_blank = False

@@ -166,7 +166,6 @@ def _cut_to_passage(fact: Fact, passage: str) -> Fact:
 
 
 def read_anchored(config: Settings, folder: Path) -> HookFacts:
-    """Return the anchored facts of a folder's project and their newer facts, if code memory is in use."""
     if not (_has_memory(config) and config.code_enabled != "off" and config.code_folder.is_dir()):
         return HookFacts(facts=[])
     try:

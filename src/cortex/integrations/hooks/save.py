@@ -99,7 +99,6 @@ async def _finish(config: Settings) -> None:
 
 
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
-    """Save one entry, and return the settings of its memory."""
     folder = Path(entry.folder) if isinstance(entry, QueuedSession) else home
     config = settings.load(flags=entry.flags, environ=_build_environment(entry), cwd=folder)
     if isinstance(entry, QueuedRule):

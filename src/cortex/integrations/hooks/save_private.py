@@ -64,7 +64,6 @@ def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
 
 
 async def save_rule(config: Settings, rule: QueuedRule) -> None:
-    """Store a rule under the id that the hook has announced."""
     fact = NewFact(
         content=rule.text, type=rule.type, tags=[captured.RULE_TAG], source=rule.host, valid_from=Instant(rule.at)
     )

@@ -97,12 +97,10 @@ def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
 
 
 def enqueue_candidate(home: Path, candidate: QueuedCandidate) -> None:
-    """Queue a candidate, in place of an earlier entry for the same one."""
     _write(home, _CANDIDATE + ids.uuid8(ascii((candidate.text, candidate.flags))), candidate)
 
 
 def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
-    """Queue memory folders, in place of an earlier entry for the same ones."""
     _write(home, _FOLDERS + ids.uuid8(ascii(queued)), queued)
 
 

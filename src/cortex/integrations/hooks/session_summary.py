@@ -140,7 +140,6 @@ def summarize(title: str, log: SessionLog, folder: Path, forgotten: Sequence[str
 
 
 def collect_lessons(log: SessionLog) -> list[Lesson]:
-    """Return the first lessons from all turns of a session, without duplicates."""
     turns = [turn for turn in log.turns if turn.explanations]
     if not turns:
         return []

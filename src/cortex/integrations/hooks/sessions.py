@@ -104,7 +104,6 @@ def forget_answers(home: Path, session: str, subagent: str) -> None:
 
 
 def name_code_session(session: str, subagent: str) -> str:
-    """Return the name under which the code memory hooks store the state of a session or subagent."""
     return session and f"code {session} {subagent}"
 
 

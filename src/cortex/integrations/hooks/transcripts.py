@@ -94,7 +94,6 @@ class SessionLog:
     _timestamp: str = ""
 
     def add_prompt(self, text: str) -> None:
-        """Record a prompt, without the client's additions and private text."""
         text, private = split_private(text)
         if private.strip():
             self.private.append(private)
@@ -125,7 +124,6 @@ class SessionLog:
             return None
 
     def add_call(self, call: str, tool: str, arguments: Any) -> None:
-        """Record a tool call, with the files that it writes and whether it commits or runs tests."""
         if not isinstance(arguments, Mapping):
             arguments = {"": arguments}
         if _MEMORY_FILE.search(get_first_text(arguments, *PATH_ARGUMENTS).replace("\\", "/")):

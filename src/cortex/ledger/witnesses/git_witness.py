@@ -72,7 +72,6 @@ def store_note(path: Path, origin: str, note: str, is_newer: Callable[[str | Non
 
 
 def _commit(repository: _Repository, head: str | None, place: str, blob: str, subject: str) -> str:
-    """Create a commit of HEAD's tree with one file changed, using a temporary index."""
     index = repository.git_dir / f"{_LOCK}.index"
     for left_behind in (index, index.with_name(f"{index.name}.lock")):
         left_behind.unlink(missing_ok=True)

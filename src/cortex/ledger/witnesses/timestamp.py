@@ -46,7 +46,6 @@ class TimestampReply:
 
 
 def build_request(note: bytes) -> bytes:
-    """Build a timestamp request with the SHA-256 of `note` and a new nonce, asking for the certificate too."""
     return _build_query(note).as_bytes()
 
 
@@ -204,7 +203,6 @@ def _extract_reason(error: Exception) -> str:
 
 
 def _sanitize(untrusted: object) -> str:
-    """Reduce untrusted text to one printable line of limited length."""
     text = "".join(each if each.isprintable() else "?" for each in str(untrusted)[:TIMESTAMP_NAME_CHARS])
     return text.strip() or type(untrusted).__name__
 

@@ -158,7 +158,6 @@ def _share_room(lengths: list[int], room: int) -> list[int]:
 
 
 def _quote_best_part(hit: Hit, chars: int) -> str:
-    """Quote the earliest part of a snippet that has the most query words."""
     text = hit.snippet
 
     def count_words(start: int) -> int:

@@ -44,7 +44,6 @@ def _redact_vote(vote: _V) -> _V:
 
 
 def redact_error(failure: CortexError, settings: Settings) -> CortexError:
-    """Remove admin commands and the admin key's path from an error."""
     key_path = re.escape(str(settings.home / "admin")) + rf"[/\\]{_LOG}\.key"
     if settings.admin_key is not None:
         key_path += f"|{re.escape(str(settings.admin_key))}"

@@ -30,7 +30,6 @@ class TruncatedResponse:
 
 
 def is_within_budget(text: str, max_tokens: int) -> bool:
-    """Check whether `text` has at most `max_tokens` tokens. A text that is far too long is not counted."""
     return len(text) <= _CHARS_PER_TOKEN_MAX * (max_tokens + 1) and token_count.count(text) <= max_tokens
 
 
@@ -111,7 +110,6 @@ def _shorten_list(response: Struct, name: str, fits: Callable[[Struct], bool]) -
 
 
 def _find_lists(response: Struct) -> list[str]:
-    """Return the names of a response's lists of structs, largest first."""
     sizes = {
         name: len(msgspec.json.encode(value))
         for name, value in _iter_fields(response)

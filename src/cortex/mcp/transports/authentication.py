@@ -66,7 +66,6 @@ class IncomingMessage:
             self.session.close()
 
     def join_session(self, conversation: "IncomingMessage") -> "IncomingMessage":
-        """Return a copy of this message that uses the session of `conversation`."""
         return IncomingMessage(self.headers, self.key, lambda: conversation.session)
 
 
@@ -80,7 +79,7 @@ class McpAuthenticator(Protocol):
     """An authenticator of MCP requests."""
 
     def authenticate(self, scope: Scope) -> IncomingMessage:
-        """Return the incoming message for a request. Raises CortexError if it is rejected."""
+        """Raise CortexError if the request is rejected."""
         ...
 
     def reauthenticate(self, incoming: IncomingMessage) -> None:
@@ -159,7 +158,6 @@ class ApiKeyAuthenticator:
 
 
 def _place_caller(caller: Caller, project: str | None, unnamed: Calling | None) -> Caller:
-    """Return the caller with its current project, if it may access that project."""
     if caller.grant.key is None and unnamed is not None:
         # The database's owner has no named API key, so use the client's name.
         caller = replace(caller, actor=get_client_name(unnamed), claimed=True)
@@ -269,7 +267,6 @@ class OpenConnection:
         return self.is_unused and time.monotonic() - self.used_at > (self._idle_seconds or 0)
 
     def __enter__(self) -> None:
-        """Mark the connection as in use for the duration of the block."""
         self.in_use += 1
 
     def __exit__(self, *exc_info: object) -> None:

@@ -55,7 +55,6 @@ class Lines:
         return bool(poll.poll(seconds * 1000))
 
     def put_back(self, lines: list[bytes]) -> None:
-        """Push `lines` back, so that they are read next."""
         self._buffer[:0] = b"".join(line + b"\n" for line in lines)
 
     def wait(self, seconds: float) -> bool:

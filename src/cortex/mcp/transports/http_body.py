@@ -42,7 +42,6 @@ async def read(receive: Receive, body: BodyBudget) -> bytes:
 
 
 async def answer(send: Send, status: int, body: bytes = b"", headers: Headers = ()) -> None:
-    """Send a complete response. The body, if any, is JSON."""
     kind = [(b"content-type", JSON.encode())] if body else []
     length = (b"content-length", str(len(body)).encode())
     await send({"type": "http.response.start", "status": status, "headers": [*kind, length, *_ALWAYS, *headers]})

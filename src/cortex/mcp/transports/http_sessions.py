@@ -91,7 +91,6 @@ class HttpSession:
             raise _make_no_session_error(self.id) from None
 
     def close(self) -> None:
-        """Close the session and its streams, and wake the requests that are still waiting."""
         self.channel.close()
         self.incoming.leave()
         self.notifications.close()

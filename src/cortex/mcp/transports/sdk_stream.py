@@ -46,7 +46,6 @@ class Channel:
         await server.run(self._receive, _OutputStream(self), server.create_initialization_options())
 
     async def run_session(self, server: Server[Any], state: Any, session_id: str) -> None:
-        """Serve a session that begins with a handshake, within the server's own lifespan."""
         await serve_loop(server, self._receive, _OutputStream(self), lifespan_state=state, session_id=session_id)
 
     async def feed(self, message: JSONRPCMessage, metadata: ServerMessageMetadata | None = None) -> None:

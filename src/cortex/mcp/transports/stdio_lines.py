@@ -69,7 +69,6 @@ class Transport:
         self._channel.close()
 
     def _read(self) -> None:
-        """Read lines. This runs in a daemon thread, because a blocking read cannot be cancelled."""
         try:
             self._read_lines()
         finally:

@@ -20,7 +20,6 @@ _NAME_CHARS_MAX = 64
 
 @lru_cache(256)
 def identify_client(agent: str, handshake_name: str = "") -> str:
-    """Return the known client that matches the agent or handshake name, or else the agent's name in lowercase."""
     names = [_simplify(agent.partition("@")[0]), _simplify(handshake_name)]
     for name in names:
         for client, prefixes in KNOWN_CLIENTS.items():

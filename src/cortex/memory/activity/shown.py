@@ -55,7 +55,6 @@ def has_complete_record(settings: Settings, agent: str, api_key: str | None = No
 
 
 def _list_clients(segments: list[bytes], agent: str) -> set[str]:
-    """Return the client implied by the agent's name, and the clients through which the agent has called tools."""
     clients = {identify_client(agent)}
     field = f'","agent":"{agent}"'.encode()
     for data in segments:

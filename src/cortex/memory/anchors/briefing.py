@@ -31,7 +31,6 @@ class BriefingAnchors(Struct):
 
 
 def choose_nearby(facts: Sequence[Fact], states: stored.AnchorStates) -> list[Fact]:
-    """Return up to NEARBY_FACTS_MAX facts that have an anchor in `states`, without attaching the states."""
     by_id = {fact.id: fact for fact in facts}
     return [by_id[fact.id] for fact in stored.select_citing(facts, states)[:NEARBY_FACTS_MAX]]
 

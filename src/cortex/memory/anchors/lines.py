@@ -9,7 +9,6 @@ _WORST_FIRST: tuple[AnchorState, ...] = ("gone", "stale", "unchecked", "moved", 
 
 
 def summarize_anchors(anchors: Sequence[Anchor], *, terse: bool = False) -> str:
-    """Describe the anchor in the worst state, for a fact's line. Return "" if there are no anchors."""
     if not anchors:
         return ""
     worst = min(anchors, key=lambda anchor: _WORST_FIRST.index(anchor.state))
@@ -17,7 +16,6 @@ def summarize_anchors(anchors: Sequence[Anchor], *, terse: bool = False) -> str:
 
 
 def format_anchors(anchors: Sequence[Anchor]) -> Iterator[str]:
-    """Yield a line for each anchor, followed by its diff as quoted source."""
     for anchor in anchors:
         details = [anchor.line and f"line {anchor.line}", anchor.tree and f"tree {anchor.tree}", anchor.reason]
         summary = flatten("; ".join(str(detail) for detail in details if detail))

@@ -98,7 +98,6 @@ def find_other_embedder(tx: Tx, name: str, dimension: int | None) -> str | None:
 
 
 def find_stored_embedder(tx: Tx) -> str | None:
-    """Return the name of the embedder that produced the stored vectors, or None if there are no vectors."""
     stored_name = query_value(tx, "SELECT name FROM embedder WHERE id IN (SELECT embedder_id FROM vector LIMIT 1)")
     return None if stored_name is None else str(stored_name)
 
@@ -110,7 +109,6 @@ async def renew_outdated_graph(database: Database) -> None:
 
 
 async def extract_entities(database: Database, limit: int = limits.EXTRACT_BATCH) -> int:
-    """Extract the entities of up to `limit` revisions, and return the number of revisions processed."""
 
     def read(tx: Tx) -> list[int]:
         rows: list[Any] = tx.execute(

@@ -83,7 +83,6 @@ def _embed_one_by_one(
 
 
 def _split_into_groups(units: Sequence[EmbedTask]) -> Iterator[list[EmbedTask]]:
-    """Yield the tasks for each call of the embedder: up to EMBED_BATCH texts, or one long task."""
     group: list[EmbedTask] = []
     texts = 0
     for unit in units:

@@ -67,12 +67,10 @@ class EmbedderHandle:
 
     @property
     def unwanted(self) -> bool:
-        """True if the settings turn embedding off."""
         return self._embedder is None and self._settings.embedder_kind == "none"
 
     @property
     def dimension(self) -> int | None:
-        """The length of the vectors, or None before the first text is embedded."""
         return self._dimension
 
     def embed_texts(self, texts: Sequence[str]) -> "Vectors":
@@ -160,7 +158,6 @@ class EmbedderHandle:
 
     @property
     def paused(self) -> bool:
-        """True if the last call of the embedder failed."""
         return self._last_error is not None
 
     @property

@@ -36,7 +36,6 @@ class HnswBuilder:
         self._paused_until = 0.0
 
     def begin(self) -> None:
-        """Wake the thread to check whether a graph needs building."""
         if self._vectors_min and time.monotonic() >= self._paused_until:
             self._worker.wake()
 

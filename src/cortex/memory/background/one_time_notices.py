@@ -30,7 +30,6 @@ def claim_notice(home: Path, notice: str) -> bool:
 
 
 def forget(home: Path) -> None:
-    """Reset the record, so that every notice is shown again."""
     try:
         (home / _FILE).unlink(missing_ok=True)
     except OSError:

@@ -210,7 +210,6 @@ class SemanticIndex:
         return [note] if await asyncio.to_thread(one_time_notices.claim_notice, self._home, note) else []
 
     def find_foreign_embedder(self, tx: Tx) -> str | None:
-        """Return the embedder of the stored vectors if it differs from the one in use, else None."""
         name = self.embedder.name
         return None if name is None else backlog.find_other_embedder(tx, name, self.embedder.dimension)
 

@@ -58,7 +58,6 @@ class Worker:
                     self._thread.start()
 
     def stop(self) -> None:
-        """Stop after the current round, waiting up to WORKER_STOP_SECONDS for it."""
         self.stopped = True
         self._ending.set()
         self._woken.set()

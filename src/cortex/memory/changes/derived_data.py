@@ -47,7 +47,6 @@ def index_revisions_after(tx: Tx, last_id: int) -> None:
 
 
 def store_extracted(tx: Tx, row_ids: Sequence[int], extracted: Sequence[tables.RevisionEntities]) -> None:
-    """Store the extracted entities of these revisions, and add their near-duplicate marks if missing."""
     tables.store(tx, extracted)
     # A revision that was skipped because it already had entities may have lost them in a rebuild since.
     if skipped := sorted(set(row_ids) - {entities.revision_id for entities in extracted}):
@@ -95,7 +94,6 @@ def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> 
 
 
 def queue_revision(tx: Tx, row_id: int) -> None:
-    """Queue entity extraction and linking for a revision that changed project or became current again."""
     tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EXTRACT, row_id))
     updates.queue_again(tx, [row_id])
 

@@ -71,7 +71,6 @@ def insert(
 
 
 def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | None:
-    """Return the id of the existing fact that `new`, stored by `actor`, would duplicate."""
     project_id = projects.find_number(tx, new.project)
     if project_id is None:
         return None
@@ -85,7 +84,6 @@ def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | 
 
 
 def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | None) -> Fact:
-    """Make `new` the current revision of a fact. The previous revision stays in the history."""
     row_id, number, rev, project_id = _read_current(tx, new.id, if_revision)
     new = structs.replace(
         new, project=_read_project_name(tx, project_id)
@@ -115,7 +113,6 @@ def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | No
 
 
 def retract(tx: Tx, log: LogAppender, fact_id: str, if_revision: int | None) -> Fact:
-    """Retract a fact. Its history stays."""
     row_id, _, rev, project_id = _read_current(tx, fact_id, if_revision)
     position = log.add("retract", subject=fact_id, project=_read_project_name(tx, project_id), parent=rev)
     _retire(tx, row_id, position)
@@ -248,7 +245,6 @@ INSERT_REVISION = (
 def compute_duplicate_key(
     project_id: int, kind: str, key: str | None, thread: str | None, seq: int | None, content: str
 ) -> int:
-    """Return a 64-bit hash of the fields that duplicates share."""
     text = content.encode()
     frame = _frame_common_labels if key is None and thread is None else _frame_labels
     joined = b"%b%d:%b" % (frame(project_id, kind, key, thread, seq), len(text), text)

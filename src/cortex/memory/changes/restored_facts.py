@@ -85,7 +85,6 @@ def _pass_pins(tx: Tx, log: LogAppender, stored: list[RevisionContent]) -> None:
 
 
 def is_known(tx: Tx, new: RevisionContent, now: str, actor: str) -> bool:
-    """Check whether `store_all` would change nothing for this fact."""
     if isinstance(new, RestoredFact):
         return _plan(tx, new, now, actor) is None
     return facts.find_duplicate(tx, new, now, actor) is not None

@@ -150,7 +150,6 @@ def _stem(word: str) -> str:
 
 
 def audit(statements: Sequence[AuditedText], now: str) -> Iterator[AuditFinding]:
-    """Yield the findings for statements that are sorted newest first."""
     true_now = [each for each in statements if each.holds]
     yield from _report_secrets(statements)
     yield from (

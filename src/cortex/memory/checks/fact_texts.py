@@ -246,7 +246,6 @@ def _compare_fields(entry: _Entry, named: Iterable[tuple[str, object, object]]) 
 
 
 def _check_retired(entry: _Entry) -> tuple[str, str] | None:
-    """Check the revision's retirement columns against the entry that they name."""
     if entry.retired_at != entry.ended_ts or (entry.ended_ts is not None and entry.ended_parent != entry.rev):
         return "FACT_CHANGED", f"fact {entry.subject}: no ledger entry matches its retirement at {entry.retired_at}"
     if entry.retired_at is None and (entry.retired_log, entry.retired_idx) != (None, None):

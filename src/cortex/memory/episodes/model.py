@@ -81,7 +81,6 @@ def format_units(units: list[str]) -> str:
 
 
 def read_data(fact: Fact, kind: type[D], **more: Any) -> D | None:
-    """Return the data of an episode or pattern, or None if the fact's `meta` has no valid data."""
     data = (fact.meta or {}).get(fact.type)
     try:
         return msgspec.convert(data | more, kind) if isinstance(data, dict) else None
@@ -130,7 +129,6 @@ def _read_list(content: str, name: str) -> str:
 
 
 def is_derived_pattern(fact: Fact) -> bool:
-    """Check whether a fact is a pattern whose text Cortex generated and that has not been edited."""
     data = read_data(fact, PatternData) if fact.type == PATTERN else None
     # A briefing reads only the beginning of a long text.
     return data is not None and data.format_content().startswith(fact.content)

@@ -86,7 +86,6 @@ def summarize_group(group: EpisodeGroup) -> PatternData:
 
 
 def recount_pattern(pattern: PatternData, episodes: Sequence[Episode]) -> PatternData:
-    """Recompute a pattern from these episodes, keeping its task."""
     if not episodes:
         return structs.replace(pattern, lessons=[], evidence=[], successes=0, success_rate=0.0)
     return structs.replace(summarize_group(EpisodeGroup(episodes=list(episodes))), task=pattern.task)

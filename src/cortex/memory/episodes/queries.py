@@ -36,7 +36,6 @@ def read_episodes(tx: Tx, filters: lookup.Filters, view: TimeView) -> Iterator[E
 
 
 def read_all_patterns(tx: Tx, project: str) -> list[Fact]:
-    """Return the last revision of each pattern of a project, including retracted and ended patterns."""
     rows = tx.execute(
         f"SELECT DISTINCT r.fact_id {_BY_TYPE} WHERE p.name = ? AND r.type = ? ORDER BY r.fact_id",
         (project, PATTERN),
@@ -67,7 +66,6 @@ def map_imported_ids(facts: Iterable[Fact]) -> dict[str, str]:
 
 
 def find_citing_patterns(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess) -> list[str]:
-    """Return the ids of other patterns that cite one of these facts as evidence, in any revision."""
     within, bindings = reach.to_sql("p.name")
     rows = tx.execute(
         "WITH episode AS MATERIALIZED (SELECT fact_id, meta ->> '$.imported.id' AS origin, project_id FROM revision"

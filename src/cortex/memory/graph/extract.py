@@ -65,7 +65,6 @@ def rank_kind(kind: str, *, stated: bool) -> int:
 
 
 def extract(content: str, tags: list[str], meta: str | None) -> Extracted:
-    """Extract the entities and relations of a fact. `meta` is JSON text."""
     collector = _Collector()
     readable = _collect_stated(collector, meta)
     # Skip a tag that repeats an entity's kind. A "person" entity would relate every person to every other.
@@ -79,7 +78,6 @@ def extract(content: str, tags: list[str], meta: str | None) -> Extracted:
 
 
 def format_relation(subject: str, predicate: str, object_: str) -> str:
-    """Return a relation as a sentence, for use as the content of a fact that states only this relation."""
     return f"{subject} {predicate.replace('_', ' ')} {object_}"
 
 

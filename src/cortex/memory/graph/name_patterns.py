@@ -43,7 +43,6 @@ _VERSION_END = re.compile(r"[\d.]+[a-z]?\d*")
 
 
 def strip_marks(piece: str) -> tuple[str, str, str]:
-    """Split a token into leading punctuation, core and trailing punctuation."""
     rest = piece.lstrip(_BEFORE)
     core = rest.rstrip(_AFTER)
     after = rest[len(core) :]

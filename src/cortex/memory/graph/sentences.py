@@ -85,7 +85,6 @@ def is_name_anywhere(word: str) -> bool:
 
 
 def is_number(word: str) -> bool:
-    """Check whether a word spells a number: `Five`, `Twenty-one`."""
     return word_lists.NUMBER_WORDS.issuperset(word.lower().split("-"))
 
 
@@ -134,7 +133,6 @@ def _find_imports(line: str) -> Iterator[Name]:
 
 
 def _find_installed_packages(words: list[str], place: int, *, code: bool) -> list[str]:
-    """Return the packages of the install command that starts at `place`, if there is one."""
     verbs = word_lists.INSTALLERS.get(words[place])
     if verbs is None or place + 2 >= len(words) or words[place + 1] not in verbs:
         return []
@@ -352,7 +350,6 @@ class _LineParser:
             self._at_start = False
 
     def _flush(self, *, possessive: bool = False) -> None:
-        """Add the pending run of capitalised words as a name."""
         if not self._run:
             return
         words, links = self._run, self._links

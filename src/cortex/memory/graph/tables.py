@@ -50,7 +50,6 @@ def derive(tx: Tx, revision_ids: Sequence[int]) -> None:
 
 
 def find_entities(tx: Tx, revision_ids: Sequence[int]) -> list[RevisionEntities]:
-    """Extract the entities of these revisions. This is the slow part, and needs only a read snapshot."""
     from cortex.memory.graph import extract  # slow to load, and most commands only read the tables
 
     rows: list[Any] = tx.execute(
@@ -106,7 +105,6 @@ def _encode_ids(numbers: Sequence[int]) -> str:
 
 
 def remove(tx: Tx, revision_id: int) -> None:
-    """Remove a revision's mentions and relations, and every entity that is no longer mentioned."""
     mentions: list[tuple[int, int, int]] = tx.execute(
         "SELECT entity_id, place, form_id FROM mention WHERE revision_id = ?", (revision_id,)
     ).fetchall()  # type: ignore[assignment]
@@ -225,7 +223,6 @@ def _update_counts(tx: Tx, counts: Counter[int], *, sign: int) -> None:
 
 
 def _list_co_mentions(mentions: Iterable[_Mention]) -> list[_Pair]:
-    """Return the pairs of entities that one fact mentions within LINK_PLACES of each other."""
     ordered = sorted(mentions, key=lambda mention: mention.place)
     return [
         _sort_pair((one.entity, other.entity))
@@ -260,7 +257,6 @@ def _add_links(tx: Tx, together: Counter[_Pair], related: Counter[_Pair], *, sig
 
 
 def _update_display_names(tx: Tx, entities: Iterable[int]) -> None:
-    """Set each entity's display name and kind from the forms in which facts mention it."""
     changed = []
     for entity in dict.fromkeys(entities):
         forms: list[tuple[str, str, int, int]] = tx.execute(

@@ -367,6 +367,5 @@ _TOGETHER = (
 
 
 def _build_visible_sql(view: TimeView) -> tuple[str, dict[str, Any]]:
-    """Return an SQL condition on `r` for visible, current revisions. The graph covers no others."""
     visible, bindings = view.to_sql()
     return f"{visible} AND r.retired_at IS NULL", bindings

@@ -52,12 +52,10 @@ CHOICES = {
 
 
 def get_canonical_name(word: str) -> str:
-    """Return a tool's canonical name for any of its spellings. Other words are returned unchanged."""
     return CHOICES[word][1] if word in CHOICES else word
 
 
 def list_alternatives(word: str) -> list[str]:
-    """Return all spellings of all tools in the word's group, or just the word if it is in no group."""
     return _ALTERNATIVES[CHOICES[word][0]].replace("/", " ").split() if word in CHOICES else [word]
 
 

@@ -55,7 +55,6 @@ def format_turn(turn: OutcomeTurn, reader: TermReader, wanted: set[str]) -> str:
 
 
 def choose_later_passage(reader: TermReader, fact: Fact, prompt: str, earlier: str) -> str:
-    """Return the part of a later episode that shares the most terms with the prompt and the earlier text."""
     prompt_keys, earlier_keys = read_keys(reader, prompt), read_keys(reader, earlier)
 
     def count_shared(turn: OutcomeTurn) -> int:
@@ -66,7 +65,6 @@ def choose_later_passage(reader: TermReader, fact: Fact, prompt: str, earlier: s
 
 
 def read_keys(reader: TermReader, text: str) -> set[str]:
-    """Return the keys of a text's terms, except everyday words."""
     return {term.key for term in reader.read_fact(text) if not term.everyday}
 
 

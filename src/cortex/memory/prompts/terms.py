@@ -69,7 +69,6 @@ class TermReader:
         self._terms: dict[str, list[MatchTerm]] = {}
 
     def read_prompt(self) -> list[TermGroup]:
-        """Return a group of terms for each sentence, and a separate group for each identifier."""
         sentences = [self._read_words(sentence) for sentence in self._sentences[:PROMPT_SENTENCES_MAX]]
         if sum(map(len, sentences)) <= SENTENCE_TERMS_MAX // 2:
             sentences = [list(chain(*sentences))]
@@ -88,7 +87,6 @@ class TermReader:
         ]
 
     def read_fact(self, text: str) -> list[MatchTerm]:
-        """Return the terms of a fact's text in order, followed by its identifiers."""
         return [*self._read_words(text), *_read_identifiers(text)]
 
     def _read_words(self, text: str) -> list[MatchTerm]:

@@ -33,7 +33,6 @@ class Arrangement(Struct, frozen=True, kw_only=True):
 def arrange_facts(
     sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], apart: Collection[str] = ()
 ) -> Arrangement:
-    """Replace each fact by its latest wording, and put its later facts before it."""
     wordings = reading.read_wordings([_restrict_to_vouched(source) for source in sources], view, facts)
     distinct: dict[str, Fact] = {}
     repeats: dict[str, tuple[str, int]] = {}
@@ -66,7 +65,6 @@ def count_unread(unread: int, before: Sequence[Fact], after: Arrangement) -> int
 
 
 def resolve_later(facts: Sequence[Fact], later: Mapping[str, Sequence[str]]) -> dict[str, list[Fact]]:
-    """Map each older fact's id to those of its later facts that are in `facts`."""
     by_id = {fact.id: fact for fact in facts}
     return {older: [by_id[each] for each in ids if each in by_id] for older, ids in later.items() if older in by_id}
 
@@ -84,7 +82,6 @@ def _restrict_to_vouched(source: Source) -> Source:
 def attach_later(
     sources: Sequence[Source], view: TimeView, facts: list[Fact], apart: Collection[str] = ()
 ) -> Arrangement:
-    """Put each fact's later facts before it, without folding anything."""
     sources = list(map(reading.widen_filters, sources))
     direct: dict[str, list[Fact]] = {}
     waiting, cache = facts, reading.LinkCache()

@@ -100,7 +100,6 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
 
 
 def format_objection(objection: Objection | None, *, terse: bool = False) -> str:
-    """Return ` objection by codex: "reason"`, or "" if there is no objection."""
     if objection is None:
         return ""
     voters = objection.name_voters(format_label(objection.agent, _TERSE_NAME_CHARS if terse else None))

@@ -17,7 +17,6 @@ TASK_DAYS = 14
 
 
 def build_lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
-    """Return an SQL condition on `r` for the facts that have not faded, and its bindings."""
     is_old_task = "r.type = 'task' AND r.key IS NULL AND r.valid_from <= :tasks_fade"
     return f"{reading.LASTING} AND NOT ({is_old_task})", {"tasks_fade": subtract_days(view, TASK_DAYS)}
 

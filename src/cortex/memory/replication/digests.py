@@ -38,7 +38,6 @@ def _digest_facts(tx: Tx, buckets: Collection[int]) -> dict[str, str]:
 
 
 def answer_probe(tx: Tx, probe: Probe) -> ProbeAnswer:
-    """Answer a probe from `cluster check` or `cluster rejoin`, using one snapshot."""
     state = None if probe.origin is None else chain.find_log(tx, probe.origin)
     return ProbeAnswer(
         have=heads.read_heads(tx),

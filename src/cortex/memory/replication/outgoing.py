@@ -37,13 +37,11 @@ class _Room:
 
 
 def needs_seal(tx: Tx) -> bool:
-    """Check whether this node's log has entries after its last checkpoint."""
     state = chain.find_active_log(tx)
     return state is not None and state.sealed_size < state.size
 
 
 def seal_own_log(tx: Tx, key: NodeKey, *, at: str, actor: str) -> None:
-    """Sign a checkpoint over all entries of this node's log, so that they can be sent."""
     if needs_seal(tx):
         checkpoint_signing.seal(tx, checkpoint_signing.ensure_log(tx, key, at=at, actor=actor), key)
 

@@ -51,7 +51,6 @@ def make_subject(kind: str, fact_id: str, topic: str = "") -> str:
 
 
 def read_marks(tx: Tx, kind: str, fact_ids: Iterable[str]) -> dict[str, dict[str, TopicMark]]:
-    """Return the marks of one kind that these facts have, by fact and topic."""
     by_fact: dict[str, dict[str, TopicMark]] = defaultdict(dict)
     if query_value(tx, f"SELECT 1 FROM transactions AS m WHERE {is_of_kind_sql(kind)} LIMIT 1") is None:
         return by_fact

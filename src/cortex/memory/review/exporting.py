@@ -11,7 +11,6 @@ from cortex.memory.model import Fact
 
 
 def read_all_decisions(tx: Tx) -> dict[str, FactDecisions]:
-    """Return the decisions made by vouched agents, keyed by the ending of the fact's id."""
     return carried_decisions.read_decisions(tx, marks.COUNTS)
 
 

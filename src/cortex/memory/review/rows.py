@@ -137,7 +137,6 @@ class RowReader:
         self._rows |= dict.fromkeys(missing)
 
     def get(self, fact_id: str) -> FactRow | None:
-        """Return a fact, or None if it is retracted or inaccessible."""
         if fact_id not in self._rows:
             self.load([fact_id])
         return self._rows[fact_id]

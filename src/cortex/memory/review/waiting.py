@@ -65,7 +65,6 @@ def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int
 
 
 def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Iterator[ReviewCase]:
-    """Yield all cases about these facts, except disputed and stale ones. A fact can be in several cases."""
     yield from updates.find_updates(reader, rows)
     yield from updates.find_duplicates(reader, rows)
     view = TimeView(reader.now)

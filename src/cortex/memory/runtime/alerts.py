@@ -49,7 +49,6 @@ class Alerts:
             self._queue(json.dumps(payload).encode())
 
     def flush(self, seconds: float) -> None:
-        """Wait up to `seconds` for queued alerts to be sent, before the process exits."""
         deadline = time.monotonic() + seconds
         while self._waiting.unfinished_tasks and time.monotonic() < deadline and not self._ending.is_set():
             self._ending.wait(_POLL_SECONDS)
@@ -88,7 +87,6 @@ class Alerts:
                 self._waiting.task_done()
 
     def _send(self, body: bytes) -> None:
-        """Send an alert, retrying with backoff. A final failure is only logged."""
         error = ""
         for attempt in range(ALERT_ATTEMPTS_MAX):
             if attempt and self._ending.wait(compute_backoff(ALERT_PAUSE_SECONDS, attempt - 1)):

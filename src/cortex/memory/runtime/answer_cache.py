@@ -181,7 +181,6 @@ class AnswerCache:
             return self._serve_hit(question, result.answer)
 
     def read_versions(self, projects: tuple[str, ...] | None) -> Versions | None:
-        """Return the current versions of these projects, or None if reading them would block."""
         at = self._database.version()
         cached_at, by_projects = self._versions_cache
         if at is None or at != cached_at:

@@ -95,7 +95,6 @@ class RedisCache:
             self._thread.join()
 
     async def get(self, question: bytes, secret: bytes) -> bytes | None:
-        """Return the cached value of a query, or None if there is none that decrypts with this secret."""
         if self.breaker.state != "closed":
             self._probe()
             return None
@@ -174,7 +173,6 @@ class RedisCache:
             logger.warning("pausing the shared cache after an error: %s", error)
 
     def _probe(self) -> None:
-        """Check in the background whether Redis is reachable again."""
         if self.breaker.allow_request():
             self._submit(lambda client: client.ping())
 
@@ -200,7 +198,6 @@ def _encrypt(answer: bytes, name: str, secret: bytes) -> bytes:
 
 
 def _decrypt(encrypted: bytes, name: str, secret: bytes) -> bytes | None:
-    """Decrypt a value, or return None if it was forged or altered."""
     try:
         return bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
             encrypted[_NONCE:], name.encode(), encrypted[:_NONCE], secret

@@ -46,7 +46,6 @@ _ABOUT_USER = (
 
 @lru_cache(maxsize=1_024)
 def classify_speaker(name: str) -> Role | None:
-    """Return the role that a speaker's name implies, or None for a personal or unknown name."""
     words = " ".join(_SEPARATORS.sub(" ", name.lower()).split())
     if _USER.fullmatch(words):
         return "user"
@@ -56,7 +55,6 @@ def classify_speaker(name: str) -> Role | None:
 
 
 def read_role(start: str, stated: object) -> Role | None:
-    """Return a turn's role, from the speaker `stated` in its `meta` or else from the label at its `start`."""
     if isinstance(stated, str) and (role := classify_speaker(stated[:64])):
         return role
     label = _LABEL.match(start)
@@ -64,7 +62,6 @@ def read_role(start: str, stated: object) -> Role | None:
 
 
 def find_asked_role(question: str) -> Role | None:
-    """Return the role whose statements a query asks about, if its wording shows that."""
     if re.search(_ABOUT_ASSISTANT, question, re.IGNORECASE):
         return "assistant"
     return "user" if re.search(_ABOUT_USER, question, re.IGNORECASE) else None

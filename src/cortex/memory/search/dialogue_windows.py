@@ -18,7 +18,6 @@ EMBED = 2  # the task number in the table `pending`
 
 
 def add_turn(tx: Tx, row_id: int) -> None:
-    """Create the window of a new turn, and add the turn to its neighbours' windows."""
     turn = _read_turn(tx, row_id)
     if turn is not None:
         for turn_id in {row_id, *_list_neighbours(tx, turn)}:
@@ -26,7 +25,6 @@ def add_turn(tx: Tx, row_id: int) -> None:
 
 
 def remove_turn(tx: Tx, row_id: int) -> None:
-    """Delete the window of a retired or deleted turn, and remove the turn from its neighbours' windows."""
     turn = _read_turn(tx, row_id)
     if turn is not None:
         _drop_window(tx, row_id)

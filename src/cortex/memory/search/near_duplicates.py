@@ -85,7 +85,6 @@ def fold_text(content: str) -> str:
 
 
 def iter_tokens(content: str) -> Iterator[str]:
-    """Yield all words of a text in order, including repeats and stop words."""
     return (match[0] for match in _WORD.finditer(fold_text(content)))
 
 
@@ -141,7 +140,6 @@ def _add_project_bits(project_id: int, mark: int) -> int:
 
 
 def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
-    """Store marks for those of the revisions that are current and have none."""
     rows: list[Any] = tx.execute(
         "SELECT r.id, r.project_id, r.content FROM json_each(?) AS w CROSS JOIN revision AS r ON r.id = w.value"
         " WHERE r.retired_at IS NULL AND NOT EXISTS (SELECT 1 FROM marked AS l WHERE l.revision_id = r.id)",
@@ -182,7 +180,6 @@ def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str
 def find_similar_to_stored(
     tx: Tx, fact: Fact, revision_id: int, project_id: int, text_print: TextFingerprint, view: TimeView
 ) -> list[str]:
-    """Return the near duplicates of a just-stored fact, whose row id and fingerprint are already known."""
     if not text_print.marks:
         return []
     shared: Any = tx.execute(

@@ -109,7 +109,6 @@ def choose_reading(tx: Tx, phrase: TimePhrase | None, filters: lookup.Filters, v
 
 
 def describe_period(phrase: TimePhrase) -> Period:
-    """Return the period for a response, labelled in the local time zone."""
     last = times.add_seconds(phrase.until, seconds=-1e-6)
     end = f"{times.parse(last).astimezone():%Y-%m-%d %H:%M}".removesuffix(" 23:59")
     if phrase.since == EARLIEST:

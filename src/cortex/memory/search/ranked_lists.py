@@ -58,7 +58,6 @@ def rank_by_text(
     *,
     facts_alone: bool = False,
 ) -> Ranked:
-    """Return the row ids and scores of the best `depth` full-text matches, best first."""
     if parsed is None:
         return []
     if narrow.apart:

@@ -64,13 +64,11 @@ def asks_what_was_done(query: str) -> bool:
 
 
 def asks_only_for_sessions(query: str) -> bool:
-    """Check whether a query about sessions cannot also be about a fact."""
     tense = _PRESENT.match(query[:QUESTION_CHARS_MAX].lower())
     return not (find_subject(query) or (tense and tense[1]) or _AMBIGUOUS.issuperset(_split_words(query)))
 
 
 def find_subject(query: str) -> list[str]:
-    """Return the words that name a query's subject, without words about activity and time."""
     text = _VAGUE_UNSPACED.sub(" ", _DONE_UNSPACED.sub(" ", _CONTINUE.sub(" ", query)))
     words = (word for word in _split_words(text) if word not in _NON_SUBJECT_WORDS)
     return [word for word in words if len(word) > 1 or word.isdigit()]

@@ -31,7 +31,6 @@ def asks_for_sessions(query: str) -> bool:
 
 
 def exclude_sessions(filters: lookup.Filters) -> lookup.Filters:
-    """Return the filters without saved sessions, unless their type was requested."""
     return filters if kept_sessions.TYPE in filters.types else structs.replace(filters, sessions="without")
 
 

@@ -48,7 +48,6 @@ class Matcher:
         return text, _merge_spans(places)
 
     def find_start(self, content: str) -> int | None:
-        """Return the start of a long text's snippet, or None if the text contains no query word."""
         spans = self._find_words(content)
         return _find_best_start(content, spans) if spans else None
 

@@ -78,7 +78,6 @@ def find_speakers(tx: Tx, numbers: tuple[int, ...] | None, question: str) -> Spe
 
 
 def build_name_pattern(name: str) -> str:
-    """Return a regular expression that matches a name as a separate word, with an optional `'s`."""
     if unspaced.contains_any(name):
         return re.escape(name)
     # "Will" is a name only with its capital letter.

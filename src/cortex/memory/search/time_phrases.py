@@ -66,7 +66,6 @@ class TimePhrase(NamedTuple):
 
 
 def find_time_phrase(query: str, now: str) -> TimePhrase | None:
-    """Return the first time phrase of a query that is asked at the stored time `now`, or None."""
     start = query[:QUERY_CHARS_MAX]
     pattern = _WORD if start.isascii() else rf"{_UNSPACED_DATE}|[\u3040-\ud7af]|[A-Za-z]+(?=[\u3040-\ud7af])|{_WORD}"
     tokens = list(re.finditer(pattern, start))
@@ -133,7 +132,6 @@ def _to_stored_time(local: datetime) -> str:
 
 
 def _find_tense(words: Words) -> Tense:
-    """Return the tense of the first verb that shows one."""
     for at in range(len(words.typed)):
         if words[at] in _PAST or (words[at] in {"have", "has"} and words[at + 1] in {"we", "i", "you", "been"}):
             return "past"

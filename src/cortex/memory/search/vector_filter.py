@@ -6,7 +6,6 @@ from cortex.retrieval.index.vector_query import VectorFilter
 
 
 def build_vector_filter(filters: lookup.Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:
-    """Build the filter for the facts in `view`. `numbers` are the project ids, or None for all projects."""
     filter_sql, params = filters.to_sql()
     visible, bindings = view.to_sql()
     return VectorFilter(

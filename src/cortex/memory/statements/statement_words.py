@@ -6,7 +6,6 @@ def _split_words(text: str) -> frozenset[str]:
 
 
 def _map_to_first(groups: str) -> dict[str, str]:
-    """Map each word in the comma-separated groups to the first word of its group."""
     return {word: words[0] for words in map(str.split, groups.split(",")) for word in words}
 
 
@@ -61,7 +60,6 @@ _REGULAR_VERBS = _split_words("""
 
 
 def add_ending(verb: str, ending: str) -> str:
-    """Add "s" or "d" to a verb, following English spelling rules."""
     if verb.endswith("y") and verb[-2] not in "aeou":
         return f"{verb[:-1]}ie{ending}"
     needs_e = verb.endswith(("s", "sh", "ch", "o")) if ending == "s" else not verb.endswith("e")

@@ -101,7 +101,6 @@ def list_affected(text: ComparedText, neighbours: Sequence[Neighbour], model: st
 
 
 def _list_comparable(text: ComparedText, neighbours: Sequence[Neighbour], method: str) -> list[Neighbour]:
-    """Return the neighbours that `text` could update or repeat, nearest first."""
     floor = weights.LINKS[method].floor
     is_observation = text.is_outcome or text.is_lesson
 

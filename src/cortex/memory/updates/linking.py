@@ -104,7 +104,6 @@ def add_judgements(tx: Tx, judgements: Sequence[Judgement]) -> None:
 
 
 def write_across(tx: Tx, judgements: Sequence[Judgement], *, only_adds: bool) -> None:
-    """Store the links and repeats between the two databases, in the private one."""
     changed: set[str] = set()
     # The shared database cannot notify the private one of a changed text, so drop its links here. Its later neighbours
     # were judged again.

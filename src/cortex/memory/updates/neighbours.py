@@ -51,7 +51,6 @@ class FileReader:
         return subjects
 
     def find_neighbours(self, subjects: Sequence[ComparedText]) -> dict[ComparedText, list[Neighbour]]:
-        """Find this database's neighbours of each text, within the projects that are recalled together with it."""
         by_project: dict[str, list[ComparedText]] = defaultdict(list)
         for text in subjects:
             if text.trait != STATUS and text.is_linked_at_all:

@@ -153,7 +153,6 @@ def _build_visible_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str,
 
 
 def _find_repeated(sources: Sequence[Source], fact_ids: Iterable[str]) -> set[str]:
-    """Return the ids of those facts that another fact repeats, whether or not that fact is visible."""
     ids = _to_json(fact_ids)
     return {str(fact_id) for source in sources for (fact_id,) in source.tx.execute(_REPEATED, (ids,))}
 
@@ -352,5 +351,4 @@ class _Graph:
 
 
 def list_wording_ids(tx: Tx, fact_ids: Collection[str]) -> set[str]:
-    """Return the ids of up to WORDINGS_MAX facts that repeat one of these, including retracted ones."""
     return {str(each) for (each,) in tx.execute(_WORDINGS, (msgspec.json.encode(list(fact_ids)).decode(),))}

@@ -61,7 +61,6 @@ def mark_status(tx: Tx, after: int, last: int) -> int:
 
 
 def queue_again(tx: Tx, row_ids: list[int]) -> None:
-    """Queue these revisions for linking again, unless they are already queued."""
     waiting = f"SELECT 1 FROM link_queue WHERE task = {FRESH} AND revision_id = r.id"
     tx.executemany(f"{_QUEUE} r.id = ? AND NOT EXISTS ({waiting})", [(BACKLOG, row_id) for row_id in row_ids])
 

@@ -124,7 +124,6 @@ def attach_vectors(tx: Tx, texts: Iterable[ComparedText], model: str) -> None:
 
 
 def list_sentences(session: str) -> list[str]:
-    """Return a saved session's commit subjects and outcome sentences, without the routine ones."""
     sentences: list[str] = []
     for name, _, text in (line.partition(": ") for line in session.split("\n")):
         if name == kept_sessions.COMMITS:

@@ -68,7 +68,6 @@ class Wording:
 
     @cached_property
     def words(self) -> list[str]:
-        """All words and numbers in order, in lowercase."""
         return _WORD.findall(_CAMEL_CASE.sub(" ", self.text).lower())
 
     @cached_property
@@ -103,7 +102,6 @@ class Wording:
 
     @cached_property
     def numbers(self) -> frozenset[str]:
-        """The numbers in the text, including spelled-out ones."""
         spelled = (statement_words.NUMBERS[word] for word in self.words if word in statement_words.NUMBERS)
         return frozenset([*_NUMBER.findall(self.text), *spelled])
 
@@ -119,7 +117,6 @@ class Wording:
 
     @cached_property
     def phrases(self) -> frozenset[tuple[str, ...]]:
-        """All runs of FORMULA_WORDS consecutive words."""
         return frozenset(zip(*(self.words[start:] for start in range(FORMULA_WORDS)), strict=False))
 
     @cached_property
@@ -142,7 +139,6 @@ def _stem(word: str) -> str:
 
 
 def measure_overlap(one: Wording, other: Wording) -> float:
-    """Return the fraction of terms that two texts share, from 0 to 1."""
     return len(one.terms & other.terms) / math.sqrt(len(one.terms) * len(other.terms) or 1)
 
 

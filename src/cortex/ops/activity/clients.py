@@ -11,7 +11,6 @@ from cortex.settings import Settings
 
 
 def list_clients(settings: Settings) -> list[ClientActivity]:
-    """List the installed clients and any others that have used Cortex."""
     record, installed = ActivityRecord.locate(settings), list_installed(settings)
     try:
         used, off = record.read_marks("used"), set(record.read_marks("off"))
@@ -29,6 +28,5 @@ def list_clients(settings: Settings) -> list[ClientActivity]:
 
 
 def sort_clients(clients: Iterable[ClientActivity]) -> list[ClientActivity]:
-    """Sort clients by last use, most recent first, then by name."""
     by_name = sorted(clients, key=lambda client: client.name)
     return sorted(by_name, key=lambda client: client.last_used_at or "", reverse=True)

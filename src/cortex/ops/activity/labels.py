@@ -13,7 +13,6 @@ _STATES = {"current": "", "false": "resolved as false", "unknown": "this revisio
 
 
 def describe_event(event: ActivityEvent) -> str:
-    """Return the heading of an event."""
     return _EVENTS.get(event.kind) or f"Tool {event.tool}"
 
 

@@ -66,7 +66,6 @@ async def describe_sessions(
 
 
 async def look_up_all(revisions: Iterable[ToldRevision], look_up: LookUp) -> dict[ToldRevision, ToldFact | None]:
-    """Look up any number of revisions, each once."""
     unique, facts = list(dict.fromkeys(revisions)), list[ToldFact | None]()
     for start in range(0, len(unique), LOOKUPS_MAX):
         facts += (await look_up(LookUpToldFacts(revisions=unique[start : start + LOOKUPS_MAX]))).facts
@@ -105,7 +104,6 @@ def build_activity(sessions: list[AgentSession], clients: list[ClientActivity], 
 
 
 def add_other_clients(activity: Activity, request: ListActivity, recorded: Iterable[str]) -> Activity:
-    """Add the names of the other `recorded` clients if the requested client has no sessions."""
     if activity.sessions or request.client is None:
         return activity
     return structs.replace(activity, other_clients=sorted(set(recorded) - {request.client}))

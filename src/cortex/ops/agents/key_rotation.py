@@ -93,7 +93,6 @@ def _find_valid_old_key(tx: Tx, name: str, current: AgentKey, old_keys: list[tup
 
 
 def find_key_path(ctx: Context, log: Log, name: str) -> Path | None:
-    """Return the path of an agent's key on this machine: its own key, or else the one that Cortex holds for it."""
     own = agent_keys.get_agent_path(ctx.settings.home, log.origin, name)
     in_custody = agent_keys.get_custody_path(ctx.settings.home, log.origin, name)
     return next((path for path in (own, in_custody) if files.stat_or_none(path) is not None), None)
@@ -125,7 +124,6 @@ def suggest_new_key(names: Iterable[str]) -> Iterator[None]:
 
 
 async def finish_admin(ctx: Context, file: AdminKeyFile) -> bool:
-    """Finish an interrupted rotation of the admin key, and return whether there was one."""
     if not has_next_key(file.path):
         return False
     secret = get_passphrase(ctx, file)

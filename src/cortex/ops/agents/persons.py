@@ -53,7 +53,6 @@ def is_person_name(tx: Tx, name: str) -> bool:
 
 
 def is_by_hand(ctx: Context) -> bool:
-    """Check whether the caller is a person at a terminal or in the dashboard."""
     return (ctx.caller.at_terminal or ctx.caller.face == "dashboard") and is_person(ctx)
 
 
@@ -114,7 +113,6 @@ class Promotion:
     obstacle: str | None = None
 
     def decide(self, tx: Tx, log: Log, at: str) -> tuple[list[Signed], list[str]]:
-        """Return the events that precede the person's votes, and the notes for the response."""
         if self.admin is None:
             return [], [f"you ({self.name}) are not trusted yet: {self.obstacle}"]
         event_id, is_marked = _find_mark(tx, log.origin, self.name)

@@ -128,7 +128,6 @@ async def ensure_log(ctx: Context) -> bool:
 
 
 async def _delete_unused_key(ctx: Context, file: AdminKeyFile) -> None:
-    """Delete the admin key of a log that was never created. Nothing stored is signed with it."""
     log = await ctx.database.read(logs.read_state)
     if file.path == agent_keys.get_admin_path(ctx.settings.home, file.origin) and (
         log is None or log.origin != file.origin

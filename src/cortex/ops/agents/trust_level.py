@@ -138,7 +138,6 @@ def _is_subset(glob: str, other: str) -> bool:
 
 
 def propose(at: str, signed: Signed, change: Change, path: Path | None = None) -> Proposal[AgentChange]:
-    """Propose one event about an agent, with the function that builds the response once it is applied."""
     event = signed.event
     assert isinstance(event, AgentRegistered | KeyChanged | TrustSet), "an event of an agent"
     public = None if isinstance(event, TrustSet) else event.key

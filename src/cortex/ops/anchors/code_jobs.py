@@ -33,7 +33,6 @@ class AnchorJobs:
         self._ctx = ctx
 
     async def cite_units(self, names: list[str]) -> list[AnchorRecord]:
-        """Return the anchor records for the named symbols."""
         cited = await run_job(self._ctx, jobs.CiteUnits(names=names))
         return list(dict.fromkeys(record for name in names for record in cited.records[name]))
 
@@ -61,7 +60,6 @@ class AnchorJobs:
             )
 
     async def select_nearby(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:
-        """Select the anchors that point to code on which the caller is working."""
         try:
             return (await self._run_with_deadline(jobs.SelectAnchors(records=records))).by_record
         except CortexError:

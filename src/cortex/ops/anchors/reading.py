@@ -21,17 +21,14 @@ def load_code_jobs(ctx: Context) -> "AnchorJobs":
 
 
 async def check_facts(ctx: Context, facts: Iterable[Fact], *, wait: bool = False) -> stored.AnchorStates:
-    """Return the states of these facts' anchors in the caller's tree."""
     records = stored.collect_records(facts)
     return (await load_code_jobs(ctx).check(records, wait=wait)).by_record if records else {}
 
 
 async def attach_to_all(ctx: Context, facts: Sequence[F], *, wait: bool = False) -> list[F]:
-    """Return the facts with their anchor states attached."""
     states = await check_facts(ctx, facts, wait=wait)
     return [stored.attach_states(fact, states) for fact in facts] if states else list(facts)
 
 
 async def attach_anchors(ctx: Context, fact: F) -> F:
-    """Return the fact with its anchor states attached."""
     return stored.attach_states(fact, await check_facts(ctx, [fact])) if fact.meta else fact

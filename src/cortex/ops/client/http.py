@@ -69,7 +69,6 @@ def _quote_segment(value: str) -> str:
 
 
 def encode_query(fields: dict[str, Any]) -> list[tuple[str, str]]:
-    """Encode fields as query parameters, repeating the name for each item of a list."""
     lists = {name: items if isinstance(items, list) else [items] for name, items in fields.items()}
     return [(name, _encode_value(value)) for name, values in lists.items() for value in values]
 

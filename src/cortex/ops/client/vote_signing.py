@@ -58,7 +58,6 @@ async def cast(local: LocalSigner, request: CastVote) -> CountedVote | None:
 
 
 async def cast_batch(local: LocalSigner, request: CastVotes) -> CountedVotes | None:
-    """Cast several votes, like `cast`. The server signs for the agents that have no local key."""
     origin, keys = await _find_local_keys(local, request.votes)
     if origin is None:
         return None
@@ -68,7 +67,6 @@ async def cast_batch(local: LocalSigner, request: CastVotes) -> CountedVotes | N
 
 
 async def _find_local_keys(local: LocalSigner, votes: Sequence[NewVote]) -> tuple[str | None, dict[str, EventSigner]]:
-    """Return the origin of the votes log and the local signing keys of these votes' agents."""
     names = {name for vote in votes if vote.ballot is None and (name := vote.agent or local.agent) is not None}
     if not names or await asyncio.to_thread(files.stat_or_none, local.home / "agents") is None:
         return None, {}
@@ -77,7 +75,6 @@ async def _find_local_keys(local: LocalSigner, votes: Sequence[NewVote]) -> tupl
 
 
 def load_keys(home: Path, origin: str, names: set[str]) -> dict[str, EventSigner]:
-    """Load the signing keys that these agents have on this machine."""
     places = {name: agent_keys.get_agent_path(home, origin, name) for name in names}
     return {
         name: make_signer(agent_keys.load(place, name, origin), "agent", place)
@@ -109,7 +106,6 @@ def repeat_ballot(home: Path, origin: str, name: str, vote: NewVote) -> NewVote 
 
 
 def sign_ballot(vote: NewVote, key: EventSigner, origin: str, fact_id: str, digest: str, author: str) -> NewVote:
-    """Attach a new signed ballot for the votes log `origin`. The ballot covers the fact text with this digest."""
     salt_bytes = os.urandom(16) if vote.reason is not None else None
     at = times.now()
     event = Ballot(
@@ -137,7 +133,6 @@ def sign_ballot(vote: NewVote, key: EventSigner, origin: str, fact_id: str, dige
 
 
 def _find_earlier_receipt(home: Path, origin: str, name: str, vote: NewVote) -> AgentReceipt | None:
-    """Return the receipt of an identical earlier vote with the same vote_id, if there is one."""
     if vote.vote_id is None:
         return None
     receipt = receipt_file.read_latest(agent_keys.get_receipts_path(home, origin, name), vote.vote_id).get(vote.vote_id)

@@ -105,7 +105,6 @@ class MembershipCommands(Protocol):
 
 
 def load_commands(ctx: Context) -> MembershipCommands:
-    """Load the membership commands of the application that `ctx` belongs to."""
     commands: MembershipCommands = ctx.load_membership()
     return commands
 

@@ -17,7 +17,6 @@ _Answers = dict[str, ProbeAnswer | CortexError]
 
 
 async def _probe_peers(ctx: Context, probe: Probe) -> tuple[ProbeAnswer, _Answers]:
-    """Run a probe locally and on each peer."""
     replies = await ctx.sync.ask_peers(SyncMessage(node="", at=ctx.now(), probe=probe))
     if not replies:
         raise Unavailable(
@@ -46,7 +45,6 @@ async def _probe_peer(ctx: Context, name: str, probe: Probe) -> tuple[ProbeAnswe
 
 
 async def compare_facts(ctx: Context) -> dict[str, dict[str, Any]]:
-    """Return the fields of a PeerCheck for each peer."""
     results: dict[str, dict[str, Any]] = {}
     for _ in range(CHECK_ATTEMPTS):
         rounds = await ctx.sync.sync_now(ctx.progress)

@@ -64,7 +64,6 @@ async def read_status(ctx: Context) -> ClusterStatus:
 
 
 def read_stored_status(tx: Tx) -> ClusterStatus:
-    """Return the status as recorded in the database."""
     [(cluster, node)] = tx.execute("SELECT cluster, node FROM member")
     log = votes_log.read_state(tx)
     rows = tx.execute("SELECT node, url, region, applied, seen_at FROM cluster_nodes ORDER BY node")

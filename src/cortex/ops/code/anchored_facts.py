@@ -40,7 +40,6 @@ _SHOWN_CHARS_MAX = 400
 
 
 async def show_with_facts(ctx: Context, request: ShowCode) -> UnitListing:
-    """Run `code show`, and add the facts anchored to the shown symbols or their members."""
     listing = await run_job(ctx, request)
     try:
         links = await _read_anchored_facts(ctx)

@@ -43,7 +43,6 @@ async def find_space(embedder: EmbedderHandle) -> VectorSpace:
 async def embed_now(
     ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors, work: Callable[[TreeEmbedder], T]
 ) -> T:
-    """Do embedding work while the caller waits."""
     return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.embed_texts)))
 
 

@@ -21,7 +21,6 @@ _SIZES = ((100, 20_000), (30, 8_000), (10, 4_000), (3, 4_000), (1, 2_000), (1, 2
 
 
 def format_details(details: results.SessionDetails) -> Iterator[str]:
-    """Format a session with its folder and its merges."""
     session = details.session
     yield _format_heading(session)
     if session.folder:
@@ -55,7 +54,6 @@ def format_list(listing: results.SessionList) -> Iterator[str]:
 
 
 def format_changes(changes: results.SessionChanges) -> Iterator[str]:
-    """Format a status, or a diff as a plain patch."""
     if not any(file.patch for file in changes.files):
         heading = _format_heading(changes.session) if changes.session else "This folder is not a work session"
         yield heading if changes.files else f"{heading}; no changes"
@@ -71,7 +69,6 @@ def encode_changes(changes: results.SessionChanges) -> bytes:
 
 
 def format_merge(merge: results.SessionMerge) -> Iterator[str]:
-    """Format a merge: the outcome first, then anything that blocks it."""
     subject = f"{merge.session.name} into {quote_path(merge.target)}"
     if merge.merged:
         yield f"Merged {subject}. The changes are not committed."
@@ -105,7 +102,6 @@ def format_cleanup(cleanup: results.SessionCleanup) -> Iterator[str]:
 
 
 def format_step(step: results.SessionStep) -> Iterator[str]:
-    """Format the result of whichever action was run."""
     yield from format_details(step.details) if step.details else ()
     yield from format_list(step.listing) if step.listing else ()
     yield from format_changes(step.changes) if step.changes else ()
@@ -132,7 +128,6 @@ def shorten_report(report: Report, fits: Callable[[Report], bool]) -> Report:
 
 
 def shorten_step(step: results.SessionStep, fits: Callable[[results.SessionStep], bool]) -> results.SessionStep:
-    """Shorten the result inside a step."""
     if step.merge:
         return replace(step, merge=shorten_report(step.merge, lambda merge: fits(replace(step, merge=merge))))
     if step.changes:

@@ -56,7 +56,6 @@ class UseSession(TreeJob[results.SessionStep], frozen=True, kw_only=True, omit_d
 
 
 async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
-    """Run the job for the requested action."""
     arguments = msgspec.to_builtins(request)
     kind, field = _ACTIONS[arguments.pop("action")]
     if (name := arguments.pop("name", None)) and arguments.setdefault("session", name) != name:

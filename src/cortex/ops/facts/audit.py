@@ -246,7 +246,6 @@ def _read_vector(tx: Tx, revision: lookup.Revision) -> StoredVector | None:
 
 
 def _find_secret_vote_reason(tx: Tx, fact: str) -> str:
-    """Return the first vote reason on a fact that contains a secret, or an empty string."""
     reasons: Any = tx.execute("SELECT reason FROM vote_reason WHERE fact = ?", (fact,))
     return next((reason for (reason,) in reasons if refuse_secrets.holds_secret(reason)), "")
 

@@ -17,7 +17,6 @@ class AuthorKey(Struct, frozen=True, kw_only=True):
     synced: Annotated[bool, Meta(description="True if the change came from a device through sync.")]
 
     def describe(self) -> str:
-        """Describe the key in a phrase that follows the author's name."""
         return f"{'synced with' if self.synced else 'with'} API key {self.name}"
 
 
@@ -32,7 +31,6 @@ class FactChange(Struct, frozen=True, kw_only=True):
 
 
 def find_author_key(tx: Tx, origin: str, idx: int) -> AuthorKey | None:
-    """Return the API key recorded for a ledger entry, if any."""
     key = attribution.find_key(tx, origin, idx)
     return None if key is None else AuthorKey(id=key.id, name=key.name, synced=key.synced)
 

@@ -35,7 +35,6 @@ STORED_COMPARED_MAX = 20
 
 @contextmanager
 def name_position(number: int, *, is_batch: bool = True) -> Iterator[None]:
-    """Prefix an error with the position of its fact in a batch."""
     try:
         yield
     except CortexError as error:
@@ -145,7 +144,6 @@ def _build_bulk_response(tx: Tx, log: LogAppender, result: bulk_insert.BulkResul
 
 
 def _add_texts(tx: Tx, fact: StoredFact) -> StoredFact:
-    """Add the texts of the replaced value and of the near duplicates to a response."""
     if fact.slot_before is not None and fact.slot_before != fact.slot_now == fact.id:
         fact = structs.replace(fact, replaces=next(iter(lookup.read_nearby(tx, [fact.slot_before])), None))
     if fact.similar_to:

@@ -57,7 +57,6 @@ class ErasureCleanup(Struct, frozen=True):
 
 
 async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
-    """Erase every revision of a fact, and report any traces that may remain."""
     patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, [fact_id], ctx.reach))
     samples = await _prepare_erasure(ctx, [*patterns, fact_id])
     if patterns:  # Patterns quote the episode. Erase them first, because only the episode leads to them.

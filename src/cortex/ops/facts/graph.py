@@ -231,7 +231,6 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
     allow_secret: refuse_secrets.AllowSecret = False
 
     def check(self) -> None:
-        """Raise Invalid for an invalid name or predicate."""
         for name in ("subject", "predicate", "object", "subject_kind", "object_kind"):
             fields.check_name(name, getattr(self, name))
         if relation_words.normalize_predicate(self.predicate) is None:

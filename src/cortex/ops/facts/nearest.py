@@ -126,7 +126,6 @@ def _read_nearest(tx: Tx, ctx: Context, fact: StoredFact, cosines: dict[int, flo
 
 
 def _filter_others(tx: Tx, ctx: Context, fact: StoredFact) -> VectorFilter:
-    """Build a filter for the other facts that the caller would recall together with this one."""
     names = (USER, ctx.caller.project if fact.project == USER else fact.project)
     filters = lookup.Filters(projects=names, reach=ctx.reach, sessions="without", hide_false=True)
     view = TimeView(as_of=compute_effective_now(tx, ctx.now()))

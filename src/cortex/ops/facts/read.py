@@ -129,7 +129,6 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
 
 
 def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -> dict[str, Any]:
-    """Read the facts that this one replaced and those that replaced it, as recorded at `known_at`."""
     earlier = replacements.read_earlier(tx, fact, ctx.reach)
     if known_at is not None:
         earlier = [old for old in earlier if lookup.get_current(tx, old.id).recorded_at <= known_at]
@@ -137,7 +136,6 @@ def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -
 
 
 def _read_votes(tx: Tx, fact: Fact) -> dict[str, Any]:
-    """Read the votes on a revision and, if there are any, the unmet conditions for a verdict."""
     log, digest = logs.get_log(tx), query_value(tx, _VOTED_DIGEST, (fact.id, fact.revision))
     if log is None or not isinstance(digest, bytes):
         return {"votes": [], "missing": [], "resolution": None}
@@ -256,7 +254,6 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
     cursor: fields.Cursor | None = None
 
     def check(self) -> None:
-        """Raise Invalid for an empty time range or an invalid agent name."""
         fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
 

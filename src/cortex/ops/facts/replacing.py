@@ -41,7 +41,6 @@ _TIED = (
 
 
 def resolve_all(tx: Tx, names: Iterable[str], reach: ProjectAccess) -> tuple[str, ...]:
-    """Resolve ids to full ids, without duplicates."""
     return tuple(dict.fromkeys(lookup.resolve(tx, name, reach) for name in names))
 
 
@@ -59,7 +58,6 @@ def choose_end(old: Fact, since: str, now: str) -> str:
 
 
 def check_replaceable(old: Fact, project: str) -> None:
-    """Raise unless a fact of `project` may replace `old`."""
     fault = f"cannot replace fact {shorten_id(old.id)}"
     if old.retired_at is not None:
         raise Conflict(f"{fault}: it was retracted at {old.retired_at}", "leave it out of `replaces`")
@@ -91,7 +89,6 @@ def refuse_replaced(old: Fact, later: Sequence[ChainFact]) -> None:
 
 
 def describe_undo(fact_id: str) -> str:
-    """Return the command that undoes the replacement of a fact."""
     return f"`cortex revise {shorten_id(fact_id)} --clear valid_until`"
 
 
@@ -166,7 +163,6 @@ def carry_links(before: Fact, after: Fact, now: str) -> Fact:
 
 
 def only_ends_or_reopens(before: Fact, after: RevisionContent) -> bool:
-    """Check whether a revision only records, moves or undoes a replacement."""
     previous, meta = fields.as_stored(before), msgspec.json.decode(after.meta or "{}")
     return (
         (REPLACED_BY in meta or REPLACED_BY in (before.meta or {}))

@@ -59,7 +59,6 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     if_digest: Digest | None = None
 
     def check(self) -> None:
-        """Raise Invalid unless the facts are selected in exactly one way."""
         fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
         filtered = bool(self.tags or self.source or self.types or self.agent or self.since or self.until)

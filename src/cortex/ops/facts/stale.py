@@ -26,7 +26,6 @@ class StaleFacts(NamedTuple):
     unchecked: int
 
     def narrow(self, filters: Filters) -> Filters:
-        """Return filters that match every stale fact and few others."""
         return structs.replace(filters, stale=self.staleness, hide_false=True)
 
     def includes(self, fact: Fact) -> bool:
@@ -49,7 +48,6 @@ class StaleFacts(NamedTuple):
 
 
 async def find_stale(ctx: Context, filters: Filters, view: TimeView) -> StaleFacts:
-    """Find stale facts by comparing their anchors with the caller's tree."""
     anchored = await ctx.database.read(lambda tx: stored.find_anchored(tx, filters, view))
     checked = await attach_to_all(ctx, anchored, wait=True)
     outdated = frozenset(fact.id for fact in checked if any(anchor.is_outdated for anchor in fact.anchors))

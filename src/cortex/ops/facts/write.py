@@ -161,7 +161,6 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
     allow_secret: refuse_secrets.AllowSecret = False
 
     def check(self) -> None:
-        """Check each fact. An error names the position of the invalid one."""
         for number, fact in enumerate(self.facts):
             with name_position(number):
                 fact.check()
@@ -252,7 +251,6 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
         fields.encode_meta(self.meta)
 
     def changes(self) -> dict[str, Any]:
-        """Return the fields that the request sets."""
         return {name: new_value for name in FACT_FIELDS if (new_value := getattr(self, name)) is not None}
 
 
@@ -394,7 +392,6 @@ def _check_names(fact: NewFact | ReviseFact) -> None:
 
 
 def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
-    """Build the command that stores these facts. An error names the position of the invalid fact."""
     now = ctx.now()
     decided = []
     for number, fact in enumerate(new):
@@ -404,7 +401,6 @@ def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
 
 
 async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[str]]) -> FactsStored:
-    """Resolve the ids of the facts that each new fact replaces, and add them to the command."""
     if not any(names):
         return command
 
@@ -449,7 +445,6 @@ def decide_revision(ctx: Context, request: ReviseFact, before: Fact) -> Revision
 
 
 def is_unchanged(after: RevisionContent, before: Fact) -> bool:
-    """Check whether a revision is identical to the fact's current state."""
     return before.retired_at is None and get_fact_fields(after) == tuple(fields.as_stored(before).values())
 
 

@@ -28,7 +28,6 @@ def add_notes(fact: F, notes: list[str]) -> F:
 
 
 async def commit_with_warnings(ctx: Context, command: Command[F]) -> F:
-    """Commit a change to one fact, and add any warnings to its notes."""
     warnings = await read_warnings(ctx)
     return add_notes(await ctx.journal.commit(command), warnings)
 

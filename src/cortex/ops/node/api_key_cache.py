@@ -115,7 +115,6 @@ class ApiKeyCache:
         self._left[key] = left - 1, now
 
     def _record_use(self, key: str) -> None:
-        """Record in the background that a key was used."""
         self._noted[key] = time.monotonic()
         task = asyncio.ensure_future(_write_last_used(self._database, key))
         self._noting.add(task)

@@ -151,7 +151,6 @@ async def _add_confirmations(ctx: Context, key: K) -> K:
 
 
 def generate_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
-    """Generate a key and the digest under which it is stored."""
     secret = _PREFIX + secrets.token_urlsafe(32)
     highest = max(map(SCOPES.index, _split_commas(request.scopes)), default=0)
     now = ctx.now()
@@ -297,5 +296,4 @@ def decode_key_row(row: Any, now: str | None = None) -> ApiKey:
 
 
 def _split_commas(texts: list[str]) -> list[str]:
-    """Split comma-separated names, as given on the command line, and remove duplicates."""
     return list(dict.fromkeys(name.strip() for text in texts for name in text.split(",") if name.strip()))

@@ -36,7 +36,6 @@ class BackupStatus(Struct, kw_only=True):
         return (times.to_micros(times.now()) - times.to_micros(self.succeeded_at)) / 1e6 if self.succeeded_at else None
 
     def describe(self) -> str:
-        """Describe the status in one line."""
         success = f"{self.path} at {self.succeeded_at}" if self.succeeded_at else "none yet"
         failure = f"; the last attempt failed: {self.error}" if self.error else ""
         return success + failure + ("; one is running" if self.running else "")

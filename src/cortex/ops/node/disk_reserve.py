@@ -15,7 +15,6 @@ def _locate_reserve(database: Path) -> Path:
 
 
 def fill_reserve(database: Path) -> None:
-    """Reserve the space, or as much of it as is free."""
     with suppress(OSError):  # The reserve is only a precaution.
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_NOFOLLOW", 0)
         with os.fdopen(os.open(_locate_reserve(database), flags, 0o600), "ab", buffering=0) as file:

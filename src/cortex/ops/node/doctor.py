@@ -63,7 +63,6 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """1 if any check failed."""
         return 0 if self.ok else 1
 
 
@@ -176,7 +175,6 @@ async def _check_index(ctx: Context, name: str) -> Check:
 
 
 async def _check_vectors(ctx: Context, name: str) -> Check:
-    """Check that all facts are embedded by the configured embedder, and that the vector segments are intact."""
 
     def read(tx: Tx) -> tuple[int, str | None, int, int]:
         wrong = len(vector_store.find_damaged_rows(tx)) + backlog.count_missed(tx)
@@ -322,7 +320,6 @@ async def _check_votes(ctx: Context, name: str) -> Check:
 
 
 async def _check_verified(ctx: Context, name: str) -> Check:
-    """Report the recorded result of a log's last verification."""
     log, command = _VERIFIED[name]
     last = next((run for run in await ctx.database.read(run_history.list_last_runs) if run.log == log), None)
     if last is None:

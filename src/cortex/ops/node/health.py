@@ -38,7 +38,6 @@ class Health(Struct, frozen=True, kw_only=True):
 
     @property
     def ok(self) -> bool:
-        """Whether requests can be served."""
         return self.status != "failed"
 
 

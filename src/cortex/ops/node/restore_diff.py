@@ -85,7 +85,6 @@ def compare(tx: Tx, replaced: Path) -> RestoreDiff:
 
 
 def attach_replaced(tx: Tx, replaced: Path) -> None:
-    """Attach a database read-only, escaping its path for use in a URI."""
     tx.execute("ATTACH ? AS replaced", (f"file:{urllib.parse.quote(os.fsencode(replaced))}?mode=ro",))
     tx.execute("BEGIN")
 
@@ -190,7 +189,6 @@ def _find_subject(event: Event) -> tuple[str, ...] | None:
 
 
 def _list_valid_keys(tx: Tx, agent: str) -> list[str]:
-    """List an agent's currently valid keys that the replaced database also had."""
     rows: Any = tx.execute(
         "SELECT n.public FROM main.vote_key AS n JOIN replaced.vote_key AS o ON o.public = n.public"
         " WHERE n.agent = ? AND n.until_idx IS NULL ORDER BY n.from_idx",
@@ -286,7 +284,6 @@ def _describe_registration(tx: Tx, last: _LastEvents, event: AgentRegistered) ->
 
 
 def _find_last_level(last: _LastEvents, agent: str) -> str | None:
-    """Return the trust level that the replaced database gave an agent after the backup, if any."""
     _, event = last.get(("trust", agent), (0, None))
     return event.trust if isinstance(event, TrustSet) else None
 

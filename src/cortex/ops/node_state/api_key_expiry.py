@@ -36,7 +36,6 @@ def has_expired(expires_at: str | None, now: str) -> bool:
 
 
 def expires_soon(expires_at: str | None, now: str) -> bool:
-    """Check whether a key expires within WARNING_DAYS."""
     return has_expired(expires_at, times.add_seconds(now, seconds=WARNING_DAYS * _DAY_SECONDS))
 
 

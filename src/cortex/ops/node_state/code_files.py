@@ -35,7 +35,6 @@ def has_only_code(settings: Settings) -> bool:
 
 
 def measure_workspaces(settings: Settings) -> list[WorkspaceFigures]:
-    """Measure the workspaces whose databases can be read."""
     if not count_workspaces(settings):
         return []
     from cortex.code import work_file
@@ -68,7 +67,6 @@ def describe_kept_code(settings: Settings, project: str) -> str:
 
 
 def move_workspaces(settings: Settings, old: str, new: str) -> None:
-    """Move the workspaces of a renamed project to its new name."""
     if count_workspaces(settings):
         from cortex.code.workspaces.registry import rename_project
 

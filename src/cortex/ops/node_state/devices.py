@@ -60,7 +60,6 @@ def fingerprint_entry(part: LogRange, position: int) -> str:
 
 
 def read_record(tx: Tx, name: str) -> DeviceRecord:
-    """Read the record of the device with this API key name. Return an empty record if there is none."""
     return msgspec.json.decode(hub_state.read_value(tx, f"device {name}") or "{}", type=DeviceRecord)
 
 
@@ -69,7 +68,6 @@ def write_record(tx: Tx, name: str, record: DeviceRecord) -> None:
 
 
 def list_states(tx: Tx, now: str) -> list[DeviceState]:
-    """List every device that has synced with this hub."""
     hub_sizes = {origin: heads.parse_size(head) for origin, head in heads.read_heads(tx).items()}
     recorded = {str(name) for (name,) in tx.execute("SELECT substr(name, 8) FROM hub_state WHERE name GLOB 'device *'")}
     valid = "SELECT 1 FROM api_key WHERE name = ? AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
@@ -91,7 +89,6 @@ def list_states(tx: Tx, now: str) -> list[DeviceState]:
 
 
 def describe_device(state: DeviceState) -> str:
-    """Describe a device in one line."""
     lag = f"{state.to_send:,} to send, {state.to_receive:,} to receive"
     parts = [f"{state.name}: last sync {state.synced_at or 'unknown'}", lag]
     parts += [] if state.key_valid else ["its API key is revoked or has expired"]

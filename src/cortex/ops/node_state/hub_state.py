@@ -44,7 +44,6 @@ def write_value(tx: Tx, name: str, text: str) -> None:
 
 
 def read_info(tx: Tx) -> HubInfo | None:
-    """Return the hub's last report, or None if the hub was never reached."""
     stored = read_value(tx, "info")
     return None if stored is None else msgspec.json.decode(stored, type=HubInfo)
 
@@ -60,7 +59,6 @@ def drop_forgotten(tx: Tx) -> None:
 
 
 def list_devices(tx: Tx) -> list[str]:
-    """List the names of the API keys with which devices have synced to this hub."""
     return [str(name) for (name,) in tx.execute("SELECT DISTINCT key_name FROM sync_origin ORDER BY 1")]
 
 
@@ -74,7 +72,6 @@ class KeyLimits(Struct, frozen=True):
 
 
 def read_limits(tx: Tx, settings: Settings) -> KeyLimits | None:
-    """Return the limits that the hub last reported, or None if there is no hub."""
     stored = read_value(tx, "info")
     return None if stored is None or not settings.hub_file.exists() else msgspec.json.decode(stored, type=KeyLimits)
 

@@ -24,7 +24,6 @@ async def store_once(ctx: Context, fact_id: str, fact: NewFact) -> bool:
 
 
 async def store_lessons(ctx: Context, lessons: Sequence[NewFact], limit: int) -> int:
-    """Store up to `limit` lessons that are new to the project. Return the number stored."""
     stored = 0
     for lesson in lessons:
         if stored >= limit:

@@ -45,7 +45,6 @@ class BothFiles:
         return self.keeps_user and project == USER
 
     async def find_private(self, name: str) -> str | None:
-        """Return the full id of the private fact that `name` matches, if any."""
         try:
             return await self.ctx.database.read(partial(lookup.resolve, name=name, reach=self.ctx.reach))
         except NotFound:

@@ -21,7 +21,6 @@ from cortex.ops.private.files import BothFiles
 
 
 async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]], both: BothFiles, request: Any) -> Any:
-    """Run `forget`, then rewrite the episodes that quote an erased lesson."""
     before = await both.ctx.database.read(captured.list_lessons)
     shared = await _read_shared_lessons(both, request)
     result = await forget(both, request)
@@ -127,7 +126,6 @@ async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: li
 
 
 def _remove_quotes(value: Any, lessons: list[str]) -> Any:
-    """Remove the lessons from every string in a JSON value."""
     if isinstance(value, dict):
         return {name: _remove_quotes(part, lessons) for name, part in value.items()}
     if isinstance(value, list):

@@ -17,7 +17,6 @@ _SEPARATOR, _DONE = "~", "-"
 
 
 async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
-    """Return a merged page of facts, most recently changed first."""
     if both.is_only_private(request):
         own: FactPage = await both.private(request)
         return own
@@ -49,7 +48,6 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
 
 
 async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
-    """List each project once, counting its facts in both databases."""
     shared: Projects = await both.shared(request)
     by_name = {project.name: project for project in shared.projects if not both.is_hidden(project.name)}
     candidates = await both.ctx.database.read(captured.count_candidates)

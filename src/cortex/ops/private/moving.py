@@ -83,7 +83,6 @@ class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copi
 
 
 async def set_keeps_user(ctx: Context, *, keeps: bool) -> None:
-    """Set whether all processes store `user` facts in the private database or the shared one."""
     await (await ctx.private.open()).database.write(partial(private_facts.set_keeps_user, keeps=keeps))
 
 

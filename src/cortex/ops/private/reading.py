@@ -127,7 +127,6 @@ def _put_dated_first(
 
 
 async def recall(both: BothFiles, request: "Recall") -> Briefing:
-    """Build one briefing from both databases, within the token budget."""
     private: Briefing = await both.private(request)
     shared: Briefing = await both.shared(request)
     is_close = any(_FAR_NOTES.isdisjoint(one.notes) for one in (shared, private))
@@ -172,7 +171,6 @@ async def recall(both: BothFiles, request: "Recall") -> Briefing:
 async def _link_across_databases(
     both: BothFiles, request: "Recall", links: Arrangement, apart: set[str]
 ) -> Arrangement:
-    """Add the repeats and later facts that link one database's facts to the other's."""
 
     def read(sources: list[Source], now: str) -> Arrangement:
         return arranging.arrange_facts(sources, fields.view(request.as_of, request.known_at, now), links.facts, apart)
@@ -183,7 +181,6 @@ async def _link_across_databases(
 
 
 async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
-    """Select the facts for a hook from both databases."""
     shared, private = await both.shared(request), await both.private(request)
     merged = private_facts.merge_hook_facts(shared, private, hides_user=both.keeps_user, by_type=request.prompt is None)
 

@@ -80,7 +80,6 @@ async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, si
 
 
 async def revise(both: BothFiles, request: ReviseFact) -> Any:
-    """Revise a fact in its own database. The facts that it replaces may be in either database."""
     is_private = await both.resolve_private(request.id) is not None
     run = _choose_target(both, shared=not is_private)
     private, shared = await split_names(both, request.replaces)
@@ -102,7 +101,6 @@ async def revise(both: BothFiles, request: ReviseFact) -> Any:
 
 
 async def show(both: BothFiles, request: ShowFact | ReadHistory) -> Any:
-    """Show a fact or its history, including the replacements that are in the other database."""
     result: FactView | FactHistory = await _choose_target(both, shared=not await both.resolve_private(request.id))(
         request
     )
@@ -148,7 +146,6 @@ async def _find_linked_fact(both: BothFiles, fact_id: str) -> FactView | None:
 
 
 async def _read_later_across(both: BothFiles, fact: Fact) -> list[ChainFact]:
-    """Read a fact's successor in the other database, followed by that fact's own successors."""
     link = replacements.read_link(fact)
     if link == PRIVATE:
         link = await both.ctx.database.read(lambda tx: replacements.find_private_successor(tx, fact.id))
@@ -157,7 +154,6 @@ async def _read_later_across(both: BothFiles, fact: Fact) -> list[ChainFact]:
 
 
 async def _read_earlier_across(both: BothFiles, fact: Fact) -> list[ChainFact]:
-    """Read the facts in the other database that this fact replaced, and their own predecessors."""
     if await both.find_private(fact.id):
         shown = [await _find_linked_fact(both, one) for one in replacements.read_shared_predecessors(fact)]
         olds = [old for old in shown if old and replacements.read_link(old) == PRIVATE]

@@ -31,7 +31,6 @@ _SEPARATOR = "|"
 async def route_review(
     both: BothFiles, request: ListReview | DecideReview | ProposeReview | UndoReview
 ) -> ReviewQueue | ReviewOutcome:
-    """Run a review request on the server, the private database, or both."""
     if isinstance(request, ListReview):
         return await _list_queue(both, request)
     return await (_undo(both, request) if isinstance(request, UndoReview) else _decide(both, request))
@@ -82,7 +81,6 @@ async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> Rev
 
 
 async def _undo(both: BothFiles, request: UndoReview) -> ReviewOutcome:
-    """Undo each decision in the database that recorded it."""
     names = request.decisions or [*filter(None, [(await _list_queue(both, ListReview(limit=1))).latest_decision])]
     results = []
     for name in names:

@@ -72,7 +72,6 @@ async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
 
 
 def refuse_unknown(name: str) -> NoReturn:
-    """Raise NotFound for an id that matches no private fact."""
     raise NotFound(f"unknown private fact {name}", "check the id; the fact may be shared already")
 
 

@@ -154,7 +154,6 @@ async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any
 
 
 async def rename_project(both: BothFiles, request: "RenameProject") -> Any:
-    """Rename a project in both databases."""
     if not await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.old)):
         return await both.shared(request)
     try:

@@ -33,7 +33,6 @@ _UNCONFIRMED_TAGS = (captured.LESSON_TAG, captured.CANDIDATE_TAG)
 
 
 def read_stamp(tx: Tx, fact_id: str) -> int:
-    """Return the stamp of a fact's newest revision."""
     fact = lookup.get_current(tx, fact_id)
     return decisions.stamp_revision(replacing.read_salt(tx, fact), fact.valid_until)
 
@@ -49,7 +48,6 @@ def read_text_stamp(tx: Tx, fact_id: str) -> int:
 
 
 def list_endorsed(case: ReviewCase, action: ActionName) -> Sequence[FactRow]:
-    """List the facts that an action confirms as true."""
     if action == "keep":
         return [row for row in case.rows if row.holds]
     return case.rows[:1] if action in ("merge", "pin", *REVISING) else ()
@@ -84,11 +82,9 @@ class CaseChanges:
         return await (self._merge(first, case.rows[1:]) if action == "merge" else self._revert(first))
 
     def add_step(self, row: FactRow, kind: StepKind, argument: int = 0) -> None:
-        """Record a change so that it can be undone."""
         self._add_step(row.file, kind, row.id, row.project, argument)
 
     async def note_vote(self, row: FactRow, previous: int) -> None:
-        """Record the person's vote so that it can be undone."""
         stamp = await self.files.contexts[row.file].database.read(partial(read_text_stamp, fact_id=row.id))
         self.add_step(row, StepKind.VOTED, (previous + 1) << STAMP_BITS | stamp)
 

@@ -65,7 +65,6 @@ class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_r
 
 
 def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
-    """Copy a revision's fields for writing."""
     return RevisionContent(id=fact.id, project=fact.project, salt=salt, dated=True, **fields.as_stored(fact))
 
 

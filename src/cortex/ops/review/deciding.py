@@ -144,7 +144,6 @@ async def _select_cases(
 
 
 def describe_failure(item_id: str, error: CortexError, undo: str | None = None) -> ItemOutcome:
-    """Build the outcome of an item that failed."""
     summary = "; ".join(filter(None, (error.message, error.hint)))
     return ItemOutcome(item=item_id, summary=summary, error=error.kind, undo=undo)
 
@@ -167,7 +166,6 @@ async def _apply(item_id: str, change: CaseChanges, request: DecideReview) -> It
 
 
 def _list_votes(changes: Sequence[CaseChanges], action: ActionName) -> dict[str, tuple[CaseChanges, FactRow]]:
-    """Return the shared facts that the action endorses, by id."""
     return {
         row.id: (change, row)
         for change in changes

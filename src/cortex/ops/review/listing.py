@@ -81,7 +81,6 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
 
 
 def find_latest_decision(reader: RowReader, ctx: Context) -> str | None:
-    """Return the name of the caller's latest decision that has not been undone."""
     latest = (next(undo_log.read_steps(tx, ctx.reach, actor=ctx.caller.actor), None) for tx, _ in reader.sources)
     return max((step.name[: undo_log.DECISION_DIGITS] for step in latest if step), default=None)
 
@@ -117,7 +116,6 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[
 
 
 def parse_item_id(item_id: str) -> tuple[str, str]:
-    """Return the kind of an item and the ending of its fact's id."""
     match = _ITEM_ID.fullmatch(item_id.strip())
     if match is None:
         raise Invalid(f"{item_id[:60]!r} is not the id of a review item", "`cortex review --json` lists the ids")

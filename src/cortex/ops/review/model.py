@@ -153,7 +153,6 @@ class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
 
 
 def join_outcomes(results: list[ReviewOutcome]) -> ReviewOutcome:
-    """Merge the results of several requests."""
     return ReviewOutcome(
         ok=all(result.ok for result in results),
         outcomes=[outcome for result in results for outcome in result.outcomes],

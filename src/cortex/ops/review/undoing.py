@@ -123,7 +123,6 @@ async def _undo_item(files: ReviewFiles, steps: list[tuple[int, ReviewStep]]) ->
 
 
 def _quote_fact(reader: RowReader, fact_id: str) -> str:
-    """Quote the start of a fact's text, even if it is retracted."""
     query = "SELECT content FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
     texts = (query_value(tx, query, (fact_id,)) for tx, _ in reader.sources)
     return next((f" (“{abridge(text, _QUOTED_CHARS)}”)" for text in texts if isinstance(text, str)), "")

@@ -18,7 +18,6 @@ R = TypeVar("R", bound=Struct)
 async def find_cached(
     ctx: Context, cache_key: bytes, filters: lookup.Filters, kind: type[R], renew: Renew[R]
 ) -> R | None:
-    """Return a still valid cached result from this process or from the shared cache, if there is one."""
     cached: R | None = ctx.answers.get(cache_key, filters.projects, ctx.now())
     cached = cached or await ctx.answers.revalidate(cache_key, filters.projects, ctx.now, renew)
     return cached or await ctx.answers.get_shared(cache_key, filters.projects, ctx.now(), kind)

@@ -47,7 +47,6 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     loosely: Annotated[bool, Meta(description="Include facts that share only one rare word with the prompt.")] = False
 
     def check(self) -> None:
-        """Raise TooLarge for a text longer than QUERY_BYTES_MAX."""
         fields.check_bytes("the prompt", self.prompt or "", limits.QUERY_BYTES_MAX)
         fields.check_bytes("former_projects", "".join(self.former_projects), limits.QUERY_BYTES_MAX)
         fields.check_bytes("without_documents", "".join(self.without_documents), limits.QUERY_BYTES_MAX)

@@ -20,7 +20,6 @@ T = TypeVar("T")
 
 
 def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
-    """Map each fact's id to the later facts to show with it."""
     return reading.find_later(list(map(reading.widen_filters, sources)), view, facts, reworded=True)
 
 

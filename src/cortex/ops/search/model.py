@@ -80,7 +80,6 @@ async def pull(ctx: Context, request: PullModel) -> PulledModel:
 
 
 def _describe_next_step(settings: Settings, model: LocalModel) -> str:
-    """Describe the remaining steps before a downloaded model is used."""
     if (reason := choose.explain_too_big(settings, model)) is not None:
         return f"raise max_memory_mb to use it: {reason}"
     if model.reads_pairs:

@@ -60,7 +60,6 @@ class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):
     consistency: Consistency = "local"
 
     def check(self) -> None:
-        """Raise TooLarge for a query longer than QUERY_BYTES_MAX."""
         if self.query is not None:
             fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
 

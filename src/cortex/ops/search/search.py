@@ -64,7 +64,6 @@ class SearchResult(Struct, frozen=True, kw_only=True):
     period: Annotated[Period | None, Meta(description="The period that a time phrase in the query refers to.")] = None
 
     def describe_pending(self) -> str:
-        """Describe `pending` for the user."""
         more = " or more" if self.pending >= limits.PENDING_COUNTED_MAX else ""
         return f"not embedded yet, so found only by full-text search: {format_count(self.pending, 'fact')}{more}"
 

@@ -39,7 +39,6 @@ class SearchPlan(Struct, frozen=True, kw_only=True):
     phrase: TimePhrase | None = None
 
     def make_query(self, query: str, top_k: int, now: str, **options: Any) -> search.SearchQuery:
-        """Build a SearchQuery from this plan. `options` are additional fields."""
         return search.SearchQuery(
             query=query,
             mode=self.mode,

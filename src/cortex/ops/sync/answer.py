@@ -22,7 +22,6 @@ IDLE_WRITE_SECONDS = 300
 
 
 async def answer_encoded(ctx: Context, body: bytes, *, member: bool) -> bytes:
-    """Call `answer_message` with deflated JSON as input and output."""
     message = await decode_message(body, compressed=True)
     return await encode_message(await answer_message(ctx, message, member=member))
 

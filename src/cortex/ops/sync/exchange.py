@@ -34,7 +34,6 @@ _DECODER = msgspec.json.Decoder(SyncMessage)
 
 
 async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessage:
-    """Decode a sync message. Raises Invalid or TooLarge."""
 
     def decode() -> SyncMessage:
         try:
@@ -51,7 +50,6 @@ async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessag
 
 
 async def encode_message(message: SyncMessage) -> bytes:
-    """Encode a message as deflated JSON."""
     body = msgspec.json.encode(message)
     return compression.deflate(body) if len(body) < INLINE_BYTES else await asyncio.to_thread(compression.deflate, body)
 
@@ -61,7 +59,6 @@ def count_entries(ranges: list[LogRange]) -> int:
 
 
 def log_sizes(have: dict[str, str]) -> dict[str, int]:
-    """Return the size of each log in a validated `have` map."""
     return {origin: int(head.partition(":")[0]) for origin, head in have.items()}
 
 
@@ -139,7 +136,6 @@ class ExchangeSide:
         return await ctx.database.read(read)
 
     def count_sent(self, ranges: list[LogRange]) -> None:
-        """Add sent entries to the statistics of this exchange."""
         self.result.sent += count_entries(ranges)
         metrics.SYNC_ENTRIES.labels("sent").inc(count_entries(ranges))
 

@@ -205,7 +205,6 @@ def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo |
 
 
 def forget_hub(tx: Tx) -> None:
-    """Delete all stored state about the hub."""
     verdicts.clear_verdicts(tx)
     tx.execute("DELETE FROM hub_state WHERE name NOT GLOB 'device *'")
     for table in ("sync_fork", "sync_log"):
@@ -370,7 +369,6 @@ async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.
 
 
 async def _read_hub_heads(ctx: Context) -> dict[str, str] | None:
-    """Fetch the hub's log heads. Return None if there is no hub or it cannot be reached."""
     address = await asyncio.to_thread(hub_file.read_address, ctx.settings)
     answer = None if address is None else await asyncio.to_thread(_fetch_hub_info, address)
     return answer.have if isinstance(answer, HubInfo) else None

@@ -89,7 +89,6 @@ def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None)
 
 
 def describe_lag(status: HubStatus) -> str:
-    """Summarize what is left to sync."""
     parts = (
         (status.to_send, f"{format_count(status.to_send, 'entry', 'entries')} to send"),
         (status.to_receive, f"{format_count(status.to_receive, 'entry', 'entries')} to receive"),

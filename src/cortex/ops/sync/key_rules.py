@@ -16,7 +16,6 @@ from cortex.ops.sync import bulk_rules
 
 
 def check_key(grant: Permissions) -> None:
-    """Raise Forbidden unless the key may sync at all."""
     if not grant.allows("write"):
         raise Forbidden(
             f"sync needs the scope 'write', but this API key has {grant.scope!r}", "ask for an API key with that scope"

@@ -154,7 +154,6 @@ def rewind_cursor(tx: Tx) -> None:
 
 
 def clear_verdicts(tx: Tx) -> None:
-    """Delete the verdicts copied from the hub."""
     tx.execute("DELETE FROM hub_verdict; DELETE FROM hub_unvouched")
     tx.execute("DELETE FROM hub_state WHERE name = 'cursor' OR name GLOB ? || '*'", (_SKIPPED,))
     _mark_all_changed(tx)

@@ -129,7 +129,6 @@ def _extract_body(fact: Fact | Item) -> str:
 
 
 async def begin_update(task: ImportTask) -> DocumentUpdate:
-    """Read a document's existing facts before it is imported again."""
     return DocumentUpdate(task, await _read_sections(task.ctx, task.name, task.project))
 
 

@@ -79,7 +79,6 @@ async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocume
 async def list_all_names(
     ask: Callable[[ListDocuments], Awaitable[ImportedDocuments]], project: str | None
 ) -> list[str]:
-    """Return the names of all of a project's documents, reading every page."""
     pages = [await ask(ListDocuments(project=project))]
     while pages[-1].next is not None:
         pages.append(await ask(ListDocuments(project=project, cursor=pages[-1].next)))

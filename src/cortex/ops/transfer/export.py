@@ -68,12 +68,10 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
         return self.all_projects and self.choose_format() == "jsonl" and not (narrowed or self.history)
 
     def choose_format(self) -> str:
-        """Return the requested format, or infer it from the output's name."""
         output = (self.output or "").lower()
         return self.format or ("csv" if output.endswith(".csv") else "jsonl")
 
     def check(self) -> None:
-        """Raise Invalid for conflicting options."""
         if self.history and self.believed_only:
             raise Invalid("--history and --believed-only cannot be combined", "leave one of them out")
         if self.format == "markdown" and self.output is None:

@@ -54,7 +54,6 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
 
 
 async def commit_changes(task: ImportTask, run: ImportRun, changes: Sequence[ImportedChange]) -> None:
-    """Write and count changes. A dry run only counts them."""
     ctx = task.ctx
     for start in range(0, len(changes), limits.IMPORT_BATCH_FACTS):
         batch = tuple(changes[start : start + limits.IMPORT_BATCH_FACTS])
@@ -68,6 +67,5 @@ async def commit_changes(task: ImportTask, run: ImportRun, changes: Sequence[Imp
 
 
 def find_entries(tx: Tx, run: ImportRun) -> set[tuple[int, int]]:
-    """Find the ledger positions of the changes that earlier imports of the same file made."""
     rows = tx.execute("SELECT log, idx, position FROM import_run WHERE format = ? AND name = ?", (run.format, run.name))
     return {(log, place) for log, idx, count in rows for place in range(idx - count, idx)}

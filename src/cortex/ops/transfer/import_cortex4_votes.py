@@ -88,7 +88,6 @@ class VotesImport:
         self.in_file = frozenset(agent.name for agent in self.source.agents)
 
     def report(self) -> TrustImported:
-        """Build the report for this import."""
         skips = [*self.source.skips, *self.skips]
         return TrustImported(
             findings=self.source.chains,
@@ -107,7 +106,6 @@ class VotesImport:
         return frozenset(vote.fact for vote in self.source.votes)
 
     def event_id(self, log: Log, *parts: str) -> str:
-        """Derive a stable event id from the log, the file and `parts`."""
         return ids.uuid8("\n".join(("cortex/imported", log.origin, self.digest.hex(), *parts)))
 
 
@@ -278,7 +276,6 @@ def _make_skip(old: OldVote, reason: str) -> Skip:
 
 
 async def _cast_votes(ctx: Context, state: VotesImport, votes: Sequence[_PendingVote]) -> None:
-    """Cast votes in one transaction."""
     at = ctx.now()
 
     def decide(tx: Tx) -> Proposal[tuple[int, list[Skip]]]:
@@ -310,7 +307,6 @@ async def _cast_votes(ctx: Context, state: VotesImport, votes: Sequence[_Pending
 
 
 def _find_server_key(ctx: Context, tx: Tx, log: Log, name: str) -> EventSigner | None:
-    """Return the key with which the server signs for an agent, if that key is still valid."""
     key = ctx.keyring.find_key(log.origin, name)
     if key is None or key.custody != "server":
         return None

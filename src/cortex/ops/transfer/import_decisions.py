@@ -50,7 +50,6 @@ class UserDecisions:
         return results
 
     def clear_marks(self, tx: Tx, all_new: tuple[RevisionContent, ...]) -> None:
-        """Delete the "forgotten" marks of parts that the user is storing again."""
         if secret := import_marks.derive_secret(self._key):
             for new in all_new:
                 mark = import_marks.compute_mark(secret, _to_file_part(new))

@@ -23,7 +23,6 @@ from cortex.settings.project_detection import USER
 
 
 async def import_edits(task: ImportTask) -> None:
-    """Revise the facts that were edited in the file, and store the new ones."""
     file = await asyncio.to_thread(exported.parse_file, task.path, task.request.read_options())
     run = await asyncio.to_thread(task.new_run, file.header.export)
     changes, removed = await task.ctx.database.read(lambda tx: _Merge(tx, task, file, run).plan())

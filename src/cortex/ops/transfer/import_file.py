@@ -255,7 +255,6 @@ def take_batch(entries: Iterator[Entry]) -> list[Entry]:
 
 
 def _is_last_batch(batch: list[Entry]) -> bool:
-    """Check whether the batch ended because the entries ran out."""
     return len(batch) < limits.IMPORT_BATCH_FACTS and sum(map(_measure_entry, batch)) < IMPORT_BATCH_BYTES
 
 

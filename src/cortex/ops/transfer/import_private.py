@@ -67,7 +67,6 @@ class FileRouter:
         ]
 
     async def import_file(self, source: SourceFile) -> FileImported:
-        """Import each fact of a file into the right database."""
         ctx, arguments = self._ctx, (source, self._project, self._request)
         if ctx.settings.is_private_file:
             return await import_file(_WholeTask(ctx, *arguments, *self._state[1]))

@@ -60,7 +60,6 @@ class FileImported(Struct, frozen=True, kw_only=True):
 
 
 def report_unread(path: str, file_format: str, *, error: str | None = None, ended: int = 0) -> FileImported:
-    """Build the report for a file that was rejected or is missing."""
     return FileImported(
         path=path, format=file_format, stored=0, duplicates=0, skipped=0, skips=[], resumed_at=0, projects=[],
         error=error, ended=ended,
@@ -138,7 +137,6 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
     ] = False
 
     def check(self) -> None:
-        """Raise Invalid for an unknown format or conflicting options."""
         if self.format is not None and self.format not in readers.FORMATS:
             raise Invalid(f"unknown format {self.format[:40]!r}", f"use one of {', '.join(readers.FORMATS)}")
         if self.all_projects and self.project is not None:
@@ -149,7 +147,6 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
         readers.check_options(self.read_options())
 
     def read_options(self) -> ReadOptions:
-        """Return the options for the file readers."""
         options = {name: getattr(self, name) for name in ReadOptions.__struct_fields__}
         options.update({name: tuple(value) for name, value in options.items() if isinstance(value, list)})
         return ReadOptions(**options)

@@ -68,7 +68,6 @@ class ImportedReviews:
         return None
 
     async def write(self, ctx: Context) -> None:
-        """Write the collected decisions for the facts that now exist."""
         if not self._arrived:
             return
         files = (await open_files(ctx)).contexts

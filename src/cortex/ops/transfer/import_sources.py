@@ -81,7 +81,6 @@ async def _import_readable(
 def sum_reports(
     project: str, reports: list[FileImported], passed_over: list[SkippedFile], *, dry_run: bool
 ) -> ImportReport:
-    """Combine the reports of all files."""
     return ImportReport(
         project=project,
         parts=sum(file.parts for file in reports),

@@ -67,7 +67,6 @@ class ImportTask:
             self.skips.append(Skipped(where=where, reason=reason, loss=loss))
 
     def notice(self, text: str) -> None:
-        """Add a notice to the report, unless it is already listed."""
         if text not in self._notices:
             self._notices[text if len(self._notices) < limits.IMPORT_SKIPS_SHOWN else "more notices were omitted"] = (
                 None
@@ -170,7 +169,6 @@ class ImportTask:
         )  # fmt: skip
 
     def report(self, error: str | None = None) -> FileImported:
-        """Build the report for the file so far."""
         skipped = self._skipped_by_loss.total()
         return FileImported(
             path=str(self.path),

@@ -22,7 +22,6 @@ _MARKED = re.compile(rb'"%b"+ ?: ?true' % MARK.encode())
 
 
 def mark_json_lines(path: Path) -> Iterator[bytes]:
-    """Yield the lines of an export, with each fact and each nested revision marked as private."""
     with path.open("rb") as lines:
         for line in lines:
             fact = msgspec.json.decode(line)
@@ -32,7 +31,6 @@ def mark_json_lines(path: Path) -> Iterator[bytes]:
 
 
 def mark_csv_rows(path: Path) -> Iterator[bytes]:
-    """Yield the rows of an export, without the header, each marked as private."""
     column = exported_facts.CSV_COLUMNS.index("meta")
     for row in _read_rows(path):
         meta = msgspec.json.decode(exported_facts.unguard_cell(row[column]) or "{}") | {MARK: True}
@@ -55,12 +53,10 @@ def _read_rows(path: Path) -> Iterator[list[str]]:
 
 
 def mark_page(page: bytes) -> bytes:
-    """Mark an entire exported Markdown file as private."""
     return page.replace(_HEADER, b'%b"%b":true,' % (_HEADER, MARK.encode()), 1)
 
 
 def read_page_header(path: Path) -> dict[str, Any]:
-    """Read the header of an exported Markdown file. Return an empty dict for any other file."""
     try:
         with path.open("rb") as file:
             match = re.search(rb"^%b(.*\}) -->" % re.escape(_HEADER), file.read(1 << 16), re.MULTILINE)
@@ -70,7 +66,6 @@ def read_page_header(path: Path) -> dict[str, Any]:
 
 
 def has_mark(path: Path) -> bool:
-    """Check whether a file contains facts marked as private."""
     try:
         with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
             return _MARKED.search(data) is not None
@@ -79,7 +74,6 @@ def has_mark(path: Path) -> bool:
 
 
 def is_marked(item: Item) -> bool:
-    """Check whether an item was private when it was exported."""
     return (item.meta or {}).get(MARK) is True
 
 

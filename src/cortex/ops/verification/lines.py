@@ -26,7 +26,6 @@ def describe_failure(report: Verification | VotesReport) -> str:
 
 
 def describe_unchecked(report: Verification | VotesReport, totals: str, escape: Callable[[str], str]) -> str:
-    """Describe a run that found nothing wrong but could not read a witness or a receipt."""
     missing = "; ".join(map(escape, report.unchecked))
     return f"could not check everything: no problems in what was read ({totals}), but {missing}"
 

@@ -51,7 +51,6 @@ class LedgerTask(Struct, frozen=True, kw_only=True):
 
 
 def load_remembered(task: LedgerTask) -> VerifiedState:
-    """Return the state of earlier verifications, or an empty state if the task accepts the database as it is."""
     return NOTHING if task.accept else verified_state.load(Path(task.home), Path(task.database))
 
 

@@ -94,7 +94,6 @@ def _read_note(log: StoredLog, size: int) -> str:
 
 
 def is_missing_at(target: WitnessTarget, stored: StoredCheckpoint) -> bool:
-    """Check whether a witness lacks a checkpoint, without making a network request."""
     head, signatures = checkpoint.parse(stored.note)
     if target.kind != "http":
         last = client.read_last_note(target, head.origin)
@@ -124,7 +123,6 @@ def submit_checkpoint(
 async def attest_head(
     ctx: Context, head: Head, stored: StoredCheckpoint, *, witness: bool | None, timestamped: bool
 ) -> Head:
-    """Send a new checkpoint to the witnesses and the timestamp authority, and add the results to `head`."""
     results = await ask_witnesses(ctx, stored, wanted=witness)
     stamp = await timestamp_checkpoint(ctx, stored) if timestamped else None
     note = await ctx.database.read(lambda tx: _read_note(stored.open_log(tx), stored.size))

@@ -164,7 +164,6 @@ def _check_reasons_for_secrets(votes: Sequence[NewVote]) -> None:
 
 
 def find_hub_loop(ctx: Context) -> Syncing | None:
-    """Return the sync loop if this is a device, whose votes are counted by its hub. Otherwise return None."""
     return ctx.sync.current_loop() if ctx.settings.hub_file.exists() else None
 
 
@@ -290,7 +289,6 @@ def name_voters(
 async def _add_registration_notes(
     ctx: Context, counted: list[CountedVote], registered: list[Signed], first_use_notes: list[str]
 ) -> list[CountedVote]:
-    """Add the first-use notes to the first vote, and each registration note to that agent's first vote."""
     if not first_use_notes and not registered:
         return counted
     notes_by_agent = await ctx.database.read(

@@ -225,7 +225,6 @@ def _build_disclosure(tx: Tx, event_id: str) -> dict[str, Any] | None:
 
 
 def _add_proof_to_receipts(ctx: Context, vote_proof: ProofOfVote, agent: str) -> None:
-    """Add the proof to the agent's receipts if they lack it, and its receipts or its key are on this machine."""
     receipt = AgentReceipt.from_leaf(vote_proof.leaf.encode(), proof=vote_proof.proof)
     origin = str(receipt.ballot["log"])
     receipts_path = agent_keys.get_receipts_path(ctx.settings.home, origin, agent)

@@ -143,7 +143,6 @@ def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
 
 
 def build_restored_event(log: Log, admin: EventSigner, vkey: str, at: str, event_id: str) -> EventsOrdered:
-    """Build the admin's event that resumes the log from its current state, with `vkey` signing its checkpoints."""
     event = LogRestored(
         at=at,
         id=event_id,

@@ -107,7 +107,6 @@ class SigningKey:
 
 
 def load_key_file(key_file: str, agent: str | None) -> EventSigner:
-    """Load a key file, which must name its agent unless `agent` is set."""
     path = fields.parse_path(key_file)
     return make_signer(agent_keys.import_key(path, agent), "agent", path)
 

@@ -199,7 +199,6 @@ def _measure_folder(folder: Path) -> int:
 
 
 def _read_last_line(output_path: Path) -> str:
-    """Return the last line of the downloader's output, without credentials in URLs."""
     text = files.read_start(output_path, MODEL_OUTPUT_BYTES_MAX).decode(errors="replace")
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     return _LOGIN.sub("//", lines[-1])[:MODEL_ERROR_CHARS] if lines else ""

@@ -163,7 +163,6 @@ def _is_temporary(status: int) -> bool:
 
 
 def _require_host(url: str) -> str:
-    """Return the host of a URL for display. Raises Invalid for an unusable URL."""
     host = http_post.parse_host(url)
     if host is None:
         raise Invalid("the embedder's URL is invalid", "use an http:// or https:// URL without a password")

@@ -130,7 +130,6 @@ VERSION = ENGLISH.version
 
 
 def find_embedder(name: str | None) -> LocalModel | None:
-    """Return the local model whose vectors are stored under `name`, or None for any other embedder."""
     return next((model for model in (ENGLISH, MULTILINGUAL) if model.version == name), None)
 
 

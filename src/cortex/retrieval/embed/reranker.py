@@ -57,5 +57,4 @@ def limit_pair_tokens(lengths: Sequence[int]) -> int:
 
 
 def _truncate(tokens: list[int], max_tokens: int) -> list[int]:
-    """Truncate the tokens, keeping the last one, which marks the end."""
     return tokens if len(tokens) <= max_tokens else [*tokens[: max_tokens - 1], tokens[-1]]

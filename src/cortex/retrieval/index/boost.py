@@ -12,7 +12,6 @@ CONSENSUS_NEUTRAL = 1.0
 
 
 def apply_boosts(score: float, *, age_days: float | None = None, consensus_score: float = CONSENSUS_NEUTRAL) -> float:
-    """Apply both boosts to a non-negative score. No age means no recency boost, and a negative age counts as 0."""
     halvings = None if age_days is None else max(0.0, age_days) / RECENCY_HALF_LIFE_DAYS
     recent = 0.0 if halvings is None else float(0.5**halvings)
     return score * (1 + RECENCY * recent) * (1 + CONSENSUS * (consensus_score - CONSENSUS_NEUTRAL))

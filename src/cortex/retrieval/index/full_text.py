@@ -109,7 +109,6 @@ def parse(words: str, project_ids: tuple[int, ...] | None) -> Query | None:
 
 
 def list_terms(words: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the `terms` and `parts` that `parse` would produce, without building a query."""
     terms = _choose_terms(words)[0]
     return terms, () if words.isascii() else _split_terms(terms)[1]
 
@@ -193,7 +192,6 @@ def add(tx: Tx, row_id: int, index: Index = FACTS) -> None:
 
 
 def add_after(tx: Tx, last_id: int) -> None:
-    """Index all revisions that were just inserted after the row `last_id`."""
     columns = ", ".join((*FACTS.searched, "project"))
     tx.execute(
         f"INSERT INTO {FACTS.table} (rowid, {columns}) SELECT id, {columns} FROM {FACTS.view} WHERE id > ?", (last_id,)

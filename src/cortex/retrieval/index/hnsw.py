@@ -94,7 +94,6 @@ def delete(database: Path) -> bool:
 
 
 def read_expected_graph(tx: Tx, kind: int, embedder: int | None) -> GraphExpectation | None:
-    """Return the record of the graph file of this kind, or None if it is missing or invalidated."""
     row: Any = tx.execute(
         "SELECT s.last_id, s.vectors, s.digest, s.identity FROM vector_sidecar AS s JOIN vector_epoch AS e"
         " ON e.epoch = s.epoch AND e.forgotten = s.forgotten WHERE s.kind = ? AND s.embedder_id = ?",
@@ -113,7 +112,6 @@ class HnswGraph:
         self._lock = threading.Lock()
 
     def find_closest(self, bits: "NDArray[np.uint64]", limit: int) -> "NDArray[np.int64] | None":
-        """Return the IDs of about `limit` vectors closest to `bits`, or None if the graph is closed."""
         with self._lock:
             if self._index is None:
                 return None
@@ -165,7 +163,6 @@ class Sidecars:
         return self._open.get(kind)
 
     def refresh(self, tx: Tx, embedder: int | None, dimension: int, counts: dict[int, int]) -> None:
-        """Close the graphs that are invalid in the snapshot of `tx`, and open the valid ones."""
         for kind in KINDS:
             wanted = read_expected_graph(tx, kind, embedder) if self._has_enough_vectors(counts.get(kind, 0)) else None
             graph = self._open.get(kind)

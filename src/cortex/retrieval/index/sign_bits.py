@@ -65,7 +65,6 @@ class SignBits:
             setattr(self, name, grown)
 
     def retire(self, ids: Ints) -> None:
-        """Mark these vectors as belonging to revisions that are no longer current."""
         self._is_current[self._locate_ids(ids)] = False
 
     def remove(self, ids: Ints) -> None:

@@ -49,7 +49,6 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
 
 
 def _respell(tx: Tx, parsed: Query, words: tuple[str, ...]) -> list[str]:
-    """Return the ASCII spellings of the words, and the spellings with special letters that may be in the index."""
     typed = [_drop_accents(word) for word in words[:WORDS_MAX] if len(word) <= WORD_CHARS_MAX]
     plain = dict.fromkeys(word for each in typed for table in _TO_ASCII if (word := each.translate(table)).isascii())
     spellings = list(plain)

@@ -278,7 +278,6 @@ class VectorIndex:
         return _filter_hits(tx, _rank_revisions(rows, cosines.round(6)), depth, narrow)
 
     def _read_rows(self, tx: Tx, ids: list[int]) -> list["_Row"]:
-        """Return the rows of these vectors in ID order, from the cache or the snapshot."""
         # The cache may be newer than the snapshot, so use it only if both are at the same commit.
         cache = self._rows if query_integer(tx, "SELECT change_seq FROM file_state") == self._seen else {}
         known = {row_id: row for row_id in sorted(ids) if (row := cache.get(row_id)) is not None}

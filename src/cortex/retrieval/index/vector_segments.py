@@ -58,7 +58,6 @@ def pack_segment(tx: Tx, embedder: str, damaged: Sequence[int] = ()) -> int:
 
 
 def make_record_dtype(dimension: int) -> np.dtype[Any]:
-    """Return the NumPy type of a segment record. `vector_store` documents the layout."""
     fields = [("id", "<i8"), ("revision", "<i8"), ("project", "<i4"), ("kind", "<i4")]
     return np.dtype([*fields, ("signs", "<u8", (vector_store.count_sign_words(dimension),))])
 

@@ -39,7 +39,6 @@ def compute_digest(packed: bytes) -> bytes:
 
 
 def ensure_embedder(tx: Tx, name: str, dimension: int) -> int:
-    """Return an embedder's ID, registering it on first use."""
     tx.execute("INSERT OR IGNORE INTO embedder (name, dimension) VALUES (?, ?)", (name, dimension))
     existing_id = query_value(tx, "SELECT id FROM embedder WHERE name = ? AND dimension = ?", (name, dimension))
     if not isinstance(existing_id, int):
@@ -87,7 +86,6 @@ def insert(tx: Tx, embedder: int, kind: int, parts: Mapping[int, Iterable[tuple[
 
 
 def retire(tx: Tx, revision_id: int) -> None:
-    """Mark the vectors of a revision that is no longer current."""
     rows = tx.execute("SELECT id FROM vector WHERE revision_id = ?", (revision_id,)).fetchall()
     if rows:
         tx.execute("UPDATE vector SET retired = 1 WHERE revision_id = ?", (revision_id,))
@@ -95,7 +93,6 @@ def retire(tx: Tx, revision_id: int) -> None:
 
 
 def remove(tx: Tx, revision_id: int, kind: int | None = None) -> None:
-    """Delete a revision's vectors, of one kind or of all kinds, and remove them from the segments."""
     narrow, bindings = ("", (revision_id,)) if kind is None else (" AND kind = ?", (revision_id, kind))
     if kind is None:
         # The revision is being erased, so invalidate everything derived from its vectors or its neighbours' windows.
@@ -171,7 +168,6 @@ def find_damaged_rows(tx: Tx) -> list[int]:
 
 
 def delete_segments(tx: Tx, segments: Iterable[int]) -> None:
-    """Delete segments by their first IDs, so that their vectors are packed again."""
     tx.executemany("DELETE FROM vector_segment WHERE first_id = ?", [(first,) for first in segments])
 
 

@@ -10,7 +10,6 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def show_all(request: PageRequest) -> Response:
-    """List the agent sessions with their counts and tokens, optionally for one client."""
     client, limit = (
         request.get_query_value("client"),
         SESSIONS_MAX if request.get_query_value("more") else SESSIONS_DEFAULT,

@@ -126,7 +126,6 @@ async def _act_on_selection(request: PageRequest) -> Response:
 
 
 def _read_list_position(request: PageRequest) -> dict[str, str]:
-    """Return the query parameters that lead back to this page of the list."""
     return {**_read_filters(request), "cursor": request.get_query_value("cursor") or ""}
 
 

@@ -92,7 +92,6 @@ async def act(request: PageRequest) -> Response:
 
 
 def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None) -> set[str]:
-    """Return the actions that the caller may take and that apply to this fact."""
     offered = {"forget", "unpin"} if fact.pinned else {"forget"}
     if fact.retired_at is not None:
         return offered & fact_actions.list_allowed(request)

@@ -15,7 +15,6 @@ _LISTED = 60
 
 
 async def show(request: PageRequest) -> Response:
-    """Show an entity's neighbourhood, by default that of the project's most mentioned entity."""
     projects = (await request.call_cached(ListProjects())).projects
     project = request.get_query_value("project") or _find_largest_project(projects)
     entities = (await request.call(ListEntities(project=project, limit=_LISTED))).entities if project else []

@@ -13,7 +13,6 @@ async def show(request: PageRequest) -> Response:
 
 
 async def create(request: PageRequest) -> Response:
-    """Create an API key and show its secret once."""
     try:
         new_key = await request.call(_read_create_form(request))
     except CortexError as error:

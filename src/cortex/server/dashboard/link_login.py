@@ -99,7 +99,6 @@ class LinkLogin:
         raise Forbidden("this dashboard does not accept API keys", "run `cortex ui` for a new link")
 
     async def leave(self, request: HttpRequest) -> Response:
-        """End the session, which also stops the server."""
         await read_form(request)
         if not self._has_session(request):
             return _render(request, "no session", 401)
@@ -138,7 +137,6 @@ def _is_from_other_page(request: HttpRequest) -> bool:
 
 
 def _is_prefetch(request: HttpRequest) -> bool:
-    """Check whether the browser is prefetching the URL or embedding it in another page."""
     is_announced = any(name in request.headers for name in ("sec-purpose", "purpose", "x-purpose", "x-moz"))
     return is_announced or request.headers.get("sec-fetch-dest", "document") != "document"
 

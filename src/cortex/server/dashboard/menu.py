@@ -18,7 +18,6 @@ async def _has_code(request: PageRequest) -> bool:
 
 
 async def _has_other_nodes(request: PageRequest) -> bool:
-    """Check whether this is a cluster member, a hub's device, or a hub with devices."""
     settings = request.context.settings
     if settings.roster_path.exists() or settings.hub_file.exists():
         return True

@@ -36,7 +36,6 @@ T = TypeVar("T")
 
 
 async def show(request: PageRequest) -> Response:
-    """Show an overview of all projects that the caller may access, and the briefing for one of them."""
     version = await _read_version(request)
     listed = await request.kept.answer(request.context.caller, ListProjects(), request.call, version)
     projects = [project for project in listed.projects if project.facts]
@@ -57,7 +56,6 @@ async def show(request: PageRequest) -> Response:
 
 
 def _choose_project(projects: list[ProjectSummary], current: str) -> str:
-    """Return the working directory's project if it has facts, and otherwise the most recently changed one."""
     if not projects or any(project.name == current for project in projects):
         return current
     return max(projects, key=lambda project: (project.name != USER, project.changed_at or "")).name

@@ -56,7 +56,6 @@ def restore_unseen(text: str, listed: str) -> str:
 
 
 def format_time(stored: str | None) -> str:
-    """Format a time in UTC, such as `2 Mar 2026, 09:00`."""
     if stored is None or not times.is_stored(stored):
         return reveal_invisible(stored) or "–"
     at = times.parse(stored)
@@ -116,7 +115,6 @@ def shorten_tree_name(tree: str) -> str:
 
 
 def build_link(*segments: str, **query: object) -> str:
-    """Build a dashboard URL from path segments and query parameters, omitting None and empty values."""
     path = "/" + "/".join(quote(segment, safe="") for segment in segments)
     parameters = {name: value for name, value in query.items() if value not in {None, ""}}
     return f"{path}?{urlencode(parameters)}" if parameters else path

@@ -62,7 +62,6 @@ class PageRequest:
         return self.query.get(name, "").strip() or None
 
     def get_choice(self, name: str, *known: str) -> str:
-        """Return a query parameter if it is one of `known`, and otherwise the first of `known`."""
         value = self.query.get(name)
         return value if value in known else known[0]
 

@@ -41,12 +41,10 @@ class QueuePage:
 
     @property
     def bulk_actions(self) -> list[ReviewAction]:
-        """The actions that can be applied to the whole page, each once."""
         return list({one.name: one for item in self.items for one in item.actions if not one.needs_text}.values())
 
     @property
     def project(self) -> str | None:
-        """The project of the page's facts, or None if they belong to several."""
         names = {entry.fact.project for item in self.items for entry in item.facts}
         return names.pop() if len(names) == 1 else None
 
@@ -116,7 +114,6 @@ async def _read_items(request: PageRequest, kinds: tuple[ReviewKind, ...], offse
 
 
 def _read_decision(request: PageRequest) -> DecideReview | UndoReview:
-    """Read the items to decide, or the decisions to undo, from the form fields `id0`, `id1` and so on."""
     ids = [value for name, value in request.form.items() if name.startswith("id")]
     if not ids:
         raise Invalid("the form contains no items", "use the buttons on the page")
@@ -151,7 +148,6 @@ def _find_label(item_id: str, action: str) -> str:
 
 
 def _build_json_reply(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str, object]:
-    """Build the reply for the page's script, with invisible characters revealed as on every page."""
     return {
         "summary": rendering.reveal_invisible(notice.summary),
         "notes": [rendering.reveal_invisible(note) for note in notice.notes],

@@ -43,7 +43,6 @@ def _render_text(_logger: WrappedLogger, _name: str, event: EventDict) -> str:
 
 
 def _make_printable(value: object) -> str:
-    """Escape line breaks and terminal control characters."""
     text = str(value)
     return text if text.isprintable() else _escape(text)[1:-1]
 

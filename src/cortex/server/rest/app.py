@@ -174,7 +174,6 @@ async def _send(reply: EncodedResponse, scope: Scope, send: Send) -> None:
 def _add_revision_condition(
     route: HttpRoute, path_fields: dict[str, Any], headers: Mapping[str, str]
 ) -> dict[str, Any]:
-    """Return the path fields, plus `if_revision` if the request has an If-Match header."""
     condition = headers.get("if-match")
     if condition is None or not route.conditional:
         return path_fields

@@ -28,7 +28,6 @@ class Deadlines:
             self._over.discard(task)
 
     def uncancel_if_expired(self, task: asyncio.Task[Any]) -> bool:
-        """If the task was cancelled by its deadline, uncancel it and return True."""
         if task not in self._over:
             return False
         task.uncancel()

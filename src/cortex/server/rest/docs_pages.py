@@ -105,7 +105,6 @@ def _describe_field(name: str, place: str, schema: dict[str, Any], about: str, *
 
 
 def _find_description(schema: dict[str, Any]) -> str:
-    """Return a field's description, which may be attached to one of its alternative types."""
     inner = (part.get("description", "") for part in schema.get("anyOf", ()))
     return str(schema.get("description") or next(filter(None, inner), ""))
 

@@ -185,7 +185,6 @@ def _list_header_refs(route: HttpRoute) -> list[Schema]:
 
 
 def _describe_body(route: HttpRoute, schema: Schema) -> Schema:
-    """Describe the JSON body, and the multipart alternative if the operation reads files."""
     inside = {name: part for name, part in schema["properties"].items() if name not in route.fields}
     needed = [name for name in schema.get("required", ()) if name not in route.fields]
     asked: Schema = {"type": "object", "properties": inside, "required": needed, "additionalProperties": False}
@@ -292,7 +291,6 @@ def _remove_null(schema: Schema) -> Schema:
 
 
 def _find_referenced_schemas(within: Any, schemas: dict[str, Schema]) -> set[str]:
-    """Return the names of all schemas that `within` refers to, directly or indirectly."""
     names: set[str] = set()
     waiting = [within]
     while waiting:

@@ -58,11 +58,9 @@ class ResponseCache:
         return len(self._entries)
 
     def needs_body(self, scope: Scope) -> bool:
-        """Check whether the body must be read before calling `get`."""
         return scope["method"] == "POST" and scope["raw_path"] in self._posted
 
     def get(self, scope: Scope, body: bytes, info: RequestInfo) -> EncodedResponse | None:
-        """Return the cached response to a GET or POST if it is still valid, and otherwise None."""
         if not self._entries:
             return None
         entry = self._entries.get(_build_cache_key(scope, body))

@@ -62,7 +62,6 @@ def plan_headers(operation: Operation, member: tuple[str, str] | None) -> Respon
 def encode_get_response(
     form: ResponseHeaders, path: str, query: bytes, headers: Mapping[str, str], answer: Struct
 ) -> EncodedResponse:
-    """Encode the response to a GET with an ETag, or return 304 if it matches If-None-Match."""
     body = msgspec.json.encode(answer)
     tag = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'
     if form.revised:
@@ -77,7 +76,6 @@ def encode_get_response(
 
 
 def encode_write_response(form: ResponseHeaders, answer: Struct) -> EncodedResponse:
-    """Encode the response to any other method, as 201 with a Location if a resource was created."""
     body = msgspec.json.encode(answer)
     sent = [_TYPE, (b"content-length", b"%d" % len(body)), *NO_STORE]
     if form.revised:
@@ -106,7 +104,6 @@ def parse_if_match(condition: str) -> int | None:
 
 
 def _build_next_link(path: str, query: bytes, cursor: str) -> bytes:
-    """Build the Link header for the next page, which is the same query with a new cursor."""
     parameters = "&".join(
         part for part in query.decode("latin-1").split("&") if part and not part.startswith("cursor=")
     )

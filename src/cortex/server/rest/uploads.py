@@ -91,7 +91,6 @@ class Uploads:
             self._open = None
 
     def _assemble_request(self) -> bytes:
-        """Return the JSON request, merged with the text parts and the names of the uploaded files."""
         try:
             fields = msgspec.json.decode(self._request.getvalue() or b"{}", type=dict[str, Any])
             texts = {name: text.getvalue().decode() for name, text in self._texts.items()}
@@ -101,7 +100,6 @@ class Uploads:
         return msgspec.json.encode({**names, **texts, **fields})
 
     def substitute_paths(self, request: Request[Any]) -> Request[Any]:
-        """Return the request with client paths replaced by paths in the private folder."""
         with _translate_disk_errors():
             places = {
                 name: self._map_input_files(name, file_fields.list_paths(getattr(request, name)))
@@ -132,7 +130,6 @@ class Uploads:
         return str(path)
 
     def _allocate_path(self, name: str) -> Path:
-        """Return a path for the file's base name, inside a new subfolder of its own."""
         last = name.replace("\\", "/").rpartition("/")[2].replace("\0", "").encode(errors="replace")
         self._places += 1
         folder = self._folder / str(self._places)

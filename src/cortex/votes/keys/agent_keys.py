@@ -130,7 +130,6 @@ def load(path: Path, name: str | None = None, origin: str | None = None) -> Agen
 
 
 def find(home: Path, origin: str, name: str) -> FoundKey | None:
-    """Return an agent's key on this machine: its own key, or else the one that the server holds for it."""
     if files.stat_or_none(own := get_agent_path(home, origin, name)) is not None:
         return FoundKey(load(own, name, origin), "agent")
     if files.stat_or_none(in_custody := get_custody_path(home, origin, name)) is not None:

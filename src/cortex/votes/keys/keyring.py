@@ -40,7 +40,6 @@ class Keyring:
         return self._signers.get((self.origin or "", name)) if name in self.registered else None
 
     def find_key(self, origin: str, name: str) -> EventSigner | None:
-        """Return an agent's key on this machine, preferring its own key to one that the server holds for it."""
         cached = self._signers.get((origin, name))
         if cached is None:
             stored = agent_keys.find(self.home, origin, name)

@@ -213,7 +213,6 @@ def _check_row(walk: _Walk, row: Row) -> bytes:
 
 
 def _find_row_faults(row: Row) -> Iterator[tuple[str, str]]:
-    """Yield the faults that a row can have even if its hash matches."""
     kind, weight, ts, version, mirror = row[1], row[5], row[13], row[15], row[18]
     if version != events.VERSION or _TIMES.fullmatch(f"{ts}\n") is None:
         yield "LEAF_FORM", f"invalid version or time: version {version}, time {ts!r}"

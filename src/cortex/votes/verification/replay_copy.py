@@ -74,7 +74,6 @@ class ReplayCopy:
         return None
 
     def close(self) -> None:
-        """Close the copy, discarding it unless `keep` was called."""
         self.tx.close()
         if self._temporary is not None:
             self._temporary.unlink(missing_ok=True)

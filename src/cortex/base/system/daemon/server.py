@@ -64,7 +64,6 @@ class DaemonServer:
         raise NotImplementedError  # each kind of process has its own messages
 
     def is_needed(self) -> bool:
-        """Check whether the process must keep running although it is idle."""
         return False
 
     def on_idle(self, idle_seconds: float) -> None:
@@ -84,7 +83,6 @@ class DaemonServer:
                 logger.info("emptied the log")
 
     def close(self) -> None:
-        """Stop accepting connections, and wait for the last responses to be sent."""
         self.stopping.set()
         with self._changed:
             self._changed.wait_for(lambda: not self.connections, CLOSE_SECONDS)

@@ -57,7 +57,6 @@ class GoLowering(ExpressionLowering):
         return self.builder.function_type([], self.lower_field(node, "result"))
 
     def on_parameter_list(self, node: Node) -> int:
-        """Lower a function's result list."""
         results = [self.lower_field(declaration, "type") for _, declaration in self.list_parameters(node)]
         return results[0] if len(results) == 1 else self.builder.sequence("tuple", results)
 
@@ -280,7 +279,6 @@ class GoLowering(ExpressionLowering):
         return builder.declared(declared, builder.sequence("slice", [value for _, value in pairs]))
 
     def _lower_item(self, element: Node, item_type: Node | None, container: int) -> int:
-        """Lower an item of a composite literal, whose type may be omitted."""
         for body in find_children(element, "literal_value"):
             if item_type is not None and item_type.type == "pointer_type":
                 item_type = item_type.children[-1]

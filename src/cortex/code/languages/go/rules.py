@@ -105,7 +105,6 @@ class GoRules(LanguageRules):
 
     @cached_property
     def _roots(self) -> dict[str, list[str]]:
-        """The folders of the tree's Go modules by their module paths."""
         roots = defaultdict(list)
         for path in sorted(self.tree.files_named("go.mod")):
             text = decode_source(self.tree.read_file(path) or b"")

@@ -138,7 +138,6 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     on_instantiation_expression = on_satisfies_expression
 
     def apply_type(self, name: str, arguments: Sequence[int], node: Node) -> int:
-        """Return a value of the type `name<arguments>`."""
         if name in _WRAPPER_TYPES:
             return arguments[0]
         if name in SEQUENCE_TYPES:
@@ -215,14 +214,12 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self._export_clause(node, clause)
 
     def export(self, name: str, value: int, node: Node | None = None) -> None:
-        """Export the value of `node` as `name`."""
         self.builder.assign(name, value)
         self._visible_names.add(name)
         self.exported_names.add(name)
         self.mark_exported(node)
 
     def mark_exported(self, node: Node | None) -> None:
-        """Mark the declarations that an exported expression refers to as exported."""
         self.is_module = True
         if node is None:
             return
@@ -556,7 +553,6 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
                 self.builder.add_base(self.lower(base))
 
     def _declare(self, node: Node, target: Node | None, keyword: str) -> None:
-        """Lower a `field`, or a variable that is declared with `const`, `let` or `var`."""
         builder, initial, is_field = self.builder, node.child_by_field_name("value"), keyword == "field"
         name = "" if target is None or target.type.endswith("pattern") else self.read_unquoted(target)
         value = self._lower_initial_value(node, name, target, this=self.this if is_field else "")
@@ -587,7 +583,6 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         return value if is_explicit else typed
 
     def _lower_wrappers(self, node: Node, definition: Node) -> None:
-        """Lower the casts and wrappers of a definition, without the definition."""
         if node != definition:
             for child in node.named_children:
                 if child.start_byte <= definition.start_byte < child.end_byte:
@@ -618,7 +613,6 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             unit.start_byte, unit.line = decorators[0].start_byte, decorators[0].start_point[0] + 1
 
     def _is_overload(self, node: Node) -> bool:
-        """Check whether a node is a signature followed by another declaration of the same name."""
         following = find_statement(node).next_named_sibling if node.type in _SIGNATURES else None
         while following is not None and following.type in ("comment", "decorator"):
             following = following.next_named_sibling

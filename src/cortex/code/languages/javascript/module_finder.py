@@ -33,7 +33,6 @@ class ModuleFinder:
         self._configurations: dict[str, JsonObject] = {}
 
     def find_file(self, path: str, specifier: str) -> str | None:
-        """Find the file that `path` imports as `specifier`, or None if it is not in the tree."""
         return self._find_first(self._list_targets(path, specifier.partition("?")[0]))
 
     def list_aliases(self, path: str) -> list[str]:
@@ -55,7 +54,6 @@ class ModuleFinder:
             yield from self._list_entries(*package)
 
     def _list_project_targets(self, path: str, specifier: str) -> Iterator[str]:
-        """Yield the candidate files according to the `paths` and `baseUrl` options."""
         project = self._find_nearest(path, *_PROJECT_FILES)
         if project is None:
             return
@@ -132,7 +130,6 @@ class ModuleFinder:
 
     @cached_property
     def _packages(self) -> dict[str, list[str]]:
-        """The tree's package.json files, by package name."""
         packages = defaultdict(list)
         for manifest in sorted(self._tree.files_named("package.json")):
             if isinstance(name := self._read(manifest).get("name"), str):

@@ -22,7 +22,6 @@ _LISTS = frozenset({"array", "block_sequence", "flow_sequence"})
 
 
 def read_shell(source: bytes) -> Iterator[OutlineEntry]:
-    """Yield the functions and top-level variables of a shell script."""
     for statement in parse_source(source, "shell").root_node.named_children:
         for node in statement.named_children if statement.type == "declaration_command" else [statement]:
             if node.type == "variable_assignment":
@@ -37,7 +36,6 @@ def read_shell(source: bytes) -> Iterator[OutlineEntry]:
 
 
 def read_css(source: bytes) -> Iterator[OutlineEntry]:
-    """Yield CSS rules, named by their selectors, and at-rules, named by their prelude."""
     for node in _walk(parse_source(source, "css").root_node, {"declaration", "selectors"}):
         if node.type in _CSS_RULES:
             name = source[node.start_byte : node.children[-1].start_byte].decode(errors="replace").strip()
@@ -82,7 +80,6 @@ def _name_element(source: bytes, element: Node) -> str:
 
 
 def _walk(root: Node, leaves: Collection[str]) -> Iterator[Node]:
-    """Yield the named nodes in source order, without descending into the node types in `leaves`."""
     pending = [root]
     while pending:
         node = pending.pop()

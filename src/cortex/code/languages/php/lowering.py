@@ -198,7 +198,6 @@ class PhpLowering(ExpressionLowering):
         return OPAQUE if is_template or name in _VAGUE_TYPES else self.builder.instance(self._lower_name(name, node))
 
     def _lower_name(self, name: str, node: Node) -> int:
-        """Lower the name of a class, function or constant."""
         if name in ("self", "static", "parent"):
             return self.builder.receiver("super" if name == "parent" else "class")
         first, separator, _ = name.partition("\\")

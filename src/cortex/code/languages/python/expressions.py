@@ -43,7 +43,6 @@ class PythonExpressions(Lowering):
         self._operand_lines: dict[str, int] = {}
 
     def lower_annotation(self, node: Node | None) -> int:
-        """Lower an annotation, including any calls in it, as in `Annotated[int, Depends(f)]`."""
         if node is None:
             return OPAQUE
         text = self.text(node)
@@ -189,7 +188,6 @@ class PythonExpressions(Lowering):
             self.narrow(condition)
 
     def lower_iteration(self, loop: Node) -> int:
-        """Lower the iterable of a `for`, and return its element."""
         iterable = self.lower_field(loop, "right")
         self.builder.call(iterable, (), loop, kind="iterate")
         return self.builder.element(iterable)
@@ -262,7 +260,6 @@ class PythonExpressions(Lowering):
         self.builder.add_yield(self.builder.element(value) if delegates else value)
 
     def assign_target(self, target: Node | None, value: int, visibility: Visibility = "scope") -> None:
-        """Assign to a name, an attribute, an item, or a pattern of those."""
         if target is None:
             return
         target_type = target.type

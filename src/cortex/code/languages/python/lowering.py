@@ -464,7 +464,6 @@ class PythonLowering(PythonExpressions):
                 builder.type_parameter(name, self.type_variables[name])
 
     def _lower_defaults(self, function: Node) -> list[tuple[Node, int | None]]:
-        """Return the parameters with their lowered defaults, which are evaluated in the enclosing scope."""
         parameters = list_code_children(function.child_by_field_name("parameters"))
         return [
             (one, self.lower_field(one, "value") if one.type.endswith("default_parameter") else None)

@@ -379,7 +379,6 @@ class RubyLowering(ExpressionLowering):
         return values, keywords
 
     def _lower_pair_value(self, pair: Node) -> int:
-        """Return the value of `key: value`, `key:` or `**value`."""
         if pair.type != "pair":
             return self.lower_last(pair)
         value = pair.child_by_field_name("value")

@@ -88,14 +88,12 @@ class TypedBuilder(FormBuilder):
             self.move_to(*place)
 
     def own_instance(self) -> int:
-        """Add an instance of the type whose body is open."""
         return self.instance(self.scope.start)
 
     def array_of(self, element: int) -> int:
         return self.collection("array", element)
 
     def join(self, values: Sequence[int]) -> int:
-        """Add the union of the values, ignoring unknown ones."""
         known = [value for value in values if value]
         return self.union(known) if known else OPAQUE
 
@@ -104,7 +102,6 @@ class TypedBuilder(FormBuilder):
         return self._add(ex.SignatureExpr((), result, generated=True))
 
     def add_enum_functions(self) -> None:
-        """Declare the methods that the JVM generates for the open enum."""
         self.bind("values", self.generated_function(self.array_of(self.own_instance())))
         self.bind("valueOf", self.generated_function(self.own_instance()))
 
@@ -124,7 +121,6 @@ class TypedBuilder(FormBuilder):
         self.bind(ex.FORWARD, target)
 
     def import_name(self, dotted_name: str, node: Node, alias: str = "") -> None:
-        """Import one member of a package, namespace or class."""
         owner, _, name = dotted_name.rpartition(".")
         self.bind(alias or name, self.import_module(owner, node, name), "file")
 

@@ -111,7 +111,6 @@ class CLowering(TypedLowering):
         return self.builder.invoke(self.lower(function), arguments, self.find_last_part(function) or node, types)
 
     def construct(self, instance: int, arguments: Sequence[int], node: Node) -> int:
-        """Call the constructor of a type, if it is a class of the project."""
         if not self.has_classes or not instance:
             return instance
         self.builder.invoke(self.builder.class_of(instance), arguments, node, kind="operator")
@@ -179,7 +178,6 @@ class CLowering(TypedLowering):
             self.lower_field(node, "body")
 
     def declare_bindings(self, name: Node | None, value: int) -> None:
-        """Declare a local variable, or the variables of `auto [a, b]`."""
         parts = list_code_children(name)
         for position, part in enumerate(parts):
             self.declare_local(part, self.builder.element(value, position))
@@ -470,5 +468,4 @@ class CLowering(TypedLowering):
 
 
 def make_position_field_name(type_name: str, position: int) -> str:
-    """Return the alias for the struct field at a position."""
     return f"{type_name}#{position}"

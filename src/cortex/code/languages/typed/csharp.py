@@ -101,7 +101,6 @@ class CSharpLowering(TypedLowering):
         self.declare_alias(node, get_field(node, "name"), get_field(node, "parameters"), generics)
 
     def on_parameter_list(self, node: Node) -> int:
-        """Lower the type of a delegate."""
         parameters = [self.lower_type_field(one) for one in find_children(node, "parameter")]
         return self.builder.function_type(parameters, self.lower_type(get_field(node.parent, "type")))
 

@@ -133,7 +133,6 @@ class KotlinLowering(TypedLowering):
         return function
 
     def declare_pattern(self, node: Node | None, value: int) -> None:
-        """Declare a local variable, or the variables of a destructuring declaration."""
         if node is not None and node.type == "variable_declaration":
             self.declare_local(find_child(node, "identifier"), self.lower(find_child(node, *TYPES)) or value)
             return

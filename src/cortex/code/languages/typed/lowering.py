@@ -65,14 +65,12 @@ class TypedLowering(ExpressionLowering):
         return []
 
     def is_exported(self, node: Node, unit: Unit) -> bool:
-        """Check whether code outside the project may use a declaration."""
         parent, modifiers = self.builder.units[unit.parent or 0], self.read_modifiers(node)
         if parent.kind in ("interface", "trait"):
             return parent.exported and "private" not in modifiers
         return not self.exporting_modifiers.isdisjoint(modifiers)
 
     def describe(self, unit: Unit, node: Node) -> None:
-        """Set a symbol's docstring, decorators and `exported` from its declaration."""
         annotations = self.find_annotations(node)
         unit.docstring = read_doc_comment(self.source, node, self.comment_gaps)
         unit.decorators = tuple(" ".join(self.text(annotation).lstrip("@").split()) for annotation in annotations)
@@ -87,7 +85,6 @@ class TypedLowering(ExpressionLowering):
 
     @property
     def function_kind(self) -> str:
-        """The symbol kind for a function in the open scope."""
         return "method" if self.builder.scope.kind in ("class", "extension") else "function"
 
     @contextmanager
@@ -148,7 +145,6 @@ class TypedLowering(ExpressionLowering):
             self.describe(builder.variable(kind, name, value, node, name_node, self.get_visibility(node)), node)
 
     def declare_local(self, name_node: Node | None, value: int) -> None:
-        """Declare the variable of a pattern or loop."""
         if name_node is not None:
             self._variable_types[self.builder.scope_index, self.text(name_node)] = value
             self.builder.bind(self.text(name_node), value, "block")
@@ -156,7 +152,6 @@ class TypedLowering(ExpressionLowering):
     def declare_alias(
         self, node: Node, name_node: Node | None, aliased: Node | None, parameters: Iterable[str]
     ) -> None:
-        """Declare another name for a type, with the names of its type parameters."""
         self._alias_parameters = list(parameters)
         self.declare(node, name_node, OPAQUE, self.builder.type_of(self.lower_type(aliased)), "type")
         self._alias_parameters = []
@@ -197,7 +192,6 @@ class TypedLowering(ExpressionLowering):
             self.builder.declare_result(self.lower_type(type_node), self.text(type_node))
 
     def declare_type_parameters(self, bounds: dict[str, list[Node]]) -> None:
-        """Declare type parameters, each with the types that it must extend."""
         for name, types in bounds.items():
             self.builder.type_parameter(name, self.builder.join([self.lower_type(bound) for bound in types]))
 
@@ -271,7 +265,6 @@ class TypedLowering(ExpressionLowering):
         return node and (self.split_member(node)[1] or node)
 
     def read_simple_name(self, node: Node | None) -> str:
-        """Return a name without its qualifier and type arguments."""
         node = self.find_last_part(node)
         if node is not None and node.type in self.generic_names:
             return self.read_simple_name(first_child(node))
@@ -305,7 +298,6 @@ class TypedLowering(ExpressionLowering):
         return self.builder.declared(self.lower_type_field(node), self.lower_field(node, "value"))
 
     def lower_value_block(self, node: Node) -> int:
-        """Lower a block whose value is that of its last statement."""
         with self.builder.block():
             return self.lower_last(node)
 

@@ -6,7 +6,6 @@ from cortex.code.form.lowering import list_code_children
 
 
 def find_child(node: Node | None, *types: str) -> Node | None:
-    """Find the first child of one of these types, which may be a keyword or punctuation."""
     if node is not None:
         for child in node.children:
             if child.type in types:
@@ -15,17 +14,14 @@ def find_child(node: Node | None, *types: str) -> Node | None:
 
 
 def first_child(node: Node | None) -> Node | None:
-    """Return the first named child that is not a comment."""
     return next(iter(list_code_children(node)), None)
 
 
 def last_child(node: Node | None) -> Node | None:
-    """Return the last named child that is not a comment."""
     return next(reversed(list_code_children(node)), None)
 
 
 def find_child_after(node: Node | None, token: str) -> Node | None:
-    """Find the first named child after a token, such as the value after `=`."""
     mark = find_child(node, token)
     if mark is None:
         return None
@@ -33,5 +29,4 @@ def find_child_after(node: Node | None, token: str) -> Node | None:
 
 
 def get_field(node: Node | None, name: str) -> Node | None:
-    """Return the child in a field, or None if the node or the field is missing."""
     return None if node is None else node.child_by_field_name(name)

@@ -99,7 +99,6 @@ class RustLowering(TypedLowering):
         return function
 
     def declare_pattern_parameter(self, node: Node) -> None:
-        """Declare a parameter, and the variables that it is destructured into."""
         is_typed = node.type == "parameter"
         pattern = get_field(node, "pattern") if is_typed else node
         value = self.declare_parameter(pattern, get_field(node, "type") if is_typed else None)
@@ -290,7 +289,6 @@ class RustLowering(TypedLowering):
         return self.builder.scopes[self.builder.find_enclosing_type() or 0].extends or self.builder.receiver()
 
     def _lower_segments(self, segments: list[str], node: Node) -> int:
-        """Lower a path that starts at a module, a crate or a type."""
         head, modules = segments[0], self._list_enclosing_modules()
         if head in ("self", "super") and modules:
             levels = min(segments.count("super"), len(modules))

@@ -79,7 +79,6 @@ def _pick_word(path: NamePath) -> bytes:
 
 
 def _list_own(outlines: Three[Outline], side: Outline, occurrences: list[Occurrence]) -> Iterator[Occurrence]:
-    """Yield the occurrences that are in declarations which only this side has."""
     other = outlines.theirs if side is outlines.ours else outlines.ours
     for each in occurrences:
         is_new = each.owner and each.owner not in outlines.base.declarations and each.owner not in other.declarations

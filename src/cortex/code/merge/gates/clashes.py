@@ -71,7 +71,6 @@ def check_clashes(roots: Three[MergeNode], merged: MergeNode) -> None:
 
 
 def _list_combined_nodes(roots: Three[MergeNode], merged: MergeNode) -> Iterator[MergeNode]:
-    """Yield the merged nodes whose text neither side has at the same depth."""
     level, sides = [merged], [roots.ours, roots.theirs]
     while level:
         common = {node.text for node in level} & {node.text for node in sides}

@@ -75,7 +75,6 @@ def find_broken_uses(
 
 
 def _find_callable(outline: Outline, unit: str) -> list[MergeNode]:
-    """Return the declarations of a function, or of a class's constructor."""
     wanted = re.split(rb"\.|::", unit.encode())
     endings = [wanted, *([*wanted, name] for name in (*_CONSTRUCTORS, wanted[-1]))]
     matches = (nodes for path, nodes in outline.declarations.items() if b".".join(path).split(b".") in endings)

@@ -73,7 +73,6 @@ class Outline:
 
 
 def read_literal(node: MergeNode) -> bytes:
-    """Normalise a literal, so that `103` equals `0x67`, `8` equals `1 << 3`, and `'a'` equals `"a"`."""
     text = node.text.strip()
     if shift := _SHIFT.fullmatch(text):
         return str(1 << int(shift[1])).encode()

@@ -95,7 +95,6 @@ def find_identifiers(root: MergeNode, name: bytes) -> Iterator[Node]:
 
 
 def is_binding(node: Node) -> bool:
-    """Check whether an identifier is being imported, defined or assigned."""
     if _is_imported(node):
         return True
     for _ in range(_BINDING_DEPTH_MAX):
@@ -166,7 +165,6 @@ def _has_function(root: MergeNode, function: str) -> bool:
 
 
 def _count_wildcards(root: MergeNode) -> int:
-    """Count wildcard imports. A new one may replace the imports that its side removed."""
     return sum(node.text.rstrip(b"; ").endswith((b".*", b"::*")) for node in list_imports(root))
 
 
@@ -186,7 +184,6 @@ def _list_roles(root: MergeNode, name: bytes) -> Iterator[Literal["binding", "us
 
 
 def _is_member(node: Node, source: bytes) -> bool:
-    """Check whether a name is accessed as a member, as in `a.name` and `a::name`."""
     parent = node.parent
     if parent is None or parent.start_byte == node.start_byte:
         return False

@@ -92,7 +92,6 @@ def _key_element(element: ListElement) -> ElementKey:
 
 
 def _categorize(node: MergeNode) -> str:
-    """Return a node's category. Kinds that share a namespace have the same category."""
     inner = unwrap_declaration(node).kind
     is_exported = inner in {"function_declaration", "class_declaration"} and not node.find_child("default")
     kind = inner if is_exported else node.kind

@@ -24,7 +24,6 @@ _NAMED_BY_TEXT = ("qualified_identifier", "template_function", "destructor_name"
 
 
 def read_name(node: MergeNode | None) -> bytes | None:
-    """Return the name that identifies a node, or None if the node is identified by its text."""
     if node is None or node.is_comment:
         return None
     if node.kind == "string":
@@ -35,7 +34,6 @@ def read_name(node: MergeNode | None) -> bytes | None:
 
 
 def unwrap_declaration(node: MergeNode) -> MergeNode:
-    """Return the declaration without its decorators or `export`."""
     is_wrapper = node.kind in {"decorated_definition", "export_statement"}
     return (node.find_field("definition", "declaration") if is_wrapper else None) or node
 
@@ -45,7 +43,6 @@ def is_keyword_argument(node: MergeNode) -> bool:
 
 
 def is_prototype(node: MergeNode) -> bool:
-    """Check whether a C or C++ declaration declares a function."""
     inner = node.find_child("function_declarator") or node.find_field("declarator")
     return inner is not None and (inner.kind == "function_declarator" or is_prototype(inner))
 

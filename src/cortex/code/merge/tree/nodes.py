@@ -42,7 +42,6 @@ class MergeNode:
 
     @property
     def is_code(self) -> bool:
-        """True unless the node is punctuation, a keyword or a comment."""
         return self.raw.is_named and not self.is_comment
 
     @property

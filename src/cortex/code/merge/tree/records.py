@@ -42,7 +42,6 @@ def is_required_field(member: MergeNode) -> bool:
 
 
 def is_record_field(member: MergeNode) -> bool:
-    """Check whether a member is a Python record field that the constructor accepts by position."""
     return bool(_find_field(member) and member.parent and _is_record(member.parent))
 
 

@@ -99,7 +99,6 @@ def _choose_winning_keys(
 def _check_replacements(
     context: MergeContext, keyed: Three[KeyedElements], merged: dict[ElementKey, MergedElement]
 ) -> None:
-    """Record a conflict for each element that both sides removed and replaced with different elements."""
     for key, element in keyed.base.items():
         if key in keyed.ours or key in keyed.theirs:
             continue

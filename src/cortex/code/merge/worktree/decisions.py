@@ -57,11 +57,9 @@ class MergeDecisions:
 
 
 def show_content(content: bytes | None) -> str | None:
-    """Decode content for display in a conflict. Return None unless it is text."""
     return None if content is None or is_binary(content) else decode_source(content)
 
 
 def show_files(trees: Iterable[Tree], paths: Iterable[str | None]) -> dict[str, str | None]:
-    """Return the `base`, `ours` and `theirs` fields for a conflict over a whole file."""
     texts = map(show_content, map(read_shareable, trees, paths))
     return dict(zip(("base", "ours", "theirs"), texts, strict=True))

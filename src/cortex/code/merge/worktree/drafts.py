@@ -32,7 +32,6 @@ class DraftTree(Tree):
         self.apply([PathChange(path, None, None)])
 
     def take_files(self, source: Tree, paths: Iterable[str]) -> None:
-        """Copy these paths from `source`, and remove those that `source` does not have."""
         for path in paths:
             if path in source.files:
                 self.put_file(path, source.files[path], partial(source.read, path))

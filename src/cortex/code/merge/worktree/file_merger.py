@@ -26,7 +26,6 @@ class FileMerger:
         self._process: ChildProcess | None = None
 
     def merge(self, order: MergeOrder) -> FileMerge | None:
-        """Merge a file. Return None if the process ran out of time or memory."""
         answer = self._ask(order)
         return msgspec.msgpack.decode(answer, type=FileMerge) if answer else None
 

@@ -141,7 +141,6 @@ def _is_replaced(result: Inquiry, side: Inquiry, target: UnitId, after: list[Cod
 
 
 def _name_package_file(path: str) -> str:
-    """Return the `__init__.py` that `from package import module` resolves to once the module is gone."""
     return posixpath.join(posixpath.dirname(path.removesuffix("/__init__.py")), "__init__.py")
 
 

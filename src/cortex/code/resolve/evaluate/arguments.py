@@ -15,7 +15,6 @@ def list_arguments(call: ex.CallExpr) -> list[int]:
 
 
 def count_bound_parameters(solver: Solver, function: v.FunctionValue) -> int:
-    """Return 1 if the function's receiver fills its first parameter, and 0 otherwise."""
     scope = solver.scope(function)
     if "extension" in scope.flags and solver.rules(function.path).implicit_receiver:
         # A static extension can also be called as a plain function, through its class or from inside it.

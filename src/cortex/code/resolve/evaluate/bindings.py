@@ -11,7 +11,6 @@ _NAMING = (ex.NameExpr, ex.AttributeExpr, ex.DefinitionExpr, ex.ImportExpr, ex.D
 
 
 def find_enclosing_blocks(form: Form, block: int) -> dict[int, FormBlock]:
-    """Return a block and the blocks that enclose it, excluding the scope's body."""
     blocks = {}
     while block:
         blocks[block] = form.block(block)
@@ -63,7 +62,6 @@ def get_assigned_expression(form: Form, binding: int) -> ex.Expression:
 
 
 def get_definition_flags(form: Form, binding: int) -> tuple[str, ...]:
-    """Return the flags of the function or class that an assignment defines, if any."""
     value = get_assigned_expression(form, binding)
     return form.scope(value.scope).flags if isinstance(value, ex.DefinitionExpr) else ()
 

@@ -41,7 +41,6 @@ _PROTOCOL_CALL_KINDS = {
 
 
 def select_definition(values: Values, definition: Definition) -> list[Definition]:
-    """Select the values that are this function or class, with any receiver and role."""
     return [
         one
         for one in values
@@ -67,7 +66,6 @@ def _list_constructed_classes(solver: Solver, definition: Definition) -> tuple[v
 
 
 def is_local(solver: Solver, definition: Definition) -> bool:
-    """Check whether a definition is a lambda, or is named only inside the function that contains it."""
     scope = solver.scope(definition)
     parent = solver.form(definition.path).scope(scope.parent or 0)
     return scope.name.startswith("<lambda") or (parent.kind == "function" and scope.name in parent.bindings)

@@ -116,7 +116,6 @@ def _construct(solver: Solver, path: str, call: ex.CallExpr, cls: v.ClassValue) 
 
 
 def is_own_class_call(solver: Solver, path: str, call: ex.CallExpr) -> bool:
-    """Check whether a call instantiates the receiver's class without naming it, as `cls()` does."""
     read = solver.form(path).expression
     return (
         isinstance(read(call.callee), ex.ReceiverExpr)

@@ -40,7 +40,6 @@ def list_types(values: Values) -> list[AbstractValue]:
 
 
 def find_scopes_by_key(solver: Solver, key: str, asking_path: str) -> Iterator[ScopeValue]:
-    """Yield the scope of each definition indexed under a key."""
     for path, index in solver.find_sites(key, asking_path):
         definition = get_assigned_expression(solver.form(path), index)
         if isinstance(definition, ex.DefinitionExpr):

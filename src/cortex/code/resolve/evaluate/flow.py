@@ -31,11 +31,9 @@ class ValueFlow:
 
     @property
     def is_full(self) -> bool:
-        """True if the walk has reached its step limit."""
         return len(self._seen) >= self._steps_max
 
     def add(self, path: str, index: int, calls_ahead: int = 0) -> None:
-        """Queue an expression that may hold the value."""
         step = (path, index, calls_ahead)
         if self.is_full or calls_ahead > _CALLS_AHEAD_MAX:
             self.is_complete = False
@@ -44,7 +42,6 @@ class ValueFlow:
             self._pending.append(step)
 
     def find_calls(self) -> Iterator[Site]:
-        """Yield the calls that the value may reach."""
         while self._pending:
             self.solver.check_deadline()
             path, index, ahead = self._pending.popleft()

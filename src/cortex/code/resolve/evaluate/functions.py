@@ -69,7 +69,6 @@ def run_protocol(solver: Solver, owner: v.AbstractValue, protocol: str) -> Value
 
 
 def find_result(solver: Solver, function: v.FunctionValue) -> Values:
-    """Return a function's result without using the arguments of a specific call."""
     returned = [expression for expression, _ in list_returned_parameters(solver, function.path, function.scope)]
     result = find_own_result(solver, function.path, function.scope) | solver.evaluate_all(function.path, returned)
     return specialise(solver, result, function.receiver, {})

@@ -29,7 +29,6 @@ def instantiate(solver: Solver, path: str, types: Values, arguments: tuple[Value
 
 
 def find_receivers(solver: Solver, path: str, scope: int, kind: str = "instance") -> Values:
-    """Return the values of `this`, `Self` or `super` in a class or an extension."""
     owners = find_owners(solver, path, scope)
     if not owners:
         extended = solver.evaluate(path, solver.form(path).scope(scope).extends)

@@ -18,7 +18,6 @@ from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, collec
 def find_library_result(
     solver: Solver, path: str, call: ex.CallExpr, callee: v.OutsideValue | v.UnknownValue
 ) -> Values:
-    """Return the result of a call whose callee is external or unknown."""
     results = solver.rules(path).library_results
     name = callee.name if isinstance(callee, v.OutsideValue) else ""
     generic = find_last_name(solver.form(path).expression, call.callee) if call.type_arguments else ""
@@ -35,7 +34,6 @@ def find_library_result(
 
 
 def read_library_property(solver: Solver, path: str, member: ex.AttributeExpr) -> Values:
-    """Return the value of a member listed in `LanguageRules.library_properties`, or an empty set."""
     result = solver.rules(path).library_properties.get(member.name)
     read = ex.CallExpr(ex.OPAQUE, member.scope, member.line)
     return _RESULTS[result](_LibraryCall(solver, path, read, (member.owner,))) if result else NOTHING

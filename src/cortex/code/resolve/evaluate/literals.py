@@ -30,7 +30,6 @@ def list_keys(values: Values) -> list[ItemKey]:
 
 
 def may_match(key: ItemKey, stored_keys: Values) -> bool:
-    """Check whether `key` may equal one of the stored keys."""
     return key is None or any(stored is None or stored == key for stored in list_keys(stored_keys))
 
 

@@ -25,14 +25,12 @@ _Object = v.ClassValue | v.InstanceValue | v.SuperValue
 
 
 def find_members(solver: Solver, owners: Values, name: str, path: str) -> Values:
-    """Find the member `name` of any of the owners, as seen from the file `path`."""
     if owners <= v.UNKNOWNS:
         return owners
     return unite([_find_member(solver, one, name, path) for owner in owners for one in _expand_type(solver, owner)])
 
 
 def find_defined_member(solver: Solver, owner: v.AbstractValue, name: str, path: str) -> Values:
-    """Find a member that the tree defines for a module, namespace, class or instance."""
     match owner:
         case v.ModuleValue() | v.ScopeValue():
             return find_module_member(solver, owner, name)

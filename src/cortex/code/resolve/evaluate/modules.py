@@ -63,7 +63,6 @@ def list_rebinding_modules(solver: Solver, bindings: Values, position: int = END
 
 
 def is_hidden_from_wildcard(solver: Solver, module: AbstractValue, name: str) -> bool:
-    """Check whether a wildcard import from a module certainly excludes a name."""
     if not isinstance(module, ModuleValue) or not module.rules.export_list:
         return False
     if module.rules.export_list not in solver.form(module.module).scope(0).bindings:
@@ -205,7 +204,6 @@ def _keep_nearest(sites: list[Site], asking_path: str) -> list[Site]:
 
 
 def find_import_candidates(solver: Solver, path: str) -> Iterator[Site]:
-    """Find the imports whose specifier may refer to a file."""
     for word in dict.fromkeys(solver.rules(path).import_words(path)):
         yield from solver.find_sites(keys.IMPORT + word, path)
 

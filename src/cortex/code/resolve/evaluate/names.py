@@ -178,7 +178,6 @@ def _find_visible_members(solver: Solver, owners: Values, name: str, path: str) 
 
 
 def _find_shared(solver: Solver, path: str, scope: FormScope, name: str, position: int) -> Values:
-    """Look up a name in a scope's shared namespace, and then in its wildcard imports."""
     namespace = scope.namespace
     while namespace is not None:
         if members := find_namespace_member(solver, namespace, name, path):

@@ -127,7 +127,6 @@ def _list_type_arguments(value: v.AbstractValue) -> tuple[Values, ...]:
 
 
 def rate_argument(solver: Solver, path: str, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
-    """Return the cost of passing a value to a parameter of the declared type."""
     if declared == passed and not isinstance(passed, v.UnknownValue):
         return 0
     if isinstance(passed, v.ClassValue) and not isinstance(declared, v.SignatureValue):

@@ -26,7 +26,6 @@ FOLLOWED_CALLS_MAX = 60
 
 
 def evaluate_parameter(solver: Solver, path: str, _index: int, expression: ex.ParameterExpr) -> Values:
-    """Return the values of a parameter at the solver's current level."""
     function = v.FunctionValue(path, expression.scope)
     scope = solver.scope(function)
     if expression.position == ex.LAMBDA_RECEIVER:
@@ -123,7 +122,6 @@ def _read_library_elements(solver: Solver, path: str, call: ex.CallExpr) -> Valu
 
 
 def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int) -> Values:
-    """Infer a lambda parameter's type from where the lambda is passed, assigned or returned."""
     path, definition = function.path, solver.scope(function).start
     types = [_read_parameter_type(solver, one, position) for one in _find_declared_types(solver, path, definition)]
     for index in solver.form(path).list_consumers(definition):
@@ -173,7 +171,6 @@ def _find_expected_type(solver: Solver, path: str, call: ex.CallExpr, callee: v.
 
 
 def _read_parameter_type(solver: Solver, expected: v.AbstractValue, position: int) -> Values:
-    """Return the type of a parameter of a function type, or of a single-method interface."""
     if isinstance(expected, v.SignatureValue):
         return (
             expected.receiver if position == ex.LAMBDA_RECEIVER else unite(expected.parameters[position : position + 1])

@@ -244,7 +244,6 @@ class Solver:
         return self._find_files(key, self.rules(asking_path).family)
 
     def find_sites(self, key: str, asking_path: str) -> Iterator[Site]:
-        """Yield the expressions indexed under a key, in all files from `files_mentioning`."""
         for path in self.files_mentioning(key, asking_path):
             self.check_deadline()
             for index in self.form(path).list_by_key(key):

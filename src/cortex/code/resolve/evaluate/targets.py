@@ -105,7 +105,6 @@ def find_constructors(solver: Solver, instance: v.InstanceValue | v.SuperValue) 
 
 
 def _find_callbacks(solver: Solver, path: str, call: ex.CallExpr, targets: Values) -> Values:
-    """Find the functions that a call passes to unanalyzed code."""
     form = solver.form(path)
     names = {one.name for one in targets if isinstance(one, v.OutsideValue)}
     if isinstance(method := form.expression(call.callee), ex.AttributeExpr):
