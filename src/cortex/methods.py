@@ -963,8 +963,8 @@ class Methods:
     ) -> ExportedVotes:
         """Export the votes log for a third party to verify.
 
-        The export has entries and checkpoints, but no reasons, and is recorded in the database. `verifier` is a single
-        Python file that checks it without Cortex.
+        The export omits the reasons for votes, and each export is logged. The result names a standalone script that
+        checks it without Cortex.
         """
         return await self.call(ExportVotes(**_drop_unset(locals())))
 
@@ -1032,8 +1032,8 @@ class Methods:
     ) -> ExportedLedger:
         """Export the ledger for a third party to verify.
 
-        The export has entries and checkpoints, but no text of any fact. `verifier` is a single Python file that checks
-        it without Cortex.
+        The export has entries and checkpoints, but no text of any fact. The result names a standalone script that
+        checks it without Cortex.
         """
         return await self.call(ExportLedger(**_drop_unset(locals())))
 

@@ -22,7 +22,7 @@ HOSTS = ["claude-code", "codex-mcp-client", "gemini-cli-mcp-client", "Visual Stu
 
 
 def tools_of(name: str, **variables: str) -> dict[str, Any]:
-    answer = lists.answer_list(message("tools/list", 1), settings.load(environ=variables), name)
+    answer = lists.handle_list_request(message("tools/list", 1), settings.load(environ=variables), name)
     return {tool["name"]: tool for tool in json.loads(answer or b"")["result"]["tools"]}
 
 
@@ -50,7 +50,7 @@ def test_the_client_and_the_setting_decide_on_output_schemas(name: str, setting:
     listed = sdk_answers(hello, asked, settings=chosen)[1]
 
     assert structured == (b"outputSchema" in listed)
-    assert listed == lists.answer_list(asked, chosen, name)
+    assert listed == lists.handle_list_request(asked, chosen, name)
 
 
 def test_the_seven_tools_take_6000_characters_at_most() -> None:

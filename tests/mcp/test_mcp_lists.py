@@ -43,7 +43,7 @@ def test_list_matches_the_sdk_byte_for_byte(version: str, presets: str, names: s
         message("initialize", 0, INITIALIZE | {"protocolVersion": version}), *asked, settings=chosen
     )
 
-    assert expected == [lists.answer_list(line, chosen) for line in asked]
+    assert expected == [lists.handle_list_request(line, chosen) for line in asked]
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_every_form_of_list_request_matches_the_sdk(request_id: Any, params: dic
 
     expected = sdk_answers(message("initialize", "first", INITIALIZE), asked, settings=chosen)[1]
 
-    assert expected == lists.answer_list(asked, chosen)
+    assert expected == lists.handle_list_request(asked, chosen)
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_every_form_of_list_request_matches_the_sdk(request_id: Any, params: dic
     ],
 )  # fmt: skip
 def test_unusual_list_request_is_left_to_the_sdk(line: bytes) -> None:
-    assert lists.answer_list(line, settings.load(environ={})) is None
+    assert lists.handle_list_request(line, settings.load(environ={})) is None
 
 
 def test_first_responses_avoid_heavy_imports(tmp_path: Path) -> None:
@@ -120,7 +120,7 @@ def test_delayed_list_request_gets_the_same_list(tmp_path: Path) -> None:
 
         late = raw(client, listing)
 
-    assert lists.answer_list(listing, settings.load(environ={})) == late
+    assert lists.handle_list_request(listing, settings.load(environ={})) == late
 
 
 def test_responses_follow_request_order(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 from msgspec import structs
 
 from cortex.base import times
-from cortex.base.system.machine import name_agent_here
+from cortex.base.system.machine import build_local_agent_name
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.activity.joining import IDLE_SECONDS, JoinedSession
 from cortex.memory.activity.record import ActivityRecord
@@ -124,7 +124,7 @@ def _replace_events(session: AgentSession, events: list[ActivityEvent]) -> Agent
 def _merge_clients(local: list[ClientActivity], on_node: list[ClientActivity]) -> list[ClientActivity]:
     """Merge the local clients with those that the server has seen. It lists API key callers by agent name."""
     merged = {client.name: client for client in local}
-    own_agents = {name_agent_here(client.name): client.name for client in local}
+    own_agents = {build_local_agent_name(client.name): client.name for client in local}
     for client in on_node:
         if client.last_used_at is None:
             continue

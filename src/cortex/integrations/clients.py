@@ -245,4 +245,4 @@ BY_NAME: Mapping[str, ClientProgram] = {host.name: host for host in HOSTS}
 
 
 def get_agent_name(host: str) -> str:
-    return machine.name_agent_here(host)
+    return machine.build_local_agent_name(host)

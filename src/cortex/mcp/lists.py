@@ -24,7 +24,7 @@ ALWAYS_LOAD = {"anthropic/alwaysLoad": True}
 _INCLUDED = {"trust": ("memory", "trust"), "all": TOOL_PRESETS}
 
 
-def answer_list(line: bytes, settings: Settings, client_name: str = "") -> bytes | None:
+def handle_list_request(line: bytes, settings: Settings, client_name: str = "") -> bytes | None:
     """Return the response line for a request for a whole list, or None to leave the line to the SDK.
 
     Use it only for a client with full permissions, after a handshake in one of `initialize.VERSIONS`.
@@ -36,7 +36,7 @@ def answer_list(line: bytes, settings: Settings, client_name: str = "") -> bytes
 
 
 def answer_stateless_list(line: bytes, settings: Settings) -> bytes | None:
-    """Like `answer_list`, for the stateless protocol. Codex drops a server whose tools take over a second to list."""
+    """Answer a list request of the stateless protocol. Codex drops a server that takes over a second for it."""
     request = read_request(line)
     client_name = read_stateless_client_name(request)
     if client_name is None or request.get("method") not in METHODS:

@@ -44,7 +44,7 @@ def find_newest(storage: Storage, kind: ArchiveKind) -> str:
     series = list_series(storage, kind)
     if not series:
         raise NotFound(
-            f"{storage.locate()} contains no numbered {kind}",
+            f"cannot find the newest {kind}: {storage.locate()} contains no numbered {kind}",
             "pass a file name; `cortex backup --list` lists the files",
         )
     newest = {file.writer: storage.locate(file.name) for file in series}

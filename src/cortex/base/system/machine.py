@@ -23,7 +23,7 @@ def get_machine_name() -> str:
     return host_name.partition(".")[0]
 
 
-def name_agent_here(client: str) -> str:
+def build_local_agent_name(client: str) -> str:
     plain = re.sub(r"[^A-Za-z0-9_-]+", "-", get_machine_name()).strip("-")
     return f"{client}@{plain}"[: limits.AGENT_CHARS_MAX] if plain else client
 

@@ -58,7 +58,7 @@ def restore(
     """Replace the database with a backup.
 
     Cortex verifies the backup first and the result afterwards, and saves the replaced database next to it. The ledger
-    continues under a new origin. Keys revoked and facts retracted or forgotten since the backup stay that way.
+    continues under a new origin. A restore does not bring back revoked keys, or retracted or forgotten facts.
 
     FROM is a file or s3://BUCKET/NAME. Pass a folder or s3://BUCKET/PREFIX/ to restore the newest backup in it. An
     encrypted backup needs its passphrase, and also restores keys and settings.

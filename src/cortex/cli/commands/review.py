@@ -26,7 +26,7 @@ _KINDS = "disputed, update, stale, changed, unconfirmed, duplicates, junk or new
 @click.option("--all-projects", is_flag=True, help="Review every project.")
 @click.option("--decide", "action", metavar="ACTION", help="Apply an action to the ITEMs, or to all items of a --kind.")
 @click.option("--text", help="The new text for `--decide edit`.")
-@click.option("--yes", is_flag=True, help="Confirm a decision for all items of a --kind.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation for --decide with --kind.")
 @click.option("--undo", is_flag=True, help="Undo your latest decision, or those whose `undo` values you pass.")
 @click.option("--limit", type=int, metavar="N", help="List at most N items instead of asking.  [default: 50]")
 @click.option("--offset", type=int, metavar="N", help="Skip the first N items of the list.")

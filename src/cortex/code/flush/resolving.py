@@ -28,7 +28,7 @@ def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
         top, revision = posixpath.normpath(f"/{job.path}").lstrip("/"), plan.source.tree.revision
         chosen = [change for change in plan.diverged if is_at_or_below(change.path, top)]
         if not chosen:
-            raise NotFound(f"no file at {job.path} was changed on both sides", "see `cortex flush preview`")
+            raise NotFound(f"there is no conflict to resolve at {job.path}", "see `cortex flush preview`")
         for change in () if ctx.caller.may_read_secrets else chosen:
             _refuse_hidden(plan, change)
         marks = {change.path: FlushMark(change.old, change.old) for change in chosen}

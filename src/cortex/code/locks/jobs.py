@@ -75,9 +75,9 @@ class TakeLock(TreeJob[TakenLock], frozen=True, kw_only=True):
     ) = None
     wait_seconds: Annotated[float, Meta(ge=0, le=WAIT_SECONDS_MAX, description="Seconds to wait for the lock.")] = 0
     reason: Annotated[str, Meta(max_length=200, description="Purpose of the lock, shown to others.")] = ""
-    token: Annotated[LockToken, Meta(description="Renew the lock with this token, and fail if it was lost.")] | None = (
-        None
-    )
+    token: (
+        Annotated[LockToken, Meta(description="Renew the lock that has this token. Fails if you lost it.")] | None
+    ) = None
 
 
 class ReleaseLock(TreeJob[ReleasedLocks], frozen=True, kw_only=True):

@@ -130,7 +130,7 @@ def require_known_work(workspace: Workspace, session: CodeSession, tree: Tree) -
     """Raise Conflict if a session without changes may have lost unrecorded ones when its folder was removed."""
     if (last := _find_last_files(workspace, session, tree)) and last.was_unwatched:
         raise Conflict(
-            f"cannot merge: {session.folder} is gone, and Cortex was not watching and knows of no changes there",
+            f"cannot merge: {session.folder} no longer exists, and no changes in it were recorded",
             f"put the folder back if you have a copy, or run `cortex session abandon {session.name}`",
         )
 

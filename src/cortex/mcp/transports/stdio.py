@@ -88,7 +88,7 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
     if (
         source is lines
         and answered
-        and not _answer_lists(settings, lines, outgoing, initialize.read_client_name(first))
+        and not _handle_list_requests(settings, lines, outgoing, initialize.read_client_name(first))
     ):
         return
     importlib.import_module("cortex.mcp.transports.stdio_local").serve(
@@ -96,7 +96,7 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
     )
 
 
-def _answer_lists(settings: Settings, lines: Lines, outgoing: int, client_name: str | None) -> bool:
+def _handle_list_requests(settings: Settings, lines: Lines, outgoing: int, client_name: str | None) -> bool:
     """Answer list requests until the client sends another request or is quiet. Return False if it disconnected.
 
     Unanswered lines are put back for the SDK. `client_name` is None in the stateless protocol.
@@ -113,7 +113,7 @@ def _answer_lists(settings: Settings, lines: Lines, outgoing: int, client_name: 
         if client_name is None:
             answer = lists.answer_stateless_list(line, settings)
         else:
-            answer = lists.answer_list(line, settings, client_name)
+            answer = lists.handle_list_request(line, settings, client_name)
         if answer is not None:
             write_all(outgoing, answer)
             continue

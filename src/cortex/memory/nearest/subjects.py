@@ -59,7 +59,7 @@ def list_alternatives(word: str) -> list[str]:
     return _ALTERNATIVES[CHOICES[word][0]].replace("/", " ").split() if word in CHOICES else [word]
 
 
-def has_rival_tools(one: frozenset[str], other: frozenset[str]) -> bool:
+def has_competing_tools(one: frozenset[str], other: frozenset[str]) -> bool:
     first, second = ({CHOICES[word] for word in words if word in CHOICES} for words in (one, other))
     shared = {subject for subject, _ in first} & {subject for subject, _ in second}
     return any(subject in shared for subject, _ in first ^ second)

@@ -52,7 +52,7 @@ def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) 
         other_stems = _stem_words(tokenizer, other_words)
         shared = len(set(stems).intersection(other_stems))
         if tools:
-            shared += _RIVALS_WORDS * subjects.has_rival_tools(tools, frozenset(other_words))
+            shared += _RIVALS_WORDS * subjects.has_competing_tools(tools, frozenset(other_words))
         if lenient and shared == 1 and _has_same_opening(stems, other_stems):
             shared += 1
         overlap = shared / math.sqrt(len(stems) * len(other_stems) or 1)

@@ -155,13 +155,13 @@ class RowReader:
         """Return the currently valid wordings of a statement, latest first."""
         return [row for one in self.list_members(file, group) if (row := self._rows[one]) and row.holds]
 
-    def read_decided(self, file: int, fact_id: str) -> dict[str, TopicMark]:
+    def read_decided_topics(self, file: int, fact_id: str) -> dict[str, TopicMark]:
         if (file, fact_id) not in self._decided:
             self._load_decided(file, [fact_id])
         return self._decided[file, fact_id]
 
     def is_reviewed(self, row: FactRow) -> bool:
-        mark = self.read_decided(row.file, row.id).get(decisions.REVIEWED)
+        mark = self.read_decided_topics(row.file, row.id).get(decisions.REVIEWED)
         return mark is not None and mark.state == decisions.stamp_revision(row.salt, row.valid_until)
 
     def _read(self, file: int, source: str, wanted: Sequence[int | str], limit: int = -1) -> list[FactRow]:

@@ -41,7 +41,7 @@ def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewC
         first = reader.get(earlier)
         if not older and first is not None and first.successor is not None and first.id != newer.id and not first.holds:
             older = [first]  # another item has already replaced it; see `is_settled`
-        dismissed = {*reader.read_decided(file, later), *reader.read_decided(file, newer.id)}
+        dismissed = {*reader.read_decided_topics(file, later), *reader.read_decided_topics(file, newer.id)}
         if older and dismissed.isdisjoint(one[-ENDING_DIGITS:] for one in (earlier, *(row.id for row in older))):
             why = "Another wording of the older fact was replaced." if score >= REPLACED_SCORE else ""
             # Use the linked facts themselves, since another decision on the same page may replace either of them.
@@ -61,7 +61,7 @@ def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
         # Stay within one project, because a wording may be the only one that its project has.
         first_project = [row.project for row in members if row.project != USER][:1]
         members = [row for row in members if row.project in (USER, *first_project)]
-        undecided = {row.id for row in members if KEPT_REPEAT not in reader.read_decided(file, row.id)}
+        undecided = {row.id for row in members if KEPT_REPEAT not in reader.read_decided_topics(file, row.id)}
         if len(members) < 2 or not undecided:
             continue
         best = max(members, key=lambda row: _weigh_wording(reader, row))

@@ -129,7 +129,7 @@ def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase |
     """Return a case if another agent changed the fact's text or end since the last review."""
     if any(row.has_tag(captured.make_memory_tag(client)) for client in captured.FOLLOWED_CLIENTS):
         return None  # the fact mirrors a client's memory file
-    reviewed = reader.read_decided(row.file, row.id).get(decisions.REVIEWED)
+    reviewed = reader.read_decided_topics(row.file, row.id).get(decisions.REVIEWED)
     history = select_latest_revisions(reader.sources[row.file].tx, row.id, _HISTORY_MAX)
     stamps = [decisions.stamp_revision(salt, until) for *_, salt, until in history]
     # An undo repeats an earlier revision, so attribute the change to the oldest identical revision.

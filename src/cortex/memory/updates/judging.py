@@ -131,7 +131,9 @@ def _list_distinct(new: Wording, earlier: Sequence[Neighbour]) -> list[Neighbour
     tools = new.tools
     for one in earlier:
         names = {one.text.group or one.text.id, one.text.wording.text.lower()}
-        is_candidate = len(distinct) < signals.CANDIDATES or (tools and wording.has_rival_tools(new, one.text.wording))
+        is_candidate = len(distinct) < signals.CANDIDATES or (
+            tools and wording.has_competing_tools(new, one.text.wording)
+        )
         if is_candidate and seen.isdisjoint(names):
             distinct.append(one)
         seen |= names
@@ -161,7 +163,7 @@ def _score_links(new: ComparedText, statements: list[Neighbour], method: str) ->
     statements = [one for one in statements if versions[one.text.wording.terms] is one]
     for old, likeness in statements:
         rivals = [(other.wording, each) for other, each in statements if other is not old and other.trait is None]
-        are_rivals = wording.has_rival_tools(new.wording, old.wording)
+        are_rivals = wording.has_competing_tools(new.wording, old.wording)
         if len(rivals) >= 3 and likeness - rivals[2][1] < _MARGIN_MIN and likeness < _NEARLY_SAME and not are_rivals:
             continue
         if method == model_files.ENGLISH.version and old.wording.is_foreign:

@@ -40,7 +40,7 @@ def read_link_signals(
         wording.measure_overlap(new, old),
         bool(shared.difference(*(rival.terms for rival, _ in rivals))),
         bool(new.names.difference(old.words) and old.names.difference(new.words)),
-        wording.has_rival_tools(new, old),
+        wording.has_competing_tools(new, old),
         wording.has_other_subject(new, old),
     )
 

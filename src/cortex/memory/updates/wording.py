@@ -144,12 +144,12 @@ def measure_overlap(one: Wording, other: Wording) -> float:
 
 def measure_likeness(one: Wording, other: Wording) -> float:
     """Return the word overlap of two texts, counting a pair of competing tools as a shared term."""
-    shared = len(one.terms & other.terms) + has_rival_tools(one, other)
+    shared = len(one.terms & other.terms) + has_competing_tools(one, other)
     return min(1.0, shared / math.sqrt(len(one.terms) * len(other.terms) or 1))
 
 
-def has_rival_tools(one: Wording, other: Wording) -> bool:
-    return bool(one.tools and other.tools) and subjects.has_rival_tools(one.tools, other.tools)
+def has_competing_tools(one: Wording, other: Wording) -> bool:
+    return bool(one.tools and other.tools) and subjects.has_competing_tools(one.tools, other.tools)
 
 
 def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferences: bool) -> bool:

@@ -88,7 +88,7 @@ async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
     async with key_creation.load_or_create_key(ctx, log, path, request.name) as (key, existed):
         if existed and await ctx.database.read(lambda tx: key_creation.is_known(tx, key)):
             raise Conflict(
-                f"{path} already exists, and its key was already used in this log",
+                f"{path} contains a key that was already used in this log",
                 "pass the path of a new file to --out",
             )
         change = await ctx.journal.commit_events(

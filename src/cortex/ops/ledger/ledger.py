@@ -276,8 +276,8 @@ class ExportLedger(Request[ExportedLedger], frozen=True, kw_only=True):
 async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
     """Export the ledger for a third party to verify.
 
-    The export has entries and checkpoints, but no text of any fact. `verifier` is a single Python file that checks it
-    without Cortex.
+    The export has entries and checkpoints, but no text of any fact. The result names a standalone script
+    that checks it without Cortex.
     """
     target = fields.parse_path(request.path)
     form = request.format or export.detect_format(target)

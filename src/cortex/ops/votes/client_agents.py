@@ -37,7 +37,7 @@ async def list_waiting_clients(ctx: Context) -> list[str]:
 
     Anyone can vote under a client's name, so a client counts only if its own signing key is on this machine.
     """
-    names = [machine.name_agent_here(client) for client in KNOWN_CLIENTS]
+    names = [machine.build_local_agent_name(client) for client in KNOWN_CLIENTS]
     log, waiting = await ctx.database.read(lambda tx: (logs.read_state(tx), _select_waiting(tx, names)))
     if log is None:
         return []

@@ -73,8 +73,8 @@ class ExportVotes(Request[ExportedVotes], frozen=True, kw_only=True):
 async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
     """Export the votes log for a third party to verify.
 
-    The export has entries and checkpoints, but no reasons, and is recorded in the database. `verifier` is a single
-    Python file that checks it without Cortex.
+    The export omits the reasons for votes, and each export is logged. The result names a standalone script that
+    checks it without Cortex.
     """
     assert request.path is not None, "the request sets a default path"
     target, at = fields.parse_path(request.path), ctx.now()

@@ -35,7 +35,7 @@ VoteId = Annotated[
         "UUID of this vote; a retry with the same id counts once.",
     ),
 ]
-Reason = Annotated[str, Meta(description="Why, with the evidence.", min_length=1)]
+Reason = Annotated[str, Meta(description="Your reason and evidence.", min_length=1)]
 AgentName = Annotated[str, fields.pattern(fields.AGENT, fields.AGENT_FORM, "Agent.")]
 
 

@@ -80,13 +80,19 @@ class AdminKeyFile:
             private_files.make(self.path, self._encode(os.urandom(SEED_BYTES), passphrase))
         except Conflict:
             if passphrase is not None and self.state == "plain":
-                raise Conflict(f"the admin key {self.path} already exists, without a passphrase", "lock it") from None
+                raise Conflict(
+                    f"the admin key {self.path} already exists, without a passphrase",
+                    "run `cortex admin lock` to add one",
+                ) from None
         return self.open(passphrase)
 
     def lock(self, passphrase: str) -> None:
         with self._lock_for_change():
             if self.state == "locked":
-                raise Conflict(f"the admin key {self.path} is already locked", "unlock it first")
+                raise Conflict(
+                    f"the admin key {self.path} is already locked",
+                    "to change its passphrase, run `cortex admin unlock` first",
+                )
             private_files.replace(self.path, self._encode(self.open().seed, passphrase))
 
     def unlock(self, passphrase: str) -> None:
