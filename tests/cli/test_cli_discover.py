@@ -53,16 +53,16 @@ TAKEN = {
     "user": {"~/.claude/CLAUDE.md"},
 }  # fmt: skip
 PASSED = {
-    "CLAUDE.md": "it only leads to other files",
-    "GEMINI.md": "it says the same as AGENTS.md",
-    "lib/CLAUDE.md": "it leads to ../AGENTS.md",
-    ".claude/rules/cortex.md": "Cortex wrote it itself",
+    "CLAUDE.md": "it only refers to other files",
+    "GEMINI.md": "it has the same content as AGENTS.md",
+    "lib/CLAUDE.md": "it is a symlink to ../AGENTS.md",
+    ".claude/rules/cortex.md": "Cortex generated it",
     "docs/adr/0002-mongo.md": "its decision is superseded",
-    "other": "another repository: run this there",
+    "other": "a separate repository: run discovery inside it",
     "../.gemini/GEMINI.md": "it is empty",
-    "lib/AGENTS.md": "it leads to a file outside of here",
-    "lib/GEMINI.md": "it leads to .env, which is not written for agents",
-    "MEMORY.md": "it only leads to other files",
+    "lib/AGENTS.md": "it is a symlink to a file outside the project",
+    "lib/GEMINI.md": "it is a symlink to .env, which is not a rule file or decision record",
+    "MEMORY.md": "it only refers to other files",
 }
 
 
@@ -342,7 +342,7 @@ def test_watch_reimports_until_stopped(home: Path, stop: signal.Signals) -> None
         finally:
             watching.kill()
 
-    assert "watching ended" in rest
+    assert "stopped watching" in rest
     assert 0 == watching.returncode
     assert ([] if stop is signal.SIGTERM else ["Be brief."]) == [*listed().get("here", {}).values()]
 

@@ -66,7 +66,7 @@ def test_working_setup_is_checked_without_side_effects(home: Path, monkeypatch: 
     assert 0 == code
     assert ["Claude Code server", "Claude Code hooks", "Codex server", "Codex hooks"] == list(checks)
     for name, check in checks.items():
-        assert ("answers, with 7 tools" if "server" in name else "tells a session what is known") in check["found"]
+        assert ("answers, with 7 tools" if "server" in name else "briefs a new session") in check["found"]
         assert str(home / ".cortex" / "cortex.db") in check["found"]
     assert facts == run(["list", "--all-projects", "--json"]).body
     assert files == {path for path in home.rglob("*") if "cortex.db-" not in path.name}
@@ -94,11 +94,11 @@ def test_broken_setup_is_reported_with_a_fix_command(home: Path) -> None:
     wrong = {name: check["found"] for name, check in checks.items() if not check["ok"]}
     expected = {
         "Claude Code server": (".claude.json", "/gone/python3 cannot be started"),
-        "Claude Desktop server": (".config/Claude/claude_desktop_config.json", "its server is gone"),
-        "Cursor server": (".cursor/mcp.json", "another server is named cortex"),
+        "Claude Desktop server": (".config/Claude/claude_desktop_config.json", "its server entry is missing"),
+        "Cursor server": (".cursor/mcp.json", "the name cortex is used by another server"),
         "VS Code server": (".config/Code/User/mcp.json", "CORTEX_READERS"),
         "Codex server": (".codex/config.toml", "line 4"),
-        "Gemini CLI hooks": (".gemini/settings.json", "our hook is gone behind AfterAgent"),
+        "Gemini CLI hooks": (".gemini/settings.json", "the Cortex hook is missing for AfterAgent"),
     }
     assert 1 == code
     assert expected.keys() == wrong.keys()
@@ -158,7 +158,7 @@ def test_project_command_is_only_run_if_it_is_this_cortex(home: Path) -> None:
     code, checks = diagnosed()
 
     assert 0 == code
-    assert "not tried" in checks["Claude Code server in this project"]["found"]
+    assert "not tested" in checks["Claude Code server in this project"]["found"]
     assert "answers" in checks["Cursor server in this project"]["found"]
     assert not (home / "started").exists()
 
@@ -195,7 +195,7 @@ def test_earlier_hook_errors_are_shown(home: Path, process: Process) -> None:
     answer = run(["doctor", "--json"])
 
     assert answer.body["ok"]
-    assert "no such host or event" in answer.body["checks"][-1]["found"]
+    assert "unknown client or event" in answer.body["checks"][-1]["found"]
 
 
 @pytest.mark.parametrize("stored", [["owner/old"], ["owner/old", "owner/new"]])

@@ -96,7 +96,7 @@ def test_reading_a_missing_database_fails_without_creating_it(argv: list[str], h
 
     answer = run([*argv, "--db", str(place), "--json"])
 
-    expected = {"kind": "unavailable", "message": f"there is no file {place}", "hint": "`cortex init` makes one"}
+    expected = {"kind": "unavailable", "message": f"no database at {place}", "hint": "create it with `cortex init`"}
     assert (3, {"error": expected}) == (answer.exit_code, answer.body)
     assert [home / "work"] == list(home.iterdir())
 
@@ -144,7 +144,7 @@ def test_url_as_database_path_is_refused(place: str, home: Path) -> None:
     answer = run(["store", "x", "--db", place, "--json"])
 
     assert (2, "invalid") == (answer.exit_code, answer.error_kind)
-    assert "flag --db: db: this is a URL" in answer.body["error"]["message"]
+    assert "flag --db: db: expected a path, but got a URL" in answer.body["error"]["message"]
     assert "secret" not in str(answer.body)
     assert [home / "work"] == list(home.rglob("*"))
 
@@ -257,14 +257,14 @@ def test_local_only_command_refuses_a_url(line: str, home: Path) -> None:
     answer = run(["--url", "http://127.0.0.1:1", *line.split(), "--json"])
 
     assert (2, "invalid") == (answer.exit_code, answer.error_kind)
-    assert "this command works on this machine alone" == answer.body["error"]["message"]
+    assert "this command does not support --url" == answer.body["error"]["message"]
     assert [home / "work"] == list(home.rglob("*"))
 
 
 def test_db_and_url_are_mutually_exclusive() -> None:
     answer = run(["status", "--url", "http://127.0.0.1:1", "--db", "x.db", "--json"])
 
-    assert "both --db and --url are given" == answer.body["error"]["message"]
+    assert "cannot combine --db with --url" == answer.body["error"]["message"]
 
 
 def test_restore_is_refused_when_cortex_url_is_set(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -272,4 +272,4 @@ def test_restore_is_refused_when_cortex_url_is_set(monkeypatch: pytest.MonkeyPat
 
     answer = run(["restore", "x.db", "--json"])
 
-    assert "CORTEX_URL names a node, and this command works on a file" == answer.body["error"]["message"]
+    assert "this command needs a local database, but CORTEX_URL specifies a server" == answer.body["error"]["message"]

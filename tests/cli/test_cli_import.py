@@ -35,7 +35,7 @@ def test_import_reports_legacy_agents_and_votes(old: Path) -> None:
     code, out, _ = drive(["import", str(old)])
 
     assert 0 == code
-    sound = "each row has the hash of its columns and follows the one before (form 2, with NUL)"
+    sound = "every row matches its hash and links to the previous row (format 2, with NUL)"
     assert [
         f"{old}  cortex4  1 stored, 0 already there, 0 skipped",
         f"  ledger transactions: ok, 2 rows checked: {sound}",
@@ -53,8 +53,8 @@ def test_tampered_legacy_ledger_is_reported_with_exit_code_1(old: Path) -> None:
     again = run(["import", str(old), "--json"])
 
     assert 1 == code
-    assert "  ledger transactions: WRONG, 2 rows checked: row 2 does not fit" in out.decode()
-    assert "  WARNING: the earlier ledger" in out.decode()
+    assert "  ledger transactions: WRONG, 2 rows checked: row 2 failed the check" in out.decode()
+    assert "  WARNING: the source database's ledger" in out.decode()
     (file,) = again.body["files"]
     assert (1, 1, 1) == (again.exit_code, file["duplicates"], file["trust"]["votes_known"])
     assert ["row 2"] == [finding["first_bad"] for finding in file["trust"]["findings"]]

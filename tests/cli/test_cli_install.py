@@ -149,12 +149,17 @@ def test_reinstall_preserves_user_settings_of_the_server(home: Path) -> None:
     [
         ("claude-code", ".claude.json", b'{\n  // no\n  "a": 1\n}', "line 2, column 3"),
         ("gemini", ".gemini/settings.json", b'{\n  "a": 1,\n}', "line "),
-        ("gemini", ".gemini/settings.json", b"\xef\xbb\xbf{}", "line 1: a byte order mark"),
+        ("gemini", ".gemini/settings.json", b"\xef\xbb\xbf{}", "line 1: the file starts with a byte order mark"),
         ("codex", ".codex/config.toml", b"a = 1\nb =\n", "line 2"),
         ("claude-code", ".claude.json", b'{"a": "\n\xff"}', "line 2: not UTF-8"),
         ("claude-code", ".claude.json", b'{"mcpServers": []}', "mcpServers is not an object"),
         ("claude-code", ".claude.json", b'{"mcpServers": {"cortex": {"command": "x"}}}', "another server named cortex"),
-        ("codex", ".codex/config.toml", b"mcp_servers = {a = {command = 'b'}}\n", "a form that is closed"),
+        (
+            "codex",
+            ".codex/config.toml",
+            b"mcp_servers = {a = {command = 'b'}}\n",
+            "not written as a standard TOML table",
+        ),
     ],
 )
 def test_unusable_config_file_aborts_before_any_write(

@@ -207,7 +207,7 @@ def test_store_reports_whether_the_fact_existed() -> None:
     first = drive(["store", "x"])[1].decode()
     second = drive(["store", "x"])[1].decode()
 
-    assert (True, True) == (first.startswith("stored  "), second.startswith("already there  "))
+    assert (True, True) == (first.startswith("stored  "), second.startswith("already stored  "))
 
 
 def test_page_shows_the_next_cursor() -> None:

@@ -56,7 +56,7 @@ def test_memory_follows_remote_changes_and_a_move(home: Path) -> None:
         git(shop, change)
         (project,), note = search(shop)
         assert project.startswith(name)
-        assert "came along" in note
+        assert "facts were moved" in note
         assert ([project], "") == search(shop)
 
     assert search(shop.rename(home / "work" / "moved"))[0][0].startswith("moved-")
@@ -209,7 +209,7 @@ def test_running_program_follows_a_project_rename(home: Path, monkeypatch: pytes
     with chdir(shop), cortex.open() as memory:
         git(shop, ADD + "ana/shop")
         assert 1 == len(memory.search("build"))
-        assert "came along" in search(shop)[1]
+        assert "facts were moved" in search(shop)[1]
 
         assert 1 == len(memory.search("build"))
         assert "ana/shop" == memory.store("Tests run with make").project

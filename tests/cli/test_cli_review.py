@@ -86,7 +86,7 @@ def test_keys_decide_undo_and_edit() -> None:
         assert "Junk and old tasks: 3" in sitting.press("r")
         assert "Undid the decision" in sitting.press("u")
         assert OLD in list_current()
-        assert "Its capital decides" in sitting.press("?")
+        assert "A capital letter decides" in sitting.press("?")
         # Typed ahead: leave the help, replace, keep the second junk, retract the rest of the page.
         page = sitting.press("xr2kR", screens=5)
         assert "New facts: 2" in page
@@ -156,10 +156,10 @@ def test_script_lists_decides_and_undoes() -> None:
     assert f"{update['id']}  replace | both" in run("review")
     assert "replaces" in run("review", update["id"], "--decide", "replace")
     assert "has already replaced" in run("review", update["id"], "--decide", "both", code=1)
-    assert "add --yes" in run("review", "--kind", "junk", "--decide", "retract", code=1)
+    assert "pass --yes" in run("review", "--kind", "junk", "--decide", "retract", code=1)
     run("review", "--kind", "junk", "--decide", "retract", "--yes")
     assert list_current() == {NEW}
-    assert run("review", "--undo").count("is back as") == 3
+    assert run("review", "--undo").count("was restored as") == 3
     run("review", "--undo")
     assert list_current() == {OLD, NEW, *JUNK}
 
@@ -191,12 +191,14 @@ def test_status_and_weekly_hook_notice_mention_five_items(home: Path, process) -
     fill(*JUNK, OLD)
     assert "review" not in run("status") + start("claude-code", "one")
     fill("Invoices are numbered per customer")
-    assert "5 items wait" in run("status")
-    assert json.loads(start("claude-code", "two"))["systemMessage"] == "Cortex: 5 items wait for `cortex review`."
+    assert "5 items pending" in run("status")
+    assert (
+        json.loads(start("claude-code", "two"))["systemMessage"] == "Cortex: 5 items are waiting for `cortex review`."
+    )
     assert "review" not in start("codex", "three")
     [due] = (home / ".cortex" / "hooks" / "review").iterdir()
     due.write_text(str(float(due.read_text()) - 7 * 86_400))
-    assert "5 items wait" in start("codex", "four")
+    assert "5 items are waiting" in start("codex", "four")
 
 
 def test_stale_fact_comes_with_its_diff(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -228,7 +230,7 @@ def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch:
             ("update", False), ("junk", False), ("junk", False), ("junk", True),
         ]  # fmt: skip
         assert list_items("--offset", "2", "--limit", "2") == items[2:4]
-        assert "5 items wait" in run("status")
+        assert "5 items pending" in run("status")
         with monkeypatch.context() as patch:
             patch.setenv("CORTEX_KEY", json.loads(drive(["key", "create", "--name", "reader", "--json"])[1])["secret"])
             run("review", items[3]["id"], items[2]["id"], "--decide", "retract", code=1)
@@ -236,7 +238,7 @@ def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch:
         [retracted] = json.loads(drive(["review", items[3]["id"], "--decide", "retract", "--json"])[1])["outcomes"]
         run("review", items[0]["id"], "--decide", "replace")
         assert list_current() == {NEW, *JUNK[:2]}
-        assert "is back as" in run("review", "--undo", retracted["undo"], "0" * 16, code=1)
+        assert "was restored as" in run("review", "--undo", retracted["undo"], "0" * 16, code=1)
         run("review", "--undo")
         assert list_current() == {OLD, NEW, *JUNK}
 

@@ -49,7 +49,7 @@ def test_vote_shows_weight_verdict_and_missing_support(fact: str) -> None:
     assert [
         f"voted +1  {fact[-8:]}  by bob  weight 1.099 (contributes +1.099)",
         "score 1.50  verdict none  sum +1.099",
-        "still missing: 2 more vouched agents of positive weight (it takes 3)",
+        "still missing: 2 more vouched agents of positive weight (3 needed)",
     ] == [lines[0], lines[1], lines[2].partition(";")[0]]
     assert re.fullmatch(r"entry 2  [0-9a-f]{16}…", lines[3])
     assert 4 == len(lines)
@@ -94,8 +94,8 @@ def test_withdrawn_vote_no_longer_counts(fact: str) -> None:
     lines = said("vote", fact, "0", "--agent", "bob")
     votes = said("votes", fact)
 
-    assert f"withdrew its vote  {fact[-8:]}  by bob  counts no more" == lines[0]
-    assert "   0  bob  standard  counts no more  (entry 3, 0s)" == re.sub(r"\d+s", "0s", votes[-1])
+    assert f"withdrew its vote  {fact[-8:]}  by bob  no longer counts" == lines[0]
+    assert "   0  bob  standard  no longer counts  (entry 3, 0s)" == re.sub(r"\d+s", "0s", votes[-1])
 
 
 def test_repeated_vote_is_reported(fact: str) -> None:
@@ -123,13 +123,13 @@ def test_the_votes_on_a_fact_are_listed_with_their_reasons(fact: str) -> None:
 
 
 def test_no_votes_and_votes_on_earlier_revisions_are_reported(fact: str) -> None:
-    assert "  nobody has voted on it" == said("votes", fact)[-1]
+    assert "  no votes yet" == said("votes", fact)[-1]
     said("vote", fact, "1")
     said("revise", fact, "Invoices leave on the 4th")
 
     lines = said("votes", fact)
 
-    assert ["  nobody has voted on this revision", "votes on earlier revisions, which do not count: 1"] == lines[-2:]
+    assert ["  no votes on this revision", "votes on earlier revisions, which do not count: 1"] == lines[-2:]
 
 
 def test_votes_beyond_the_limit_are_counted(fact: str) -> None:
@@ -154,9 +154,9 @@ def test_manual_resolution_is_marked(fact: str) -> None:
     lines = said("resolve", fact, "false")
     opened = said("resolve", fact, "open")
 
-    assert f"resolved as false  {fact[-8:]}  agents judged by it: 0" == lines[0]
+    assert f"resolved as false  {fact[-8:]}  agent reputations affected: 0" == lines[0]
     assert "score 0.00  verdict disputed (resolved)" == lines[1].partition("  sum")[0]
-    assert opened[0].startswith("open to the votes again")
+    assert opened[0].startswith("reopened for voting")
 
 
 def test_an_agent_is_registered_listed_and_shown(home: Path) -> None:
@@ -204,7 +204,7 @@ def test_externally_signed_event_is_read_from_file_or_stdin(tmp_path: Path) -> N
     from_input = argv.run(["--json", "agent", "submit", "agent", "-", f"--sig={'0' * 128}"], b"{}")
 
     assert ["invalid", "invalid"] == [from_file.error_kind, from_input.error_kind]
-    assert "not an event of kind agent" in from_input.body["error"]["message"]
+    assert "malformed event of kind agent" in from_input.body["error"]["message"]
 
 
 def test_the_admin_key_is_shown_rotated_and_locked(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -214,7 +214,7 @@ def test_the_admin_key_is_shown_rotated_and_locked(monkeypatch: pytest.MonkeyPat
     rotated = said("admin", "rotate")
     refused = error("admin", "lock")
 
-    assert shown[2].endswith(".key (plain, the one in force)")
+    assert shown[2].endswith(".key (plain, the current key)")
     assert re.fullmatch(r"admin key [0-9a-f]{64}", rotated[0])
     assert shown[1].split()[2] != rotated[0].split()[2]
     assert (1, True) == (refused[0], "set CORTEX_ADMIN_PASSPHRASE" in refused[1])
@@ -229,7 +229,7 @@ def test_mismatched_admin_key_file_is_reported() -> None:
 
     lines = said("admin", "show")
 
-    assert lines[2].endswith("(plain, NOT the one in force)")
+    assert lines[2].endswith("(plain, NOT the current key)")
     assert re.fullmatch(r"the file's key is [0-9a-f]{64}", lines[3])
 
 
@@ -243,8 +243,11 @@ def test_policy_is_shown_and_set() -> None:
     assert "prior.standard   3 for, 1 against" in before
     assert {"quorum           4", "rule             linear", "prior.standard   5 for, 1 against"} <= set(after)
     assert re.fullmatch(r"entry 2  [0-9a-f]{16}…", after[-2])
-    assert "note: the linear rule counts every registered agent alike, untrusted ones too" == after[-1]
-    assert (2, True) == ((wrong := error("vote-ledger", "policy", "--set", "quorums=4"))[0], "no parameter" in wrong[1])
+    assert "note: the linear rule counts all registered agents equally, including untrusted ones" == after[-1]
+    assert (2, True) == (
+        (wrong := error("vote-ledger", "policy", "--set", "quorums=4"))[0],
+        "unknown policy parameter" in wrong[1],
+    )
 
 
 def test_correct_clock_needs_no_confirmation() -> None:
@@ -252,7 +255,7 @@ def test_correct_clock_needs_no_confirmation() -> None:
 
     code, err = error("vote-ledger", "confirm-clock")
 
-    assert (1, True) == (code, "nothing to confirm" in err)
+    assert (1, True) == (code, "no gap to confirm" in err)
 
 
 def test_under_the_linear_rule_the_sum_of_weights_is_not_shown(fact: str) -> None:
@@ -276,24 +279,24 @@ def test_first_vote_reports_the_new_admin_key_and_agent(fact: str, home: Path) -
 
     key = Path(told("admin", "show")["path"])
     assert key.exists()
-    assert f"its admin key, which gives trust and resolves, is {key}: keep a copy of it elsewhere" in first[0]
-    assert "agent tester was registered by this vote, untrusted (custody server" in first[1]
-    assert first[1].endswith("`cortex agent trust tester standard` vouches for it")
-    assert not any("registered by this vote" in line or "admin key" in line for line in again)
+    assert f"Created an admin key at {key}. You need it only for voting. Keep a copy elsewhere." in first[0]
+    assert "this vote registered agent tester as untrusted (custody server" in first[1]
+    assert first[1].endswith("vouch for it with `cortex agent trust tester standard`")
+    assert not any("this vote registered" in line or "admin key" in line for line in again)
 
 
 def test_first_agent_reports_the_admin_key_location() -> None:
     first, second = said("agent", "add", "bob"), said("agent", "add", "ann")
 
-    assert "keep a copy of it elsewhere" in first[-1]
+    assert "Keep a copy elsewhere" in first[-1]
     assert not any("admin key" in line for line in second)
 
 
 def test_refused_first_vote_still_reports_the_admin_key_location(fact: str) -> None:
     _, err = error("vote", "00000000", "1")
 
-    assert "keep a copy of it elsewhere" in err
-    assert not any("keep a copy of it elsewhere" in line for line in said("vote", fact, "1"))
+    assert "Keep a copy elsewhere" in err
+    assert not any("Keep a copy elsewhere" in line for line in said("vote", fact, "1"))
 
 
 def test_existing_log_is_not_announced_as_new(fact: str) -> None:
@@ -301,7 +304,7 @@ def test_existing_log_is_not_announced_as_new(fact: str) -> None:
 
     lines = said("vote", fact, "1")
 
-    assert not any("begins here" in line for line in lines)
+    assert not any("Created an admin key" in line for line in lines)
 
 
 def test_vote_levels_are_aligned(fact: str) -> None:
@@ -323,8 +326,10 @@ def test_probable_typo_in_a_new_agent_name_is_reported(fact: str) -> None:
     slip = said("vote", fact, "1", "--agent", "reviewwer")
     numbered = [said("vote", fact, "1", "--agent", f"worker-{number}") for number in (1, 2)]
 
-    assert any("if agent reviewer was meant, withdraw this vote with 0 and vote as reviewer" in line for line in slip)
-    assert not any("was meant" in line for lines in numbered for line in lines)
+    assert any(
+        "if you meant agent reviewer, withdraw this vote by voting 0, then vote as reviewer" in line for line in slip
+    )
+    assert not any("if you meant" in line for lines in numbered for line in lines)
 
 
 def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> None:
@@ -337,9 +342,9 @@ def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> Non
 
     for lines in (votes, shown):
         at = next(number for number, line in enumerate(lines) if line.startswith("resolved as false by the admin key "))
-        assert re.search(r" [0-9a-f]{16}…, whoever held it  \(entry 3, \d+s\)$", lines[at])
+        assert re.search(r" [0-9a-f]{16}…  \(entry 3, \d+s\)$", lines[at])
         assert "    the contract says the 5th" == lines[at + 1]
-    assert any(line.startswith("open to the votes again by the admin key ") for line in opened)
+    assert any(line.startswith("reopened for voting with the admin key ") for line in opened)
 
 
 def test_agent_vote_count_includes_only_current_votes(fact: str) -> None:
@@ -379,9 +384,9 @@ def test_status_shows_the_votes_log_and_both_verifications(fact: str) -> None:
 
     after = said("status")
 
-    assert "votes log           none yet: the first vote begins it" in before
+    assert "votes log           none yet: the first vote creates it" in before
     assert "votes log verified  never: `cortex vote-ledger verify`" in before
-    assert any(re.match(r"holds +3 entries, 1 vote, 1 agent, the last of ", line) for line in after)
+    assert any(re.match(r"holds +3 entries, 1 vote, 1 agent; last entry at ", line) for line in after)
     assert "takes votes         yes" in after
     assert "ledger verified     never: `cortex ledger verify`" in after
     assert any(re.match(r"votes log verified  20\S+Z \(\d+s\), valid$", line) for line in after)

@@ -163,7 +163,7 @@ def test_one_value_is_the_content_and_two_are_project_and_content() -> None:
 
 def test_project_option_is_accepted_anywhere_but_only_once() -> None:
     assert "p" == one("--project", "p", "text").project
-    with pytest.raises(Invalid, match="the project is given twice"):
+    with pytest.raises(Invalid, match="the project was passed twice"):
         one("--project", "p", "q", "text")
 
 
@@ -201,7 +201,7 @@ def test_flags_have_a_negative() -> None:
         (["--meta", "{"], "--meta: not JSON"),
         (["--meta", "{" * 5000], "--meta: not JSON"),
         (["--meta", '{"a":' * 5000], "--meta: "),
-        (["--meta", "a=1", "--meta", "a=2"], "--meta: 'a' is given twice"),
+        (["--meta", "a=1", "--meta", "a=2"], "--meta: duplicate key 'a'"),
         (["--part", "[1]"], "part is a list"),
         (["--part", "@nowhere"], "--part: cannot read nowhere: No such file"),
         (["--part", "@."], "--part: cannot read .:"),
@@ -244,7 +244,7 @@ def test_batch_is_read_from_stdin() -> None:
 def test_standard_input_that_is_not_utf_8_is_refused() -> None:
     answer = run(["store", "-", "--json"], b"ab\xff")
 
-    assert (2, "standard input is not UTF-8 (byte 2)") == (answer.exit_code, answer.body["error"]["message"])
+    assert (2, "standard input is not valid UTF-8 (at byte 2)") == (answer.exit_code, answer.body["error"]["message"])
 
 
 def test_standard_input_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -258,7 +258,7 @@ def test_standard_input_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_standard_input_is_read_once() -> None:
     answer = run(["store", "-", "--meta", "-", "--json"], b"{}")
 
-    assert "`-` is given twice" == answer.body["error"]["message"]
+    assert "`-` was passed twice" == answer.body["error"]["message"]
 
 
 @pytest.mark.parametrize(
@@ -324,4 +324,4 @@ def test_field_cannot_be_both_positional_and_option() -> None:
     both = run(["--json", "revise", fact, "one", "--content", "another"])
 
     assert [2, 3] == [place.body["revision"], option.body["revision"]]
-    assert ("invalid", "content is given twice") == (both.error_kind, both.body["error"]["message"])
+    assert ("invalid", "content was passed twice") == (both.error_kind, both.body["error"]["message"])

@@ -42,7 +42,7 @@ def test_verify_lists_its_checks_and_ends_with_the_verdict(db: Path) -> None:
 
     assert 0 == code
     assert "✓ chain valid (3 votes, 0 Merkle roots)" == out.splitlines()[-1]
-    assert "remembered outside the file: none" in out
+    assert "checkpoint saved outside the database: none" in out
     assert "receipts: none" in out
     assert "signatures of agents and admins: 7 checked" in out
 
@@ -55,7 +55,7 @@ def test_verdict_mentions_unreadable_parts(db: Path, tmp_path: Path, monkeypatch
 
     last = out.splitlines()[-1]
     assert 3 == code
-    assert last.startswith("could not check everything: nothing wrong in what was read (3 votes")
+    assert last.startswith("could not check everything: no problems in what was read (3 votes")
     assert "witness: cannot be read" in last
 
 
@@ -71,7 +71,7 @@ def test_incremental_verify_reports_its_scope(db: Path) -> None:
     code, out, _ = said(db, "vote-ledger", "verify", "--incremental")
 
     assert 0 == code
-    assert out.splitlines()[-1].startswith("✓ nothing wrong in what is new (0 entries of 7")
+    assert out.splitlines()[-1].startswith("✓ no problems in the new entries (0 entries of 7")
 
 
 def test_tampering_is_reported_with_exit_code_1(db: Path) -> None:
@@ -149,7 +149,7 @@ def test_resubmit_reports_that_there_are_no_receipts(db: Path) -> None:
     code, out, _ = said(db, "vote-ledger", "resubmit")
 
     assert 0 == code
-    assert "no agent has receipts here" in out
+    assert "no vote receipts found on this machine" in out
 
 
 # The witness.
@@ -208,7 +208,7 @@ def test_history_shows_vote_revisions_and_withdrawals(db: Path) -> None:
     assert "  +1 by ann  on r2  weight 0.000" in lines[3]
     assert "  withdrew: ann  on r2  the server signed  " in lines[4]
     assert "  resolved as true by the admin key  on r2  " in lines[5]
-    assert "  open to the votes again by the admin key  on r2  " in lines[6]
+    assert "  reopened for voting by the admin key  on r2  " in lines[6]
 
 
 def test_proof_written_to_a_file_is_not_printed(db: Path, tmp_path: Path, monkeypatch: Any) -> None:
@@ -220,7 +220,7 @@ def test_proof_written_to_a_file_is_not_printed(db: Path, tmp_path: Path, monkey
 
     for name, (code, out, _) in (("vote.json", votes), ("fact.json", facts)):
         assert (0, 1) == (code, len(out.splitlines()))
-        assert out.startswith(f"the proof is in {tmp_path / name}: ")
+        assert out.startswith(f"wrote the proof to {tmp_path / name}: ")
         assert {"format", "leaf", "proof", "disclosure"} == json.loads((tmp_path / name).read_bytes()).keys()
 
 

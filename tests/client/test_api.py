@@ -59,16 +59,16 @@ def test_invalid_setting_is_reported_as_an_argument() -> None:
 
 
 def test_database_cannot_be_specified_twice() -> None:
-    with pytest.raises(cortex.Invalid, match="given twice"):
+    with pytest.raises(cortex.Invalid, match="both path and db were passed"):
         cortex.open("a.db", db="b.db")
 
 
 @pytest.mark.parametrize("place", ["file:///x.db", Path("http://node/x")])
 def test_url_as_path_is_refused(place: Any, folder: Path) -> None:
-    with pytest.raises(cortex.Invalid, match="this is a URL") as caught, cortex.open(place):
+    with pytest.raises(cortex.Invalid, match="expected a path, but got a URL") as caught, cortex.open(place):
         pass
 
-    assert "give a node as url: --url or CORTEX_URL" == caught.value.hint
+    assert "to use a server, set --url or CORTEX_URL" == caught.value.hint
     assert [] == list(folder.iterdir())
 
 
@@ -163,15 +163,15 @@ def test_unknown_method_suggests_the_closest(wrong: str, right: str) -> None:
     with pytest.raises(AttributeError) as awaited:
         getattr(cortex.Cortex("a.db"), wrong)
 
-    assert f"there is no method {wrong!r}; did you mean {right}?" == str(blocking.value) == str(awaited.value)
+    assert f"unknown method {wrong!r}; did you mean {right}?" == str(blocking.value) == str(awaited.value)
 
 
 def test_unrelated_or_private_attribute_gets_no_suggestion() -> None:
-    for name, hint in (("xyzzy", "; docs/python.md has them"), ("_app_of", "")):
+    for name, hint in (("xyzzy", "; docs/python.md lists the methods"), ("_app_of", "")):
         with pytest.raises(AttributeError) as caught:
             getattr(cortex.Cortex("a.db"), name)
 
-        assert f"there is no method {name!r}{hint}" == str(caught.value)
+        assert f"unknown method {name!r}{hint}" == str(caught.value)
         assert not hasattr(cortex.Cortex("a.db"), name)
 
 

@@ -113,7 +113,7 @@ def test_server_error_is_reraised_unchanged(node: Node) -> None:
         fact = memory.store("one")
         with pytest.raises(cortex.RevisionConflict, match="revision") as caught:
             memory.revise(fact.id, content="two", if_revision=7)
-        with pytest.raises(cortex.NotFound, match=r"there is no agent \.\."):
+        with pytest.raises(cortex.NotFound, match=r"unknown agent \.\."):
             memory.show_agent("..")
 
     assert caught.value.hint
@@ -128,7 +128,7 @@ def test_local_only_operation_is_refused_with_a_hint(node: Node) -> None:
     with cortex.open(node.url, key=node.key) as memory, pytest.raises(cortex.Invalid, match="own machine") as caught:
         memory.lock_admin()
 
-    assert "run it there, without a URL" == caught.value.hint
+    assert "run it on the server's machine, without a URL" == caught.value.hint
 
 
 def test_unreachable_server_is_unavailable(home: Path) -> None:
@@ -137,7 +137,7 @@ def test_unreachable_server_is_unavailable(home: Path) -> None:
 
 
 def test_wrong_url_path_is_unavailable(home: Path, node: Node) -> None:
-    with pytest.raises(cortex.Unavailable, match="not as a Cortex of this version does"):
+    with pytest.raises(cortex.Unavailable, match="not a Cortex server of this version"):
         call(settings(home, url=f"{node.url}/elsewhere", key=node.key), ReadStatus())
 
 
@@ -166,7 +166,7 @@ def test_api_key_is_not_sent_after_a_redirect(home: Path) -> None:
     with (
         answering((200, {}, b"{}")) as (other, reached),
         answering((307, {"location": f"{other}/v1/status"}, b"")) as (url, asked),
-        pytest.raises(cortex.Unavailable, match="sends to another address"),
+        pytest.raises(cortex.Unavailable, match="redirects to another address"),
     ):
         call(settings(home, url=url), ReadStatus())
 
@@ -190,7 +190,7 @@ def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
     names = [headers.get("idempotency-key") for _, _, headers in asked]
     assert names[2] == names[3] is not None
     assert {None} == {names[0], names[1], names[4]}
-    assert "see what came of it before trying again" == caught.value.hint
+    assert "check whether the request took effect before retrying" == caught.value.hint
 
 
 @pytest.mark.parametrize(
@@ -261,7 +261,7 @@ def test_download_never_overwrites_or_leaves_a_file_on_error(node: Node, home: P
             memory.export_ledger("taken.zip")
         with pytest.raises(cortex.NotFound):
             memory.export_ledger("other.zip", origin="none")
-        with pytest.raises(cortex.Invalid, match="nowhere to export to"):
+        with pytest.raises(cortex.Invalid, match="the export has no destination"):
             memory.export_facts()
 
     assert ["taken.zip"] == [found.name for found in home.iterdir()]
@@ -421,7 +421,7 @@ def test_stalled_server_times_out(node: Node, monkeypatch: pytest.MonkeyPatch) -
         try:
             with monkeypatch.context() as patched:
                 patched.setattr(remote_client, "CLIENT_SILENCE_SECONDS", 0.2)
-                with pytest.raises(cortex.Unavailable, match="answers nothing any more"):
+                with pytest.raises(cortex.Unavailable, match="stopped responding"):
                     memory.status()
         finally:
             os.kill(node.process, signal.SIGCONT)

@@ -289,8 +289,10 @@ VOLATILE = {
 
 _KEY_FILE = re.compile(r"/[^ ]+\.key\b")
 # What a person is told to do with the admin key, and what a model is told instead.
-_VOUCHING = re.compile(r"`cortex agent trust[^`]*` vouches for it|a person can vouch for it")
-_KEEPING = re.compile(r"(its admin key, which .*|a person should) keep a copy of .*elsewhere")
+_VOUCHING = re.compile(r"vouch for it with `cortex agent trust[^`]*`|a person can vouch for it")
+_KEEPING = re.compile(
+    r"( at .*\. You need it|\. It is needed) only for voting\. (Keep|Its owner should keep) a copy elsewhere"
+)
 _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -484,7 +486,10 @@ def test_server_and_local_database_agree(folder: Path) -> None:
 
 @pytest.mark.parametrize("request_type", sorted(ON_ITS_MACHINE, key=lambda kind: kind.__name__))
 def test_local_only_operations_are_refused_remotely(folder: Path, request_type: Any) -> None:
-    with cortex.open("http://127.0.0.1:1") as memory, pytest.raises(cortex.Invalid, match="on the node's own machine"):
+    with (
+        cortex.open("http://127.0.0.1:1") as memory,
+        pytest.raises(cortex.Invalid, match="cannot run over the network"),
+    ):
         memory.call(request_type())
 
 

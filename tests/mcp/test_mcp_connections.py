@@ -76,7 +76,7 @@ def test_connections_are_limited_and_refused_after_shutdown(monkeypatch: pytest.
         connections = OpenConnections(lambda _incoming: True)
         first = connections.begin(IncomingMessage({}), lambda: None)
         connections.begin(IncomingMessage({}), lambda: None)
-        with pytest.raises(Unavailable, match="2 sessions are open"):
+        with pytest.raises(Unavailable, match=r"too many open sessions \(the limit is 2\)"):
             connections.begin(IncomingMessage({}), lambda: None)
         first.leave()
         connections.begin(IncomingMessage({}), lambda: None)

@@ -159,16 +159,16 @@ def test_legacy_arguments_are_accepted(program: Client) -> None:
     ("given", "said"),
     [
         ({"content": None}, "content is null"),
-        ({"tags": '["a"'}, "tags is text that is not JSON"),
+        ({"tags": '["a"'}, "tags is not valid JSON"),
         ({"tags": "[" * 50_000}, "nested too deeply"),
         ({"tags": "a," * 300_000}, "too_large"),
-        ({"meta": "[1]"}, "give an object"),
+        ({"meta": "[1]"}, "pass an object"),
         ({"type": "task", "fact_type": "error"}, "fact_type and type differ"),
-        ({"batch": "perhaps"}, "batch is neither"),
+        ({"batch": "perhaps"}, "batch must be true or false"),
         ({"batch": True, "content": '[1, {"content": "a"}]'}, "facts[0]"),
         ({"batch": True, "content": json.dumps(["a"] * (limits.BATCH_FACTS_MAX + 1))}, "too_large"),
         ({"batch": True, "content": '["a"]', "allow_secret": True}, "takes no allow_secret"),
-        ({"max_tokens": 199}, "give at least 200"),
+        ({"max_tokens": 199}, "use 200 or more"),
     ],
 )
 def test_invalid_argument_is_refused_by_name(program: Client, given: dict[str, Any], said: str) -> None:

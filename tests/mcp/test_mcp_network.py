@@ -201,7 +201,7 @@ def test_new_agent_key_reserves_its_name_even_on_open_connections(node: Node, tr
             after = await client.call_tool("cortex_store", {"content": f"Said as {name} by somebody else"})
 
             assert (False, True) == (before.is_error, after.is_error)
-            assert "has API keys of its own" in str(after.content)
+            assert "that name is bound to another API key" in str(after.content)
 
     asyncio.run(run())
 
@@ -357,7 +357,7 @@ def test_agent_bound_key_cannot_act_as_another_agent(node: Node, http: httpx2.Cl
         headers=ACCEPTED | named | headers(secret, cortex_agent="eve"),
     )
 
-    assert "this key acts as 'dora', and not as 'eve'" in answer.text
+    assert "cannot act as 'eve': this API key is bound to the agent 'dora'" in answer.text
 
 
 JUNK = [b"hello", b"", b"{", b"\xff\xfe", b"[]", b'{"jsonrpc":"2.0"}', b'{"jsonrpc":"2.0","id":{},"method":"ping"}']

@@ -107,7 +107,7 @@ def test_secret_error_does_not_tell_a_model_how_to_override_it(tmp_path: Path) -
 
     assert [Refused("sensitive"), Refused("invalid")] == [refused, insisting]
     assert "password at character 28" in refused.text
-    assert "say where it is kept" in refused.text
+    assert "say where it is stored" in refused.text
     assert "allow" not in refused.text
     assert "hunter2" not in refused.text
 

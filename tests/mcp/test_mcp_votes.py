@@ -29,7 +29,7 @@ def test_a_model_votes_as_the_configured_agent(tmp_path: Path) -> None:
 
     assert ("auditor", "server", -1) == (counted["agent"], counted["custody"], counted["vote"])
     assert [("auditor", "the contract says the 5th")] == [(vote["agent"], vote["reason"]) for vote in shown["votes"]]
-    assert "nobody vouches for the agent" in shown["votes"][0]["why_zero"]
+    assert "the agent is untrusted" in shown["votes"][0]["why_zero"]
 
 
 @pytest.mark.parametrize("name", ["agent", "key", "ballot", "sig", "salt"])
@@ -109,14 +109,14 @@ def test_batch_and_manual_resolution_are_rendered_as_text() -> None:
     lines = render(read, times.parse(AT)).splitlines()
 
     assert [
-        "Counted before: bob (standard) withdrew its vote on 00000000 r2, entry 4, vote_id v: counts no more",
+        "Already counted: bob (standard) withdrew its vote on 00000000 r2, entry 4, vote_id v: no longer counts",
         "  score 2.00  verdict verified (resolved)  sum +0.000",
         '  Note: "n"',
     ] == batch
     assert [
         "Fact 00000000 r2: score 2.00  verdict verified (resolved)  sum +0.000",
-        'resolved as true by the admin key, whoever held it (entry 5, 0s): "so\\" it is"',
-        "Nobody has voted on this revision",
+        'resolved as true with the admin key (entry 5, 0s): "so\\" it is"',
+        "No votes on this revision",
         "And 2 more: call again with a larger limit",
         "Votes on earlier revisions, which do not count: 1",
     ] == lines
@@ -151,7 +151,7 @@ def test_partial_verification_lists_skipped_checks(tmp_path: Path) -> None:
 
         part = client.text("cortex_verify_votes", {"policy": False, "text": False})
 
-    assert nothing.startswith("Nothing was checked: this file has no votes log yet.")
+    assert nothing.startswith("Nothing was checked: this database has no votes log yet.")
     assert part.startswith("Chain valid (1 vote, 0 Merkle roots; not checked: weights, texts).")
 
 
@@ -177,9 +177,9 @@ def test_model_sees_no_vouching_hint_or_admin_key_path(tmp_path: Path) -> None:
         assert "`cortex agent" not in told
         assert str(key.parent) not in told
     counted = voted["structuredContent"]
-    assert counted["why_zero"].endswith("it has not earned a weight: a person can vouch for it")
-    assert counted["notes"][0].endswith("begins here; a person should keep a copy of its admin key elsewhere")
-    assert counted["notes"][1].endswith("(custody server: Cortex keeps its key); a person can vouch for it")
+    assert counted["why_zero"].endswith("has not earned any weight: a person can vouch for it")
+    assert counted["notes"][0].endswith("It is needed only for voting. Its owner should keep a copy elsewhere.")
+    assert counted["notes"][1].endswith("(custody server: Cortex holds its key); a person can vouch for it")
 
 
 def test_refusal_does_not_reveal_admin_commands_to_a_model(tmp_path: Path) -> None:
@@ -192,7 +192,7 @@ def test_refusal_does_not_reveal_admin_commands_to_a_model(tmp_path: Path) -> No
         refused = client.call("cortex_vote", {"id": fact, "vote": -1})
 
     assert "key_not_valid" == refused.kind
-    assert refused.text.endswith(" was revoked — ask a person: it takes a command that is not for models")
+    assert refused.text.endswith(" was revoked — ask a person: this needs a command that models must not run")
 
 
 def test_model_does_not_see_the_path_of_another_logs_admin_key(tmp_path: Path) -> None:
@@ -219,8 +219,8 @@ def test_cli_and_python_still_show_the_hints(tmp_path: Path) -> None:
     key = next((tmp_path / "home" / "admin").glob("*.key"))
     assert voted.why_zero == held.why_zero
     assert str(voted.why_zero).endswith(": `cortex agent trust` vouches for it")
-    assert f"is {key}: keep a copy of it elsewhere" in voted.notes[0]
-    assert voted.notes[1].endswith("; `cortex agent trust tester standard` vouches for it")
+    assert f"at {key}. You need it only for voting. Keep a copy elsewhere." in voted.notes[0]
+    assert voted.notes[1].endswith("; vouch for it with `cortex agent trust tester standard`")
 
 
 def test_history_shows_no_weight_for_a_withdrawal(tmp_path: Path) -> None:
