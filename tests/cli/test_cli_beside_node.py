@@ -91,14 +91,14 @@ def test_local_setting_applies_when_the_server_lacks_it(monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize("committed", [False, True])
 def test_unanswered_store_is_applied_once(monkeypatch: pytest.MonkeyPatch, *, committed: bool) -> None:
-    exchange = Client._exchange
+    exchange = Client._send_once
 
     async def cut_off(*given: Any) -> None:
         if committed:
             await exchange(*given)
         raise httpx2.ConnectError("Connection refused")
 
-    monkeypatch.setattr(Client, "_exchange", cut_off)
+    monkeypatch.setattr(Client, "_send_once", cut_off)
 
     answer = run(["--json", "store", "Invoices are sent on the 3rd"])
 

@@ -106,7 +106,7 @@ def test_database_open_in_cortex4_is_not_migrated(old_file: Path, monkeypatch: p
 
         code, _, err = drive(["migrate"])
 
-    assert (3, True, 5) == (code, b"stop the earlier CORTEX" in err, count_old_facts(old_file))
+    assert (3, True, 5) == (code, b"stop the old CORTEX" in err, count_old_facts(old_file))
 
 
 def test_interrupted_migration_can_be_rerun(old_file: Path) -> None:

@@ -112,9 +112,9 @@ def test_discovery_previews_without_creating_anything(written: Path, home: Path)
             if path == os.path.normpath(written / name) or (name == "MEMORY.md" and path.endswith(name))
         ]
     assert 1 == code
-    assert "  AGENTS.md  AGENTS.md  2 new, 0 already there, 0 skipped" in out.decode().splitlines()
+    assert "  AGENTS.md  AGENTS.md  2 new, 0 already stored, 0 skipped" in out.decode().splitlines()
     assert b"14 facts to import from 13 files" in out
-    assert b"nothing was imported: `cortex import --discover --yes` does it" in err
+    assert b"nothing was imported: run `cortex import --discover --yes` to import these files" in err
 
 
 @pytest.mark.parametrize(("answer", "expected"), [(b"y\n", (0, 1)), (b"n\n", (1, 0)), (b"", (1, 0))])
@@ -127,7 +127,7 @@ def test_terminal_prompts_for_confirmation(
         code, out, err = drive(["import", "--discover"], answer)
 
     assert b"1 fact to import from 1 file" in out
-    assert b"Import this?" in err
+    assert b"Import these files?" in err
     assert expected == (code, len(listed()) if (home / ".cortex/cortex.db").exists() else 0)
 
 
@@ -178,7 +178,7 @@ def test_facts_removed_from_files_are_ended(written: Path) -> None:
     assert TAKEN["ann/shop"] - {
         ".cursor/rules/ts.mdc", "sub/CLAUDE.md", "docs/adr/0001-sqlite.md", "~/.claude/projects/SLUG/memory/tests.md"
     } == {key.partition("#")[0] for key in facts}  # fmt: skip
-    assert b"nothing to import: all that was found is there already" in drive(["import", "--discover"])[1]
+    assert b"nothing to import: all discovered files are already imported" in drive(["import", "--discover"])[1]
 
 
 def test_facts_of_an_unreadable_file_are_retained(home: Path) -> None:
@@ -356,9 +356,9 @@ def test_emptying_a_watched_file_ends_its_facts(home: Path) -> None:
             assert watching.stdout is not None
             until(watching.stdout, "watching 3 files")
             write(home / "work", docs__adr__one="# One\n\nStatus: superseded by 2\n")
-            until(watching.stdout, "1 ended, since")
+            until(watching.stdout, "1 ended because")
             write(home / "work", sub__CLAUDE="@../AGENTS.md\n")
-            until(watching.stdout, "1 ended, since")
+            until(watching.stdout, "1 ended because")
         finally:
             watching.kill()
 
@@ -376,7 +376,7 @@ def until(lines: IO[str], wanted: str) -> None:
 
 
 def test_discovery_on_a_new_machine_finds_nothing(home: Path) -> None:
-    assert (0, b"nothing to import was found\n", b"") == drive(["import", "--discover"])
+    assert (0, b"no files found to import\n", b"") == drive(["import", "--discover"])
     assert not (home / ".cortex").exists()
 
 

@@ -66,7 +66,7 @@ def test_working_setup_is_checked_without_side_effects(home: Path, monkeypatch: 
     assert 0 == code
     assert ["Claude Code server", "Claude Code hooks", "Codex server", "Codex hooks"] == list(checks)
     for name, check in checks.items():
-        assert ("answers, with 7 tools" if "server" in name else "briefs a new session") in check["found"]
+        assert ("responds with 7 tools" if "server" in name else "briefs a new session") in check["found"]
         assert str(home / ".cortex" / "cortex.db") in check["found"]
     assert facts == run(["list", "--all-projects", "--json"]).body
     assert files == {path for path in home.rglob("*") if "cortex.db-" not in path.name}
@@ -139,7 +139,7 @@ def test_unresponsive_program_is_killed(home: Path, monkeypatch: pytest.MonkeyPa
     code, checks = diagnosed()
 
     assert 1 == code
-    assert "not done within 0.5 s" in checks["Claude Code server"]["found"]
+    assert "did not finish within 0.5 s" in checks["Claude Code server"]["found"]
     assert not (home / "lived").exists()
 
 

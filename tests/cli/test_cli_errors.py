@@ -163,7 +163,7 @@ def test_unrelated_option_gets_no_suggestion() -> None:
 
 
 def test_double_dash_hint_appears_only_for_free_text() -> None:
-    assert b"put -- before a text" in drive(["search", "--zzz"])[2]
+    assert b"put -- before an argument" in drive(["search", "--zzz"])[2]
     assert drive(["install", "--zzz"])[2].endswith(b"no such option: --zzz\n  see `cortex install --help`\n")
 
 

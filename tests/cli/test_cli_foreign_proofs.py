@@ -21,7 +21,7 @@ def test_offline_verifier_counts_only_supported_signatures(home: Path) -> None:
         assert 0 == drive(line.split())[0]
     notes = Path("bundle/checkpoints.jsonl")
     head, _ = checkpoint.parse(json.loads(notes.read_bytes().splitlines()[-1])["note"])
-    signer = NodeKey(home / ".cortex" / "cortex.db.key").signer(head.origin)
+    signer = NodeKey(home / ".cortex" / "cortex.db.key").load_signer(head.origin)
     note = checkpoint.sign_text(f"{checkpoint.format_body(head)}an extension\n", signer)
     note += cosignature.cosign(note, WITNESS, 1)
     note += "".join(f"— pq{n}.example {checkpoint.encode_base64(bytes(5_120))}\n" for n in range(16))

@@ -37,12 +37,12 @@ def test_import_reports_legacy_agents_and_votes(old: Path) -> None:
     assert 0 == code
     sound = "every row matches its hash and links to the previous row (format 2, with NUL)"
     assert [
-        f"{old}  cortex4  1 stored, 0 already there, 0 skipped",
+        f"{old}  cortex4  1 stored, 0 already stored, 0 skipped",
         f"  ledger transactions: ok, 2 rows checked: {sound}",
-        "  agents: 1 imported, 0 already there; votes: 1 imported, 0 already there; 1 skipped",
+        "  agents: 1 imported, 0 already known; votes: 1 imported, 0 already known; 1 skipped",
         "  the agent 'ann b' is called 'ann-b' here",
         "  skipped consensus_votes, ann-b on fact 7: its fact was not imported",
-        "here: 1 stored, 0 already there, 0 skipped",
+        "here: 1 stored, 0 already stored, 0 skipped",
     ] == out.decode().splitlines()
 
 

@@ -274,7 +274,7 @@ def test_bare_uninstall_undoes_every_install(home: Path, monkeypatch: pytest.Mon
     assert f"to be removed  {home}/other/.vscode/mcp.json\n".encode() in rehearsed[1]
     assert before | {".claude.json": b"{}"} == tree(home)
     assert done[1].endswith(b"Cortex is out of Claude Code, VS Code, Codex\n")
-    assert (0, b"", b"nothing of Cortex was there\n") == again
+    assert (0, b"", b"nothing to uninstall\n") == again
 
 
 def test_uninstall_continues_past_a_damaged_file_and_reports_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,7 +23,7 @@ from nodes import Node
     ],
 )
 def test_conflicting_repeated_option_is_reported(line: str) -> None:
-    assert b"is given twice" in drive(line.split())[2]
+    assert b"was passed more than once" in drive(line.split())[2]
 
 
 def test_a_script_can_override_an_option() -> None:

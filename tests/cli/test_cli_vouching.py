@@ -32,7 +32,7 @@ def test_review_vouches_for_a_client_installed_without_the_admin_key(home: Path)
     away = keys.rename(home / "away")
     assert run(INSTALL).body["trust"] == "untrusted"
     code, out, err = drive(INSTALL[:-1])
-    assert (code, b"their votes do not count" in out, b"could not vouch" in err) == (0, True, True)
+    assert (code, b"its votes do not count" in out, b"could not vouch" in err) == (0, True, True)
 
     away.rename(keys)
     run(["store", "The office is closed on Fridays", "--json"])
