@@ -71,7 +71,7 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
 
     while not must_route_locally() and (node := _find_node(settings)) is not None:
         proxy = importlib.import_module("cortex.mcp.transports.stdio_proxy")
-        connection = proxy.connection_to(node, settings, os.environ, source, initialize.read_client_name(first) or "")
+        connection = proxy.connect_to_node(node, settings, os.environ, source, initialize.read_client_name(first) or "")
         if connection is None:
             break
         remaining = proxy.StdioProxy(source, outgoing, connection, must_route_locally).serve(first, answered=answered)
