@@ -64,8 +64,8 @@ _PROMISE, _CHECKPOINT = f"cortex-promise/v1\n{_BODY}", f"{_BODY}(?:[^\x00-\x1f\x
 _HASHES = "((?:[A-Za-z0-9+/]{43}=\n){0,53})"
 _PROOF = f"c2sp\\.org/tlog-proof@v1\n(?:extra ([A-Za-z0-9+/=]{{1,5464}})\n)?index {_NUMBER}\n{_HASHES}\n(?s:(.+))"
 
-Key = tuple[str, bytes, bytes]  # name, key id, and either the public key or a signature by it
-Keys = list[tuple[int, Key]]  # each key with the log size from which it is valid
+Key = tuple[str, bytes, bytes]  # (name, key id, public key or signature)
+Keys = list[tuple[int, Key]]  # (log size from which the key is valid, key)
 Leaf = tuple[tuple[int, int], str, int, str, str, Any]  # batch, digest as JSON, idx, prev, ts, the log's key (leaf 0)
 Row = dict[str, Any]  # a JSON object in a leaf of the votes log
 Place = tuple[int, str, str]  # idx, prev, ts
@@ -128,7 +128,7 @@ _P, _ORDER = 2**255 - 19, 2**252 + 27742317777372353535851937790883648493
 _D, _I = -121665 * pow(121666, -1, _P) % _P, pow(2, (_P - 1) // 4, _P)
 _Point = tuple[int, int, int, int]
 _Table = list[list[tuple[int, int, int]]]
-# A key gets a precomputed table (8 ms and 400 KiB) at its _TABLE_AFTER_USES-th use, up to _TABLES_MAX keys.
+# A key gets a precomputed table (8 ms, 400 KiB) after _TABLE_AFTER_USES uses. At most _TABLES_MAX keys get one.
 _TABLE_AFTER_USES, _TABLES_MAX, _KEY_BITS, _BASE_BITS = 20, 64, 5, 6
 
 
@@ -158,7 +158,7 @@ def _decode(encoded: bytes) -> _Point | None:
 
 
 def _build_table(point: _Point, bits: int, places: int) -> _Table:
-    """Precompute the multiples of a point for every digit value at each of `places` digits of `bits` bits."""
+    """Precompute multiples of a point for every value of each digit. There are `places` digits of `bits` bits."""
     points, products, entries, width = list[_Point](), [1], list[tuple[int, int, int]](), (1 << bits) - 1
     for _ in range(places):
         multiple = point
@@ -193,7 +193,7 @@ def _add_multiple(point: _Point, table: _Table, scalar: int) -> _Point:
 
 
 def _multiply_windowed(table: _Table, scalar: int) -> _Point:
-    """Return `scalar` times the point of a table that has a single 4-bit window."""
+    """Multiply a point by `scalar`, using its table of a single 4-bit window."""
     x, y, z, t = 0, 1, 1, 0
     for digit in f"{scalar:x}":
         for _ in range(4):
@@ -249,7 +249,7 @@ def verify_ed25519(public: bytes, message: bytes, signature: bytes) -> bool:
 
 
 class _Signatures:
-    """A queue of leaf signatures that are checked in batches, in worker processes if there are enough."""
+    """A queue of leaf signatures, checked in batches. A large number is checked in worker processes."""
 
     MANY, ENOUGH = 8_192, 2_048
 
@@ -280,7 +280,7 @@ class _Signatures:
             values.clear()
 
     def _start_workers(self) -> None:
-        try:  # The import is slower than checking a small log. Spawn, since forking with threads is unsafe.
+        try:  # Import late: it takes longer than checking a small log. Use spawn: forking with threads is unsafe.
             context = importlib.import_module("multiprocessing").get_context("spawn")
             pool = self.pool.enter_context(concurrent.futures.ProcessPoolExecutor(self.jobs, mp_context=context))
             self.map = partial(pool.map, chunksize=256)
@@ -295,7 +295,7 @@ def _decode_base64(text: str) -> bytes:
 
 
 def parse_vkey(text: str, algorithm: int = 1) -> Key:
-    """Parse `<name>+<key id>+<base64>`. Raises ValueError unless it is Ed25519, or a witness's ML-DSA key."""
+    """Parse `<name>+<key id>+<base64>`. Raises ValueError unless it is an Ed25519 or witness ML-DSA key."""
     name, key_id, encoded = [*text.split("+", 2), "", ""][:3]
     raw = _decode_base64(encoded)
     hashed = hashlib.sha256(name.encode() + b"\n" + raw).hexdigest()
@@ -323,7 +323,7 @@ def _verify_signatures(note: Note, keys: Iterable[Key]) -> list[tuple[bytes, boo
 
 
 def _verify_witness(note: Note, key: Key) -> list[bool]:
-    """Return the validity of each of a witness's cosignatures (C2SP, v1) in the note."""
+    """Check each of a witness's cosignatures (C2SP, v1) in the note, and return the results."""
     results = []
     for line in note.signatures:
         if key[:2] == line[:2] and len(key[2]) != ML_DSA_KEY_BYTES:
@@ -423,7 +423,7 @@ def parse_leaf(line: bytes) -> Leaf | None:
     return (batch, digest, idx, prev, ts, key) if placed else None
 
 
-# The votes log. Its canonical leaves are those that match these patterns and pass `_is_within_limits`.
+# Patterns for the votes log. A canonical leaf matches them and passes `_is_within_limits`.
 _HEX, _ID = '"[0-9a-f]{64}"', '"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"'
 _AGENT, _SIGN, _DIGITS = '"[A-Za-z0-9._@-]{1,64}"', "(?:-1|0|1)", "(?:0|[1-9][0-9]{0,15})"
 _GLOBS, _OWNER = rf"\[{_TEXT}(?:,{_TEXT}){{0,15}}\]", '"(?:agent|server)"'
@@ -484,7 +484,7 @@ def parse_vote_leaf(line: bytes) -> Row | None:
 
 
 def _is_within_limits(event: Row, leaf: Row) -> bool:
-    """Check the times, numbers, lengths and lists of an event, which the patterns cannot express."""
+    """Check the limits that the patterns cannot express: an event's times, numbers, lengths and lists."""
     datetime.fromisoformat(event["at"][:-1])
     if "vkey" in event:
         parse_vkey(event["vkey"])
@@ -534,7 +534,7 @@ def _pack_id(event_id: str) -> bytes:
 
 @lru_cache(maxsize=4096)
 def _compute_decay(days: int, half_life_days: int) -> int:
-    """Return the share that remains after `days`, times 10^12. Each operation is rounded, from left to right."""
+    """Return the fraction left after `days` of decay, times 10^12. Each step is rounded, left to right."""
     with localcontext(_FORTY):
         return int((-days * _LN2 / half_life_days).exp() * _FADING)
 
@@ -545,7 +545,7 @@ def _fade(evidence: int, days: int, policy: Row) -> int:
 
 @lru_cache(maxsize=65_536)
 def _compute_weight(a_e6: int, b_e6: int, lowered: bool, floor_e6: int, ceiling_e6: int) -> int:
-    """Return the weight for this evidence (with its prior). `lowered` subtracts one standard deviation first."""
+    """Return the weight for this evidence, including its prior. `lowered` subtracts one standard deviation."""
     with localcontext(_FORTY):
         a, b = Decimal(a_e6) / _UNIT, Decimal(b_e6) / _UNIT
         r = a / (a + b)
@@ -594,8 +594,8 @@ class _Tally:
 
     def __init__(self, fact: str, digest: str) -> None:
         self.fact, self.digest, self.cast, self.judged = fact, digest, dict[str, _Vote](), dict[str, list[int]]()
-        # `sums` has the signed and absolute weights of vouched agents, then of the others, followed by the voters for
-        # and against: first vouched agents of positive weight, then all unrevoked agents.
+        # `sums` holds four pairs: the signed and absolute weights of vouched agents, the same for the others, the
+        # vouched voters (weight > 0) for and against, and all unrevoked voters for and against.
         self.sums, self.sigma, self.tenths, self.verdict = [0] * 8, 0, 10, "none"
         self.due: int | None = None
         self.settled = self.resolved = 0
@@ -611,7 +611,7 @@ class _Tally:
         self.cast[name] = current
 
     def judge(self, policy: Row) -> str:
-        """Update `sigma` and `tenths`, and return the verdict under a policy without storing it."""
+        """Update `sigma` and `tenths`. Return the verdict under `policy`, but do not store it."""
         vouched, vouched_abs, others, others_abs, pro, con, all_pro, all_con = self.sums
         if others_abs * _UNIT > policy["cap_e6"] * vouched_abs:
             cut = abs(others) * policy["cap_e6"] * vouched_abs // (_UNIT * others_abs)
@@ -629,7 +629,7 @@ class _Tally:
 
 
 class _Rules:
-    """The state that the events of the votes log produce: keys, weights, verdicts and evidence."""
+    """The state built by replaying the votes log: keys, weights, verdicts and evidence."""
 
     def __init__(self, genesis: Row, ts: int) -> None:
         self.admin, self.policy, self.latest = genesis["key"], genesis["policy"], ts
@@ -679,7 +679,7 @@ class _Rules:
         return f"the key {key} is not valid for {agent}" + (f": it was {self.ended[key]}" if key in self.ended else "")
 
     def apply(self, kind: str, event: Row, ts: int) -> int | None:
-        """Apply an event through the method named after its kind. For a vote, return the weight by the rules."""
+        """Apply an event by calling the method named after its kind. For a vote, return its computed weight."""
         self._settle(ts)
         if "agent" in event and kind != "agent" and event["agent"] not in self.agents:
             return None
@@ -775,7 +775,7 @@ class _Rules:
             tally.due, tally.settled = None, decided
 
     def _judge_voters(self, tally: _Tally, truth: int, amount: int, day: int) -> None:
-        """Add evidence to every voter except the author, by `truth` or by the other vouched agents' votes."""
+        """Update each voter's evidence, except the author's. Judge by `truth`, or else the other vouched votes."""
         for name, vote in tally.cast.items():
             others = tally.sums[0] - (vote.vote * vote.weight if vote.vouched else 0)
             if vote.vote and not vote.own and (truth or abs(others) > self.policy["judge_e6"]):
@@ -882,7 +882,7 @@ class _Votes:
         report.fail("TIME_ORDER", idx, f"over {JUMP_DAYS} days after the previous leaf", unless=not jumped)
         if event["log"] != report.origin:
             fault = "EVENT_SIG", f"the event was signed for another log, {event['log']!a}"
-        # A leaf older than the previous one is applied at the previous one's time. An invalid event has no effect.
+        # A leaf dated before its predecessor is applied at the predecessor's time. Invalid events have no effect.
         self.rules.latest = max(ts, self.rules.latest)
         weight = None
         if not fault and not jumped:
@@ -965,7 +965,7 @@ class _Options(NamedTuple):
     verdicts: bool
 
     def make_key_lookup(self, own: list[tuple[int, Key]], origin: str) -> Callable[[int], list[Key]]:
-        """Return a function from a checkpoint's size to its valid keys: the trusted ones, or else the log's own."""
+        """Return a function that maps a log size to the valid keys: the trusted ones, or else the log's own."""
         trusted = [key for key in self.trust.keys if key[0] == origin]
         return lambda size: trusted if self.trust.keys else [key for start, key in own if start <= size][-1:]
 
@@ -1015,7 +1015,7 @@ def _check_checkpoints(own: list[Note], options: _Options, roots: dict[int, byte
 def _choose_checker(
     document: Row, options: _Options, signatures: _Signatures, report: Report
 ) -> _Transactions | _Votes:
-    """Return the checker for a bundle's kind of log, which its first leaf shows and a JSON bundle also states."""
+    """Choose the checker for the bundle's kind of log. The first leaf shows the kind; JSON bundles state it too."""
     leaves = iter(document["leaves"])
     first = list(itertools.islice(leaves, 1))
     document["leaves"] = itertools.chain(first, leaves)
@@ -1096,7 +1096,7 @@ def _read_receipts(path: Path) -> Iterator[tuple[str, _Receipt]]:
 
 
 def _merge_receipts(paths: Iterable[Path]) -> dict[str, _Receipt]:
-    """Merge receipts by ballot id. A line with another entry, from a resubmission, replaces the earlier lines."""
+    """Merge receipts by ballot id. After a resubmission, a line with a new entry replaces the earlier lines."""
     known: dict[str, _Receipt] = {}
     for path in paths:
         for ballot, receipt in _read_receipts(path):
@@ -1110,7 +1110,7 @@ def _merge_receipts(paths: Iterable[Path]) -> dict[str, _Receipt]:
 
 
 def _find_signed_evidence(receipt: _Receipt, keys: list[Key]) -> str:
-    """Return the strongest part of a receipt that a key of the log signed: "proof", "promise" or ""."""
+    """Return the receipt's strongest evidence that a log key signed: "proof", "promise" or ""."""
     signed = set()
     for path, offset in receipt.lines:
         with _open_file(path) as stream:
@@ -1182,7 +1182,7 @@ def _check_disclosed_fact(leaf: Leaf, disclosure: Any, report: Report) -> dict[s
 
 
 def _check_disclosed_event(leaf: Row, disclosure: Any, report: Report) -> dict[str, Any]:
-    """Return the fields of a votes leaf's event, and check any disclosed reason against its digest."""
+    """Return the fields of the event in a votes log leaf. Check any disclosed reason against its digest."""
     event = leaf["event"]
     names = ("agent", "vote", "truth", "trust", "op", "fact", "fact_digest", "author", "at")
     fields = {"kind": leaf["kind"], **{name: event[name] for name in names if name in event}}
@@ -1199,7 +1199,7 @@ def _check_disclosed_event(leaf: Row, disclosure: Any, report: Report) -> dict[s
 
 
 def _check_event(line: bytes, leaf: Row, origin: str, checked: bool, report: Report) -> None:
-    """Check the signatures of a single event. Whether its keys were valid depends on the whole log."""
+    """Check the signatures of a single event. Checking that its keys were valid would need the whole log."""
     signatures = _Signatures(1, report)
     _check_signed(line, leaf, signatures if checked else None, report)
     signatures.check()
@@ -1262,7 +1262,7 @@ def _parse_notes(items: Iterable[Any], report: Report) -> list[Note]:
 
 
 def _read_object(pairs: Any, names: list[str], report: Report) -> dict[str, Any]:
-    """Return a JSON object that has exactly these keys. Extra or duplicate ones could show unverified data."""
+    """Return a JSON object with exactly these keys. Extra or duplicate keys could smuggle in unverified data."""
     _require(isinstance(pairs, tuple) and set(names) <= set(dict(pairs)), f"not a JSON object with {', '.join(names)}")
     report.fail("REFUSED", "-", f"unexpected keys; allowed: {', '.join(names)}", unless=len(pairs) == len(names))
     return dict(pairs)
@@ -1295,7 +1295,7 @@ def _open_bundle(path: Path, stack: ExitStack, report: Report) -> dict[str, Any]
             return _read_object(pairs, ["format", *MEMBERS[dict(pairs)["format"]]], report)
         _require(start == b"PK\3\4", f"{path} is neither a .zip nor a JSON object (a .csv cannot be verified)")
         files, names = (archive := zipfile.ZipFile(stream)).infolist(), archive.namelist()
-        stream.seek(-22, os.SEEK_END)  # the start of the end record, if no comment or other data follows it
+        stream.seek(-22, os.SEEK_END)  # the zip end record starts here, unless a comment or other data follows it
         alone = stream.read(4) == b"PK\5\6" and not archive.comment and 0 in {file.header_offset for file in files}
         report.fail("REFUSED", "-", "the archive has extra data before or after it", unless=alone)
         plain = all(f.compress_type in (0, 8) and f.file_size <= f.compress_size * ZIP_RATIO_MAX + 9999 for f in files)
@@ -1367,7 +1367,7 @@ def verify_path(
     signatures: bool = True,
     verdicts: bool = False,
 ) -> Report:
-    """Check a bundle or proof against the caller's trust file and saved evidence. Bad input never raises.
+    """Check a bundle or proof against the caller's trust file and saved evidence. Never raises for bad input.
 
     With `jobs` above 1, the signatures of a large votes log are checked in that many processes.
     """
@@ -1410,5 +1410,5 @@ def main(argv: list[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    os.environ["PYTHONSAFEPATH"] = "1"  # the processes for signatures must not import from the working directory
+    os.environ["PYTHONSAFEPATH"] = "1"  # the signature workers must not import from the working directory
     sys.exit(main())

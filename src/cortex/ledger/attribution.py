@@ -1,4 +1,4 @@
-"""Records of which API key made which ledger entries, stored outside the ledger.
+"""Records of which API key wrote each ledger entry. They are stored outside the ledger.
 
 Each record covers consecutive entries of one origin and contains the hash of the last one. The records form a hash
 chain, and this node signs the chain's length and hash. Each signed head replaces the previous one, so the database
@@ -29,7 +29,7 @@ ORDER BY a.last"""
 
 
 class UsedKey(NamedTuple):
-    """An API key. `synced` is true if a device used the key to sync the entries, rather than to create them here."""
+    """An API key. `synced` means that the entries were created on a device, which uploaded them with this key."""
 
     id: str
     name: str
@@ -63,7 +63,7 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
     try:
         size, hashed = _read_head(tx)
     except (Corrupt, Invalid):
-        # Allow the write, but do not let the new signature hide the tampering: this chain will never verify.
+        # Allow the write, but break the chain for good, so that the new signature does not hide the tampering.
         size, hashed = 0, "broken"
     size = max(size, query_integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution"))
     for span in _merge_adjacent(spans):
@@ -145,7 +145,7 @@ def _read_head(tx: Tx) -> ChainHead:
 
 
 def _list_own_logs(tx: Tx) -> Iterator[chain.LogState]:
-    """Yield the active log, then its predecessors. Other logs belong to other nodes, whose keys must not count."""
+    """Yield the active log, then its predecessors. Other logs belong to other nodes, whose keys are not trusted."""
     log, seen = chain.find_active_log(tx), set[int]()
     while log is not None and log.id not in seen:
         yield log

@@ -74,7 +74,7 @@ def read_decisions(connection: apsw.Connection, counts: str = "1") -> dict[str, 
 
 
 def _find_heirs(connection: apsw.Connection, endings: set[str]) -> dict[str, str]:
-    """Map each retracted fact among `endings` to the current duplicate that inherits its links in an export."""
+    """Map each retracted fact in `endings` to its current duplicate. In an export, that duplicate gets its links."""
     if not endings or not connection.table_exists(None, "fact_repeat"):
         return {}
     rows: Any = connection.execute(_HEIRS, (msgspec.json.encode(endings).decode(),))
@@ -86,7 +86,7 @@ def add_to_meta(meta: Mapping[str, Any] | None, decisions: FactDecisions | None)
     plain = {name: item for name, item in (meta or {}).items() if name != REVIEW_EXPORT_KEY}
     if decisions is not None:
         marked = plain | {REVIEW_EXPORT_KEY: msgspec.to_builtins(decisions)}
-        # An import skips a fact whose `meta` is too large. It is better that the fact comes up for review again.
+        # An import skips a fact whose `meta` is too large. Dropping the decisions costs only another review.
         if len(msgspec.json.encode(marked)) <= limits.META_BYTES_MAX - _META_RESERVE_BYTES:
             return marked
     return plain or None

@@ -61,12 +61,12 @@ class LogState(Struct, frozen=True):
 
     @property
     def incarnation(self) -> str:
-        """The random suffix that distinguishes this origin from the node's other origins."""
+        """The origin's random suffix. It distinguishes this origin from the node's other origins."""
         return self.origin.rpartition("/")[2]
 
 
 class EntryPosition(Struct, frozen=True):
-    """The position of an entry. It is known before the entry's bytes are, since those include the batch size."""
+    """An entry's position in the log. It is known before the entry can be encoded, which needs the batch size."""
 
     log: int
     idx: int
@@ -152,7 +152,7 @@ def _add_microsecond(ts: str) -> str:
     return times.add_seconds(ts, seconds=1e-6)
 
 
-# The hint for a state row that Cortex cannot have written.
+# The error hint for a state row that was edited outside Cortex.
 EDITED = (
     "the database was edited outside Cortex: run `cortex ledger verify` and `cortex vote-ledger verify` to see "
     "where, then restore a backup with `cortex restore FROM`"
@@ -213,7 +213,7 @@ class LogAppender:
         parent: str | None = None,
         versioned: bool = False,
     ) -> EntryPosition:
-        """Add an entry to the batch. With `versioned`, it gets a `rev`: a sortable hybrid logical clock and origin."""
+        """Add an entry to the batch. If `versioned`, it gets a sortable `rev` (hybrid logical clock and origin)."""
         if len(self.entries) >= limits.LEDGER_BATCH_MAX:
             raise Invalid(f"more than {limits.LEDGER_BATCH_MAX} changes in one command", "split the request")
         rev = None

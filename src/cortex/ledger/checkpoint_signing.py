@@ -13,7 +13,7 @@ from cortex.ledger.stored_log import LogLayout, StoredLog
 
 
 def ensure_log(tx: Tx, key: NodeKey, *, at: str, actor: str) -> chain.LogState:
-    """Return the active log. Start a new one if there is none, or if this machine lacks its signing key."""
+    """Return the active log. Start a new log if none exists, or if this machine lacks the active log's signing key."""
     state = chain.find_active_log(tx)
     if state is not None and key.vkey(state.origin) == state.vkey:
         return state
@@ -23,7 +23,7 @@ def ensure_log(tx: Tx, key: NodeKey, *, at: str, actor: str) -> chain.LogState:
 def begin_origin(tx: Tx, before: chain.LogState | None, key: NodeKey, *, at: str, actor: str) -> chain.LogState:
     """Start a new origin for the same node. Its first entry records the origin, size and root of `before`.
 
-    If `key` is the old log's signing key, the old log gets a final checkpoint first, since none is signed later.
+    If `key` is the old log's signing key, first sign a final checkpoint of that log. It cannot get one later.
     """
     if before is not None and key.vkey(before.origin) == before.vkey:
         seal(tx, before, key)
@@ -32,13 +32,13 @@ def begin_origin(tx: Tx, before: chain.LogState | None, key: NodeKey, *, at: str
 
 
 def seal_if_due(tx: Tx, state: chain.LogState, key: NodeKey, *, leaves: int, seconds: int) -> None:
-    """Sign a checkpoint if `leaves` entries were appended, or `seconds` of ledger time passed, since the last one."""
+    """Sign a checkpoint if the last one is at least `leaves` entries or `seconds` of ledger time old."""
     if is_due(state.ts, state.size, state.sealed_at, state.sealed_size, leaves=leaves, seconds=seconds):
         seal(tx, state, key)
 
 
 def is_due(ts: str, size: int, sealed_at: str | None, sealed_size: int, *, leaves: int, seconds: int) -> bool:
-    """Check whether a log of `size` entries, whose last entry has the time `ts`, needs a new checkpoint.
+    """Check whether a log needs a new checkpoint. It has `size` entries, and `ts` is the time of the last one.
 
     Raises Corrupt if `sealed_at` is not a valid time.
     """
@@ -76,7 +76,7 @@ def store_checkpoint(tx: Tx, state: chain.LogState, head: Checkpoint, note: str,
 
 
 def check_not_truncated(layout: LogLayout, size: int, sealed_size: int) -> None:
-    """Raise Corrupt if a log has lost entries of its last checkpoint. Appending to it would fork it."""
+    """Raise Corrupt if the log is shorter than its last checkpoint. Appending to it would create a fork."""
     if size < sealed_size:
         raise layout.build_corruption_error(
             f"the {layout.title} has only {size} entries, but its last checkpoint covers {sealed_size}"

@@ -1,4 +1,4 @@
-"""The single declaration of a fact's fields. It imports nothing from Cortex, since every process loads it at start."""
+"""The one place that declares a fact's fields. Every process loads it at start-up, so it has no Cortex imports."""
 
 from typing import Final, Literal
 
@@ -19,7 +19,7 @@ FACT_FIELDS: Final[dict[str, Holds]] = {
     "thread": "line",
     "seq": "number",
 }
-# The prefix of the digest input for exactly this set of fields.
+# The prefix of the hashed bytes. It identifies this exact set of fields.
 FACT_PREFIX = b"cortex-fact/v1\n"
 
 

@@ -46,7 +46,7 @@ CODES = {
     "UNFINISHED": "a scheduled verification ended without a result",
 }
 
-# Codes that the offline verifier or an alert can report in addition.
+# Additional codes, which only the offline verifier or an alert reports.
 EXTERNAL_CODES = {
     "REFUSED": "offline verifier: the export includes its own trust file, or content that cannot be checked",
     "PROOF": "offline verifier: a proof is malformed or does not lead to its checkpoint",
@@ -54,8 +54,8 @@ EXTERNAL_CODES = {
     "UNCHECKED": "alerts and the verification history: receipts or a witness could not be read",
 }
 
-# UNFORESEEN errors come from malformed content that no check anticipated, and become findings. PASSING errors come from
-# the machine (locks, disk, memory), say nothing about the log, and are re-raised.
+# UNFORESEEN errors come from malformed content that no check anticipated. They become findings. PASSING errors are
+# transient (locks, disk, memory) and say nothing about the log, so they are re-raised.
 UNFORESEEN = (
     TypeError, ValueError, ArithmeticError, AssertionError, LookupError, AttributeError, RecursionError,
     MsgspecError, CryptoError, CortexError, apsw.Error,
@@ -76,7 +76,7 @@ class Finding(Struct, frozen=True, kw_only=True):
 
 
 class Findings:
-    """A collector of up to FINDINGS_PER_CODE_MAX findings per code, so that one code cannot crowd out the others.
+    """Collects findings. Each code is limited to FINDINGS_PER_CODE_MAX, so that it cannot crowd out the others.
 
     `more` counts the findings that were dropped.
     """
@@ -150,7 +150,7 @@ class Verification(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """0 if valid, 1 if tampered with, 3 if there was no ledger to check or a witness could not be read."""
+        """0 if valid, 1 if tampered with, 3 if no ledger exists or a witness could not be read."""
         if not self.ok:
             return 1
         return 3 if not self.logs or self.unchecked else 0

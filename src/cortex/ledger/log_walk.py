@@ -1,4 +1,4 @@
-"""The part of the integrity pass that both logs share: the order of entries, their links and the Merkle tree."""
+"""The integrity checks that the facts log and the votes log share: entry order, hash links and the Merkle tree."""
 
 from cortex.base import limits
 from cortex.ledger import encoding, merkle
@@ -10,7 +10,7 @@ BLOCK_LEAVES = 1 << limits.NODE_LEVEL_MIN
 
 
 class LogWalk:
-    """The state of a pass over a log, from its first entry or from the end of an earlier verification."""
+    """The state of a pass over a log. It starts at the first entry, or where an earlier verification ended."""
 
     def __init__(self, log: StoredLog, origin: str, findings: Findings, resume: VerifiedLog | None) -> None:
         self.log, self.origin, self._findings = log, origin, findings
@@ -29,7 +29,7 @@ class LogWalk:
         self._findings.add(code, what, origin=self.origin, entry=entry)
 
     def follow_link(self, idx: int, prev: bytes, stored_hash: bytes, ts: str) -> None:
-        """Check that an entry follows the previous one. Links use stored hashes, so one edit is one finding."""
+        """Check that an entry follows the previous one. This uses stored hashes, so one edit gives only one finding."""
         if prev != self.head:
             self.report("CHAIN_LINK", "the entry does not link to the previous entry", idx)
         if ts < self.ts:

@@ -14,12 +14,12 @@ PIN_EXPORT_KEY = "cortex.pinned"
 REVIEW_EXPORT_KEY = "cortex.review"
 
 ENDING_DIGITS = 12
-# The topics of decisions. A dismissed link is marked on the later fact, with the earlier fact's id suffix as topic.
+# Decision topics. A dismissed link is marked on the later fact, and its topic is the earlier fact's id suffix.
 REVIEWED, KEPT_REPEAT = f"{1:012x}", f"{2:012x}"
 
 
 def stamp_revision(salt: bytes, valid_until: str | None) -> int:
-    """Return the value of a REVIEWED mark. It survives undo and renumbering by sync, and does not reveal the text."""
+    """Return the value of a REVIEWED mark. It hides the text, and stays valid after an undo or a sync renumbering."""
     return int.from_bytes(hashlib.sha256(b"cortex-review/v1" + salt + (valid_until or "").encode()).digest()[:6]) | 1
 
 
@@ -32,5 +32,5 @@ def select_marked_sql(mark: str, counts: str = "1") -> str:
 
 
 def is_of_kind_sql(mark: str) -> str:
-    """Return an SQL condition that matches the entries (alias `m`) of this mark, as a range of the subject index."""
+    """Return an SQL condition for this mark's entries (alias `m`). It is a range, so it can use the subject index."""
     return f"m.subject > '{mark}' AND m.subject < '{mark}.' AND m.kind = '{ENTRY_KIND}'"

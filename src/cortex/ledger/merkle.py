@@ -131,7 +131,7 @@ def verify_consistency(size1: int, size2: int, proof: Sequence[bytes], root1: by
 def append_to_range(range_: list[bytes], size: int, leaf: bytes) -> list[Node]:
     """Add a leaf hash to the compact range of `size` leaves, in place.
 
-    Returns (level, index, hash) of every node that it completes, the leaf first.
+    Return (level, index, hash) for the leaf, then for each node that the leaf completes.
     """
     nodes = [(0, size, leaf)]
     level = 0

@@ -21,7 +21,7 @@ _VOTES_ORIGIN = "cortex/votes/"
 
 @dataclass(frozen=True, slots=True)
 class SeedFile:
-    """A file that holds a key's seed. `mark` is its first word, and `what` and the hints appear in errors."""
+    """A file that holds a key's seed. The file starts with the word `mark`. `what` and the hints appear in errors."""
 
     path: Path
     mark: str
@@ -75,10 +75,10 @@ class SeedFile:
 
 
 class NodeKey:
-    """The node's signing key in the file `path`, which is read or created on first use.
+    """The node's signing key. Its file, `path`, is read or created on first use.
 
-    Cluster members have two more files next to it, identical on all members: the signing key of the votes log and the
-    cluster's secret.
+    Cluster members have two more files next to it: the signing key of the votes log and the cluster's secret. Both are
+    identical on all members.
     """
 
     def __init__(self, path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The integrity pass, which streams a log's entries, links, batches, nodes, checkpoints and state in constant memory.
+"""The integrity pass checks a log's entries, links, batches, nodes, checkpoints and state in constant memory.
 
 Each leaf is re-encoded from its columns. Links are compared with the stored hashes, so that one edited entry produces
 one finding.
@@ -20,7 +20,7 @@ from cortex.ledger.verified_state import VerifiedLog
 
 
 class _Walk(LogWalk):
-    """A pass over a transaction log, which also has batches and a logical clock."""
+    """A pass over a transactions log. It also checks the batches and the logical clock."""
 
     def __init__(self, tx: Tx, state: LogState, findings: Findings, resume: VerifiedLog | None) -> None:
         super().__init__(chain.open_log(tx, state.id), state.origin, findings, resume)
@@ -28,7 +28,7 @@ class _Walk(LogWalk):
         self.batch_end = self.size
         # The roots to compare during the walk: tree size -> (source of the root, root, time in the checkpoint's row).
         self.expected: dict[int, list[tuple[str, bytes, str | None]]] = {}
-        # The number of earlier entries that have the same time as the last entry, or None while it is unknown.
+        # How many earlier entries have the same timestamp as the last entry. None if that is not known yet.
         self.clock: int | None = None
 
 
@@ -140,7 +140,7 @@ def _check_checkpoints(tx: Tx, state: LogState, count: int, walk: _Walk) -> int:
 
 
 def _find_verified_checkpoint(tx: Tx, state: LogState, size: int) -> tuple[int, int, str | None]:
-    """Return the number, size and time of the last checkpoint within the first `size` entries, already verified."""
+    """Return the number, size and time of the last checkpoint within the `size` entries already verified."""
     row: Any = tx.execute(
         "SELECT seq, tree_size, created_at FROM ledger_checkpoint WHERE log = ? AND tree_size <= ?"
         " ORDER BY seq DESC LIMIT 1",
@@ -202,7 +202,7 @@ def _is_well_formed(v: int, kind: str, idx: int, ts: str) -> bool:
 
 
 def _advance_clock(walk: _Walk, ts: str) -> int | None:
-    """Return the counter after an entry with this time.
+    """Return the logical clock's counter after an entry with the time `ts`.
 
     Entry 0 counts as 1, because a log's initial state row already has the time of that entry.
     """

@@ -26,7 +26,7 @@ _Hash = Annotated[str, Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 
 
 class VerifiedLog(Struct, frozen=True, kw_only=True):
-    """A log's state at its last verification, for comparing and resuming. Hashes are in hex."""
+    """A log's state at its last verification. The next one compares with it or resumes from it. Hashes are in hex."""
 
     origin: str
     size: _Size
@@ -60,7 +60,7 @@ class ReceiptsMark(Struct, frozen=True, kw_only=True):
 
 
 class VerifiedVotesLog(VerifiedLog, frozen=True, kw_only=True):
-    """The verified state of the votes log, with its vote count and the keys and policy in force at its end."""
+    """The verified state of the votes log. It adds the vote count, and the keys and policy in effect at that point."""
 
     votes: _Size
     vkey: str
@@ -68,7 +68,7 @@ class VerifiedVotesLog(VerifiedLog, frozen=True, kw_only=True):
     policy: str
     # The number of entries whose signatures were checked too. Compare `text_size`.
     signed_size: _Size = 0
-    # The progress in each local receipt file. A file without a mark is compared from its start.
+    # How far each local receipt file has been compared. A file that is not listed is compared from its start.
     receipts: list[ReceiptsMark] = []
 
 

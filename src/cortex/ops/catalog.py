@@ -75,7 +75,7 @@ def _record_outputs(operations: tuple[Operation, ...]) -> None:
 
 
 def find_output(response: Struct) -> Output | None:
-    """Return the formatters declared for this type of response, or None if each interface chooses its own."""
+    """Return the formatters declared for this response type. None means that each interface uses its own."""
     return _outputs.get(type(response))
 
 
@@ -108,7 +108,7 @@ class OperationIndex(Mapping[K, Operation]):
         return len(self.add(load_operations()))
 
     def add(self, operations: tuple[Operation, ...]) -> dict[K, Operation]:
-        """Register operations so that looking them up loads nothing else. Return all registered operations."""
+        """Register operations, so that looking them up needs no further imports. Return all registered operations."""
         self.loaded = added = {self._key_of(operation): operation for operation in operations} | self.loaded
         return added
 

@@ -3,8 +3,7 @@
 from cortex.base import times
 from cortex.errors import ClockAhead
 
-# The maximum skew that is accepted. Times from CLOCK_END on are always rejected, because a log's time can never go
-# back.
+# The maximum accepted clock skew. Times from CLOCK_END on are always rejected, because a log's time can never go back.
 CLOCK_AHEAD_SECONDS = 120
 CLOCK_END = "2200-01-01T00:00:00.000000Z"
 

@@ -21,8 +21,8 @@ T = TypeVar("T")
 
 WAITING_JOBS_MAX = 32
 
-# A separate pool, because jobs that wait for a long indexing run would use up the event loop's default threads and
-# block all other operations.
+# Jobs get their own thread pool. While they wait for a long indexing run, they would otherwise use up the event loop's
+# default threads and block all other operations.
 _threads = ThreadPoolExecutor(WAITING_JOBS_MAX, thread_name_prefix="cortex-code")
 _opening = threading.Lock()
 
@@ -65,7 +65,7 @@ async def run_job(ctx: Context, job: Job[R]) -> R:
 
 
 async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T]) -> T:
-    """Call `work` in a thread, with a function that runs a job as `run_job` does."""
+    """Call `work` in a thread. Pass it a function that runs jobs the way `run_job` does."""
     if ctx.settings.code_enabled == "off":
         raise Unavailable("code memory is turned off", "set code.enabled (CORTEX_CODE_ENABLED) to on")
     cancelled = threading.Event()

@@ -10,8 +10,8 @@ from cortex.ops import journal
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 
-# If no majority responds in this time, an admin request proceeds anyway. That is safe, because a write without a
-# majority fails on its own.
+# If a majority does not respond within this time, an admin request proceeds anyway. That is safe, because the write
+# itself fails without a majority.
 REFRESH_SECONDS = 1.0
 
 Consistency = Annotated[
@@ -30,7 +30,7 @@ def is_linearizable(request: Struct) -> bool:
 
 
 async def catch_up_if_needed(ctx: Context, operation: Operation, request: Struct) -> None:
-    """Wait for the cluster before a linearizable read, and before a change that may build on another member's."""
+    """Catch up with the cluster before a linearizable read, or a change that may depend on another member's change."""
     if is_linearizable(request):
         await ctx.journal.catch_up()
     elif operation.order == "consensus" and operation.name not in _VOTES:

@@ -45,9 +45,9 @@ class Caller:
     project: str
     # Set for MCP. A model may mistype an id, so irreversible operations require the full id.
     full_ids: bool = False
-    # True if the name is self-declared. Such a caller may not sign with an agent's own signing key.
+    # True if the caller chose its own name. Such a caller may not use an agent's own signing key.
     claimed: bool = False
-    # True if no other caller is waiting for this process, so long-running work can run in it.
+    # True if this process serves no other caller, so it can do long-running work itself.
     alone: bool = False
     # The caller's scope and project access.
     grant: Permissions = EVERYTHING
@@ -87,7 +87,7 @@ class OpenFile(Protocol):
 
 
 class PrivateHandle:
-    """A handle that opens the private database on first use. Without a `path`, there can be no private database."""
+    """A handle that opens the private database on first use. If `path` is None, there is no private database."""
 
     def __init__(self, path: str = "", open_file: Callable[[], OpenFile] | None = None) -> None:
         self._path = path
@@ -112,7 +112,7 @@ class PrivateHandle:
         return self.exists() and await (await self.open()).database.read(private_facts.has_private_user_project)
 
     def version(self) -> int | None:
-        """Return a number that changes whenever the private database does, or None if it is not open."""
+        """Return a number that changes with every write to the private database. Return None if it is not open."""
         return None if self._app is None else self._app.context.database.version()
 
     def close(self) -> None:
@@ -189,5 +189,5 @@ class Context:
         return ids.uuid7(times.to_micros(self.now()))
 
     def new_salt(self) -> bytes:
-        """Return 16 random bytes, which prevent guessing a text from its digest."""
+        """Return a 16-byte random salt. It keeps a text from being guessed from its digest."""
         return random_bytes.take_random_block()

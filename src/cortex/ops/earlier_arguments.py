@@ -87,7 +87,7 @@ def _take_batch(arguments: dict[str, Any]) -> list[Any] | None:
 
 
 def _is_fact_batch(parsed: object) -> bool:
-    """Check for a list of strings, or objects with a `content`. Any other JSON is the text of a single fact."""
+    """Check whether `parsed` is a list of strings or of objects with `content`. Other JSON is a single fact's text."""
     items = parsed if isinstance(parsed, list) else [parsed]
     return set(map(type, items)) == {str} or any(isinstance(item, dict) and "content" in item for item in items)
 

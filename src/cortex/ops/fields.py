@@ -186,7 +186,7 @@ def check_name(name: str, text: str | None) -> None:
 
 
 def check_reason(reason: str | None) -> None:
-    """Raise Invalid if a reason is blank or has a control character other than newline or tab, or TooLarge."""
+    """Raise Invalid if a reason is blank or has control characters (except newline, tab), TooLarge if too long."""
     if reason is None:
         return
     check_bytes("reason", reason, limits.REASON_BYTES_MAX)
@@ -200,7 +200,7 @@ def check_reason(reason: str | None) -> None:
 
 
 def check_content(content: str) -> None:
-    """Raise Invalid for empty text or a lone surrogate, TooLarge beyond CONTENT_BYTES_MAX."""
+    """Raise Invalid for empty text or a lone surrogate. Raise TooLarge if it exceeds CONTENT_BYTES_MAX."""
     if not content[:1].isalnum() and not any(char.isprintable() and not char.isspace() for char in content):
         raise Invalid("the content is blank", "enter the fact's text")
     check_bytes("content", content, limits.CONTENT_BYTES_MAX)

@@ -1,4 +1,4 @@
-"""Idempotent requests, which run once and return the same response however often a client retries them.
+"""Idempotent requests run once and return the same response, however often a client retries them.
 
 The claim on an Idempotency-Key is written in the same transaction as the request's first change, so neither exists
 without the other.
@@ -32,7 +32,7 @@ from cortex.ops.operation import Operation, Order, Request
 from cortex.ops.votes.keyed_vote_ids import add_vote_ids
 from cortex.votes.apply import Applied
 
-# Limits on retries: how long and how many requests are remembered, and the sizes of a saved response and a key.
+# Limits on remembered requests: their age, their number, and the sizes of a saved response and of a key.
 REPEAT_SECONDS = 86_400
 REPEATS_MAX = 100_000
 REPEAT_ANSWER_BYTES_MAX = 64 << 10
@@ -40,13 +40,13 @@ REPEAT_KEY_CHARS_MAX = 255
 
 R = TypeVar("R")
 
-# Stored instead of a response that must not be saved or may quote a forgotten fact. NULL means that the response is
+# The placeholder for a response that must not be saved or might quote a forgotten fact. NULL means that the response is
 # still pending.
 _NOT_SAVED = b""
 
 
 class KeyedFactsStored(Command[list[StoredFact]], frozen=True, kw_only=True):
-    """A store in a cluster. Fact ids derive from `key`, so two nodes that apply it create the same facts.
+    """The command that stores facts in a cluster. Their ids derive from `key`, so any node creates the same facts.
 
     Uses of `key` before `expired_at` are ignored.
     """
@@ -64,7 +64,7 @@ class KeyedFactsStored(Command[list[StoredFact]], frozen=True, kw_only=True):
         return [one if isinstance(one, StoredFact) else next(stored) for one in resolved]
 
     def _assign_id(self, tx: Tx, number: int, new: RevisionContent) -> RevisionContent | StoredFact:
-        """Return the fact to store with its derived id, or the response if that fact already exists."""
+        """Return the new fact with its derived id. If that fact already exists, return its response instead."""
         fact_id = ids.uuid8(f"{self.key} {number}")
         while (row := tx.execute("SELECT erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()) is not None:
             since: Any = query_value(tx, "SELECT min(ts) FROM transactions WHERE subject = ?", (fact_id,))
@@ -113,7 +113,7 @@ class _AlreadyApplied(Exception):
 
 
 class IdempotentRequests:
-    """A runner for requests that have an Idempotency-Key. Use it on a single event loop."""
+    """Runs requests that have an Idempotency-Key. Use it on a single event loop."""
 
     def __init__(self) -> None:
         self._running: dict[tuple[str, str, bytes], asyncio.Event] = {}
@@ -173,7 +173,7 @@ class IdempotentRequests:
                 lambda tx: _save_response(tx, claim, _encode_response(answer) if may_save else _NOT_SAVED)
             )
         elif recorded != answer:
-            # A store adds similar facts to its response after the commit. If saving them fails, a retry gets the
+            # `store` adds similar facts to its response after the commit. If saving them fails, a retry gets the
             # response without them.
             with suppress(CortexError):
                 await ctx.database.write(
@@ -288,9 +288,9 @@ def _compute_cutoff(claim: RequestKey) -> str:
 
 
 def _write_claim(tx: Tx, claim: RequestKey, answer: bytes | None) -> bool:
-    """Write the claim in the transaction of the request's change. Return whether the response is saved too.
+    """Write the claim in the same transaction as the request's change. Return whether the response was saved too.
 
-    Raises _AlreadyApplied, which rolls the change back, if another attempt holds the claim.
+    Raises _AlreadyApplied if another attempt holds the claim. That rolls the change back.
     """
     row: Any = tx.execute(_FIND, claim.place).fetchone()
     if row is not None and row[1] == claim.attempt:
@@ -319,7 +319,7 @@ def _make_room(tx: Tx, claim: RequestKey) -> int:
 
 
 def _save_response(tx: Tx, claim: RequestKey, answer: bytes) -> None:
-    """Save the response of a completed request. If it bypassed the journal, this also writes its claim."""
+    """Save a completed request's response. If the request bypassed the journal, also write its claim."""
     row: Any = tx.execute(_FIND, claim.place).fetchone()
     if row is None or row[1] != claim.attempt:
         with suppress(_AlreadyApplied):

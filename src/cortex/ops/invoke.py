@@ -48,7 +48,7 @@ async def invoke_request(ctx: Context, request: Request[Any], *, decoded: bool =
 
 
 async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-    """Run an operation on the shared database and, for the owner, also on the private database if it exists."""
+    """Run an operation on the shared database. For the owner, also run it on the private database if there is one."""
     if ctx.caller.grant.key is not None or not (ctx.private.exists() or getattr(request, "private", False)):
         return await _run_shared(ctx, operation, request)
     from cortex.ops import routing  # imported late: needed only for private facts

@@ -1,4 +1,4 @@
-"""The journal, which commits commands: changes as plain data that apply identically on every machine and replay."""
+"""The journal commits commands. A command is a change as plain data, with the same effect on any machine or replay."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -33,7 +33,7 @@ ORDER_SECONDS = 5.0
 
 R = TypeVar("R")
 
-# What orders a database's votes: the database itself, nothing until its cluster has formed, or etcd.
+# How a database's votes are ordered: locally, not at all while its cluster is forming, or through etcd.
 Ordering = Literal["local", "forming", "cluster"]
 
 _ORDERING = """
@@ -104,7 +104,7 @@ class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
 
 @dataclass(frozen=True)
 class Proposal(Generic[R]):
-    """A command to propose, and a callback that runs once it is applied to save local data and build the response."""
+    """A command and a callback. Once the command is applied, the callback saves local data and builds the response."""
 
     command: EventsOrdered | KeysChanged
     answer: Callable[[Tx, list[Applied]], R]
@@ -122,7 +122,7 @@ class ClusterOrder(Protocol):
         ...
 
     async def catch_up(self, seconds: float | None = None) -> None:
-        """Wait until the database has everything that any member acknowledged. Raises Unavailable after `seconds`."""
+        """Wait until the database has every change that any member acknowledged. Raises Unavailable after `seconds`."""
         ...
 
     async def await_members(self) -> dict[str, bool]:
@@ -131,7 +131,7 @@ class ClusterOrder(Protocol):
 
 
 class Journal(ClusterOrder, Protocol):
-    """The destination of commands: the local database, or the ordered log of a cluster."""
+    """Commits commands, either to the local database or to a cluster's ordered log."""
 
     async def commit(self, command: Command[R]) -> R:
         """Apply `command` durably and return its result."""
@@ -143,7 +143,7 @@ def read_ordering(tx: Tx) -> Ordering:
 
 
 def list_unformed_members(tx: Tx) -> dict[str, bool]:
-    """Return the result of `await_members` when no other member can be asked."""
+    """Return the result for `await_members` when the other members cannot be asked."""
     rows = tx.execute("SELECT n.node, n.node = m.node FROM cluster_nodes AS n, member AS m WHERE m.cluster IS NOT NULL")
     return {str(node): bool(is_this_one) for node, is_this_one in rows}
 
@@ -190,7 +190,7 @@ class LocalJournal:
             await self._connect_relay().catch_up(seconds)
 
     async def await_members(self) -> dict[str, bool]:
-        """Ask the running node. If it does not respond, no other member counts as confirmed."""
+        """Ask the running node which members confirmed. If it does not respond, no other member counts as confirmed."""
         if await self._read_ordering() == "cluster":
             with suppress(Unavailable):
                 return await self._connect_relay().await_members()
@@ -205,7 +205,7 @@ class LocalJournal:
         return self._open_relay(self._database)
 
     async def commit_locally(self, decide: Callable[[Tx], Proposal[R]]) -> R:
-        """Decide and apply in the writer's next transaction. Raises NeedsClusterOrder for a cluster member."""
+        """Build and apply a proposal in the next write transaction. Raises NeedsClusterOrder for a cluster member."""
         # Do not call `committed`: it updates data derived from facts, which votes do not affect.
         return await self._database.write(lambda tx: self._apply_proposal(tx, decide))
 
@@ -249,7 +249,7 @@ class LocalJournal:
 
 
 class _LedgerWriter:
-    """The writer that appends to the ledger for all commands in one transaction."""
+    """Appends the ledger entries of all commands in one transaction."""
 
     def __init__(self, tx: Tx, key: NodeKey, hub_key: hub_state.KeyLimits | None) -> None:
         self._tx = tx

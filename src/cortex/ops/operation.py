@@ -45,13 +45,13 @@ def schema_custom(kind: type) -> dict[str, Any]:
 
 
 def to_json_pattern(pattern: str) -> str:
-    """Convert a Python regular expression to JSON Schema's ECMAScript dialect, which has other string anchors."""
+    """Convert a Python regular expression to JSON Schema's ECMAScript dialect, whose string anchors differ."""
     return pattern.replace(r"\A", "^").replace(r"\Z", "$")
 
 
 @dataclass(frozen=True)
 class Cli:
-    """A command. `usage` has its name and positional fields, with `[OPTIONAL]` ones in brackets.
+    """A CLI command. `usage` has its name and positional fields, with `[OPTIONAL]` ones in brackets.
 
     `rename` maps fields to other option names. `stdin` names the field that reads standard input when its value is `-`.
     `also` lists the positional fields that can be passed as options too. Positional values may begin with a dash.
@@ -61,7 +61,7 @@ class Cli:
     rename: Mapping[str, str] = field(default_factory=dict)
     stdin: str | None = None
     also: tuple[str, ...] = ()
-    # If set, standard input is read as raw bytes and encoded as base64, and the field of this name is set to "base64".
+    # If set, standard input is read as bytes and base64-encoded. The field named here is then set to "base64".
     stdin_encoding: str | None = None
 
 
@@ -78,7 +78,7 @@ class Tool:
 
 @dataclass(frozen=True)
 class Output:
-    """Formatters for the response of an operation that the interfaces do not import. Each one takes the response."""
+    """Response formatters for an operation whose module the interfaces do not import. Each takes the response."""
 
     # Lines for the terminal and for models.
     text: Callable[[Any], Iterable[str]]
@@ -86,7 +86,7 @@ class Output:
     notes: Callable[[Any], Iterable[str]] = lambda _response: ()
     # The value that --json prints.
     json: Callable[[Any], object] = lambda response: response
-    # Shortens the response until it passes a size test. Needed if MCP's generic truncation would make it misleading.
+    # Shortens the response until it fits. Set this if MCP's generic truncation would make the response misleading.
     shorten: Callable[[Any, Callable[[Any], bool]], Any] = lambda response, _fits: response
     # The exact bytes to write to a pipe or file instead of `text`.
     raw: Callable[[Any], bytes] | None = None
@@ -120,8 +120,8 @@ class Operation:
     confined: bool
     # True if it needs much memory or CPU and can wait. It is refused while memory is low.
     heavy: bool
-    # True if it grows the database, so that a server refuses it when the disk is nearly full. Operations that forget,
-    # retract or revoke never set this, even though they write.
+    # True if it grows the database. A server refuses such operations when the disk is nearly full. Operations that
+    # forget, retract or revoke never set this, even though they write.
     growing: bool
     # True if its run time grows with the database. A server's request deadline does not apply to it.
     slow: bool

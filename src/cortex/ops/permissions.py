@@ -34,7 +34,7 @@ class Permissions:
         return SCOPES.index(scope) <= SCOPES.index(self.scope)
 
     def check_project(self, name: str) -> None:
-        """Raise Forbidden if the caller may not access a project. The error does not reveal whether it exists."""
+        """Raise Forbidden if the caller may not access a project. The error does not reveal if the project exists."""
         if not self.reach.includes(name):
             raise Forbidden(f"this API key has no access to the project {name!r}", self.reached)
 
@@ -52,7 +52,7 @@ class Permissions:
 
     @property
     def reaches_machine(self) -> bool:
-        """Whether the caller may name folders on this machine, which can contain the code of any project."""
+        """Whether the caller may refer to folders on this machine. Such a folder can hold any project's code."""
         return self.allows("admin") and not self.reach.limited
 
     @property
@@ -64,6 +64,6 @@ class Permissions:
 # The permissions of anyone who can open the database directly. Its file mode is the only protection.
 EVERYTHING = Permissions()
 
-# The id of the API key whose operation is running. `invoke` sets it and the journal records it, so that no operation
-# has to pass it on.
+# The id of the API key of the running operation. `invoke` sets it and the journal records it, so operations need not
+# pass it on.
 ACTING_KEY: ContextVar[str | None] = ContextVar("acting_key", default=None)

@@ -49,8 +49,8 @@ def check_secrets(
 ) -> RevisionContent:
     """Scan the fields listed in `names`, and return the fact annotated with the personal data found.
 
-    Raises Sensitive for a secret, also in the project or agent name, unless `allow_secret` is set. Raises it for
-    personal data too if `store.personal` is "refuse".
+    Raises Sensitive for a secret unless `allow_secret` is set. The project and agent names are scanned too. If
+    `store.personal` is "refuse", personal data also raises Sensitive.
     """
     findings: list[str] = []
     for name, text in zip(_TEXTS, _get_texts(new), strict=True):
@@ -77,7 +77,7 @@ def check_reason(reason: str | None, *, allow_secret: bool) -> None:
 
 
 def check_agent(name: str) -> None:
-    """Raise Sensitive if a new agent's name contains a secret, which would stay in the votes log forever."""
+    """Raise Sensitive if a new agent's name contains a secret. The name would stay in the votes log forever."""
     refuse_secret("agent's name", name, "choose another name")
 
 
@@ -103,7 +103,7 @@ def refuse_secret(name: str, text: str, hint: str) -> None:
 
 
 async def in_thread_if_long(request: Struct, decide: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Call `decide`, which scans a request. Use a thread if the request is long, so the event loop is not blocked."""
+    """Call `decide`, which scans the request. For a long request, use a thread to avoid blocking the event loop."""
     if _is_long(request):
         return await asyncio.to_thread(decide, *args, **kwargs)
     return decide(*args, **kwargs)

@@ -143,10 +143,10 @@ async def _run_on_both(both: BothFiles, request: Any) -> Any:
 
 
 async def _review(both: BothFiles, request: Any) -> Any:
-    """Route a review request. A local review reads both databases without help."""
+    """Route a review request. A local review needs no routing, because it reads both databases itself."""
     if not both.is_remote:
         return await both.shared(request)
-    from cortex.ops.private import reviewing  # imported late: it loads the votes
+    from cortex.ops.private import reviewing  # imported late: it loads the voting modules
 
     return await reviewing.route_review(both, request)
 

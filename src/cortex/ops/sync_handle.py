@@ -1,4 +1,4 @@
-"""The operations' handle to the sync loop, which is in a higher layer and absent if there are no peers."""
+"""The handle through which operations use the sync loop. The loop is in a higher layer and exists only with peers."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cortex.ledger.exchange.messages import SyncMessage
     from cortex.memory.replication.reasons import MissingReasons
 
-# The time within which a running process notices that another one ran `cortex hub set` or `unset`.
+# How quickly a running process notices that another process ran `cortex hub set` or `unset`.
 HUB_FILE_CHECK_SECONDS = 0.05
 IDLE_CHECK_SECONDS = 1
 
@@ -74,14 +74,14 @@ class Syncing(Protocol):
         """Return the outcome of the last round with each peer."""
 
     def wake(self, name: str | None = None) -> None:
-        """Request a round with all peers, or end the named peer's backoff and request one with it."""
+        """Request a round with all peers, or with the named one. Naming a peer also ends its backoff."""
 
     def close(self) -> None:
         """Stop any running rounds."""
 
 
 class SyncHandle:
-    """The holder of an application's sync loop. A member attaches one; a device's depends on its hub file."""
+    """Holds an application's sync loop. A cluster member attaches one. A device has one while its hub file exists."""
 
     def __init__(self) -> None:
         self._loop: Syncing | None = None
@@ -89,11 +89,11 @@ class SyncHandle:
         self._file_version: tuple[int, int] | None = None
         self._check_at = 0.0
         self._changing = threading.Lock()
-        # State that outlives an exchange: the vote reasons to request from each member, and the origins whose clock was
-        # already reported.
+        # State kept between exchanges: the vote reasons to request from each member, and the origins whose wrong clock
+        # was already reported.
         self.missing_reasons: dict[str, MissingReasons] = {}
         self.reported_clocks: set[str] = set()
-        # The erased facts that were unscrubbed at the last check, and since when. None before the first exchange.
+        # The erased facts not yet scrubbed at the last check, and since when. None before the first exchange.
         self.unscrubbed: tuple[list[str], float] | None = None
 
     def attach(self, loop: Syncing) -> None:
@@ -123,7 +123,7 @@ class SyncHandle:
             self._check_at = time.monotonic() + HUB_FILE_CHECK_SECONDS
 
     async def watch_hub_file(self) -> None:
-        """Check the hub file periodically until cancelled, because an idle server has no requests to trigger that."""
+        """Poll the hub file until cancelled. An idle server gets no requests that would trigger the check."""
         while self._device is not None:
             await asyncio.sleep(IDLE_CHECK_SECONDS)
             self.current_loop()
@@ -150,7 +150,7 @@ class SyncHandle:
 
 def _read_file_version(path: str) -> tuple[int, int] | None:
     try:
-        status = os.stat(path)  # noqa: PTH116  # runs during requests, and creating a Path costs more than the call
+        status = os.stat(path)  # noqa: PTH116  # a hot path; creating a Path costs more than the stat call
     except OSError:
         return None
     return status.st_ino, status.st_mtime_ns

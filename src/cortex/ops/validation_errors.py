@@ -1,4 +1,4 @@
-"""Readable errors for invalid request data, which name the field, its value and the accepted values."""
+"""Readable errors for invalid request data. Each names the field, its value and the accepted values."""
 
 import re
 from collections.abc import Callable
@@ -18,7 +18,7 @@ _PLACE = re.compile(r" - at (`key` in )?`\$((?:\.\w+|\[(?:\d+|\.\.\.)\])*)`\Z")
 _STEP = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")
 _LISTS = (inspect.ListType, inspect.SetType, inspect.FrozenSetType, inspect.VarTupleType)
 _UNKNOWN = "Object contains unknown field "
-# A placeholder for a value that msgspec's error path does not identify: a key or value inside a mapping.
+# A placeholder for a key or value inside a mapping, which msgspec's error path does not identify.
 _UNSEEN = object()
 _SHOWN_CHARS = 60
 
@@ -38,7 +38,7 @@ _PARTS = {"str": "character", "array": "item", "object": "entry"}
 
 @dataclass(frozen=True)
 class _Place:
-    """A position in a request to `caller`: its name, its value, and the accepted types and format."""
+    """A location in a request: its name, value, and accepted types and format. `caller` names the operation."""
 
     caller: str
     name: str
@@ -57,7 +57,7 @@ class _Place:
 
     @property
     def subject(self) -> str:
-        """The name of the object that has the fields: the operation, or an object nested in its request."""
+        """The name of the object that these fields belong to: the operation, or an object nested in its request."""
         return self.name or self.caller
 
     def __str__(self) -> str:
@@ -115,7 +115,7 @@ def _unwrap_type(kind: inspect.Type) -> tuple[inspect.Type, ...]:
 
 
 def _describe_format(kind: inspect.Type) -> str:
-    """Return the description of a string's format, which `fields.pattern` stores with the pattern."""
+    """Return the description of a string's format. `fields.pattern` stores it along with the pattern."""
     if isinstance(kind, inspect.Metadata):
         return str((kind.extra or {}).get("form", "")) or _describe_format(kind.type)
     if isinstance(kind, inspect.UnionType):

@@ -1,4 +1,4 @@
-"""Writing of a response to a file that the caller named."""
+"""Writes a response to a file that the caller named."""
 
 import msgspec
 from msgspec import Struct

@@ -1,1 +1,1 @@
-"""Agents, their keys, votes and reputation, and the votes log that all of these are computed from."""
+"""The votes log and everything computed from it: agents, their keys, votes and reputation."""

@@ -31,7 +31,7 @@ from cortex.votes.policy import Policy
 # The function that appends a leaf. Verification passes one that stores nothing, since the leaves already exist.
 Append = Callable[[Tx, Log, Signed, str, int | None], Appended]
 
-# These kinds may follow a gap of more than CLOCK_JUMP_DAYS, because the admin confirms the clock by signing them.
+# These events may follow a gap longer than CLOCK_JUMP_DAYS. By signing one, the admin confirms the clock.
 _CONFIRMING = (PolicySet, LogRestored)
 
 
@@ -241,7 +241,7 @@ def _check_key(tx: Tx, public: str, agent: str) -> None:
 def _add_key(
     tx: Tx, log: Log, public: bytes, agent: str | None, custody: str | None, projects: list[str] | None
 ) -> None:
-    """Add a key, which must never have appeared in the log."""
+    """Add a key. It must not have appeared in the log before."""
     if tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (public,)).fetchone() is not None:
         raise Conflict(f"the key {public.hex()[:16]}… was already used in this log", "create a new key")
     globs_text = None if projects is None else "\n".join(projects)

@@ -1,4 +1,4 @@
-"""The log's signature over the root of each complete batch of votes: the column `vote_merkle_roots.signature`."""
+"""The log's signatures of each complete batch of votes, stored in `vote_merkle_roots.signature`."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -12,7 +12,7 @@ from cortex.votes.log import Log
 
 
 def sign_new(tx: Tx, log: Log, key: NodeKey) -> None:
-    """Sign the unsigned batches. Skip those from before the last restore, when another key may have been in force."""
+    """Sign the unsigned batches. Skip those before the last restore, when the log may have had another key."""
     if log.votes < limits.VOTE_BATCH_LEAVES:
         return
     if not query_value(tx, "SELECT signature IS NULL FROM vote_merkle_roots ORDER BY id DESC LIMIT 1"):

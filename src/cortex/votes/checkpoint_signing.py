@@ -28,7 +28,7 @@ def read_checkpoint_state(tx: Tx) -> CheckpointState:
 
 
 def seal_if_due(tx: Tx, log: Log, key: NodeKey, last: CheckpointState, *, leaves: int, seconds: int) -> None:
-    """Sign a checkpoint if `leaves` entries were appended, or `seconds` of ledger time passed, since `last`."""
+    """Sign a checkpoint if `last` is at least `leaves` entries or `seconds` of ledger time old."""
     if is_due(log.ts, log.size, last.at, last.size, leaves=leaves, seconds=seconds):
         seal(tx, log, key)
     else:
@@ -62,7 +62,7 @@ def seal(tx: Tx, log: Log, key: NodeKey) -> str:
 
 
 def mark_restored(tx: Tx, *, restored: bool) -> None:
-    """Set the flag for a database restored from a backup, or clear it once the log records the restore."""
+    """Set or clear the `restored` flag. It is set after a restore, until the log records that restore."""
     _ensure_row(tx)
     tx.execute("UPDATE vote_seal SET restored = ?", (restored,))
 

@@ -8,7 +8,7 @@ from cortex.votes import log as logs
 from cortex.votes.log import Log
 from cortex.votes.receipts import comparison
 
-# The CSV columns after `idx`, which numbers entries as findings and proofs do. `id` is one higher.
+# The CSV columns after `idx`. Findings and proofs use `idx` too. `id` is `idx` + 1.
 _COLUMNS = (
     "id, kind, fact_id, agent_id, vote, vote_weight, weight_e6, event_id, key, author, fact_digest, reason_digest, at,"
     " event, timestamp, signature, prev_hash, hash"
@@ -19,7 +19,7 @@ def build_bundle(tx: Tx, log: Log, progress: Progress) -> Bundle:
     stored = logs.open_log(tx)
     notes = stored.list_notes()
     if query_value(tx, "SELECT cluster FROM member") is not None:
-        # Cluster members sign at different times, so they export only the last checkpoint and the cosigned ones.
+        # Cluster members sign at different times, so export only the last checkpoint and any cosigned ones.
         notes = [note for note in notes[:-1] if note.count("\n— ") > 1] + notes[-1:]
     return Bundle(stored, notes, logs.LEAF_COLUMNS, lambda row: logs.encode_row(row, log.origin), _COLUMNS, progress)
 

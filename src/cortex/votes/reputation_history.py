@@ -41,7 +41,7 @@ class _DailyEvidence(Struct, frozen=True):
 
 
 def build_reputation_history(tx: Tx, log: Log, name: str, now: str) -> list[Milestone]:
-    """Return the days on which something changed and some days in between, oldest first, ending now.
+    """Return the reputation for each day with a change and some days in between, oldest first, ending now.
 
     The history uses the current policy and the current judgements. A judgement that was reversed does not appear.
     """
@@ -72,7 +72,7 @@ def _build_milestones(
             for evidence, gain in ((pro, gained.pro), (con, gained.con))
         ]
         if day in earned:
-            # Decay is rounded, so restart it only on the days on which the log does.
+            # Decay is rounded, so reset its starting point only on the days when the log does.
             pro, con, since = *standing, day
         at = last if day == to_day(last) else times.to_stored(_EPOCH + timedelta(days=day + 1, microseconds=-1))
         level = levels[max(0, bisect.bisect_right(starts, at) - 1)][1]

@@ -82,7 +82,7 @@ def read_standing(tx: Tx, log: Log | None, fact: str, digest: bytes) -> Standing
 def compute_contribution(
     log: Log, vote: int, weight_e6: int, level: str, sums: Sums
 ) -> tuple[float, float, str | None]:
-    """Return the weight, the contribution and any reason for zero weight of a vote just counted in `sums`."""
+    """For a vote just added to `sums`, return its weight, its contribution, and why the weight is 0, if it is."""
     rules = policy.decode(log.policy)
     return _compute_weighting(
         rules, sums, vote, weight_e6, weight_e6, level, vouched=level in policy.VOUCHED, counted=1

@@ -57,7 +57,7 @@ class Sums(Struct):
 
 
 def compute_sigma_e6(sums: Sums, policy: Policy) -> int:
-    """Return the weighted sum, with the untrusted agents' part capped at a share of the vouched agents' weight."""
+    """Return the weighted sum. Untrusted agents' votes are capped at a share of the vouched agents' weight."""
     return sums.vouched_sum + apply_cap(sums.others_sum, sums, policy)
 
 
@@ -106,7 +106,7 @@ def compute_consensus_score(sigma: int, tenths: int | None, resolved: int = 0) -
 
 
 def parse_tally(text: str) -> tuple[Verdict, bool, float]:
-    """Parse "verdict resolution sum tenths" into the verdict to show, whether it is resolved, and the score."""
+    """Parse "verdict resolution sum tenths". Return the verdict to show, whether it is resolved, and the score."""
     verdict, resolved, sigma, tenths = text.split(" ")
     truth = int(resolved)
     score = compute_consensus_score(int(sigma), int(tenths) if tenths else None, truth)

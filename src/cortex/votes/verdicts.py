@@ -126,7 +126,7 @@ def judge_all(tx: Tx, rules: Policy, ts: str) -> None:
 
 
 def settle_due(tx: Tx, rules: Policy, ts: str) -> None:
-    """Finalize the verdicts that stayed verified or disputed for the settling period, in the order they became due."""
+    """Finalize the verdicts that stayed verified or disputed for the settling period, earliest due first."""
     rows: list[Any] = tx.execute(
         "SELECT fact, digest, due FROM vote_tally WHERE due <= ? ORDER BY due, fact, digest", (ts,)
     ).fetchall()
@@ -157,7 +157,7 @@ def resolve(tx: Tx, rules: Policy, fact: str, digest: bytes, truth: int, ts: str
 
 
 def _judge_voters(tx: Tx, rules: Policy, row: _Tally, truth: int | None, amount: int, day: int) -> None:
-    """Add evidence for or against each voter, by `truth` or else by the votes of the other vouched agents."""
+    """Add evidence for or against each voter. Judge by `truth`, or else by the other vouched agents' votes."""
     voters: list[Any] = tx.execute(
         "SELECT agent, vote, weight_e6, vouched FROM vote_current WHERE fact = ? AND digest = ? AND vote <> 0"
         " AND own = 0 ORDER BY agent",
@@ -177,7 +177,7 @@ def _judge_voters(tx: Tx, rules: Policy, row: _Tally, truth: int | None, amount:
 
 
 def _reverse_evidence(tx: Tx, rules: Policy, fact: str, digest: bytes, day: int) -> None:
-    """Remove what remains, after decay, of the evidence that votes on this revision earned."""
+    """Remove the evidence that votes on this revision earned, allowing for its decay since then."""
     rows: list[Any] = tx.execute(
         "SELECT agent, agreed, amount_e6, day FROM vote_judged WHERE fact = ? AND digest = ? AND amount_e6 > 0"
         " ORDER BY agent",
@@ -223,7 +223,7 @@ def _judge(tx: Tx, rules: Policy, row: _Tally, ts: str) -> None:
 
 
 def _compute_due_time(rules: Policy, row: _Tally, verdict: str, ts: str) -> str | None:
-    """Return the time at which a verdict becomes final. An unchanged verdict keeps its time and is finalized once."""
+    """Return when a verdict becomes final. An unchanged verdict keeps its due time and is finalized only once."""
     if verdict not in _DECIDED or row.resolved or rules.rule == "linear":
         return None
     if verdict == row.verdict and (row.due is not None or row.settled == _DECIDED[verdict]):

@@ -28,7 +28,7 @@ def _compute_decay_factor(days: int, half_life_days: int) -> int:
 
 
 def fade(evidence_e6: int, days: int, half_life_days: int) -> int:
-    """Return the evidence that remains after `days`. It does not grow if the time seems to run backwards."""
+    """Return the evidence that remains after `days`. Negative `days` do not increase it."""
     if evidence_e6 == 0 or days <= 0:
         return evidence_e6
     return evidence_e6 * _compute_decay_factor(days, half_life_days) // _FADING

@@ -1,1 +1,1 @@
-"""A single order for votes, agents, policies and API keys across all members, stored in etcd."""
+"""A total order of votes and of changes to agents, policies and API keys. All members share it through etcd."""

@@ -1,4 +1,4 @@
-"""Deterministic application of batches: the same batches give the same tables and rejections on every member."""
+"""Applies batches deterministically, so that every member ends up with the same tables and rejections."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -30,8 +30,8 @@ RECREATE_CLUSTER_HINT = (
 
 AnswerReader = Callable[[Tx, list[Applied]], object]
 
-# These errors are rejections by the rules. Any other error is specific to this node, so it must not cause the command
-# to be skipped.
+# These errors mean that the rules rejected the command. Any other error is specific to this node, so it must not cause
+# the command to be skipped.
 _REFUSALS = (Conflict, Forbidden, Invalid, NotFound)
 
 
@@ -52,7 +52,7 @@ class HistoryRolledBack(OrderHalted):
 
 @dataclass
 class AppliedBatches:
-    """The new position, and each command's result or error for this process's own batches, by batch id."""
+    """The new log position. `outcomes` has the results and errors of this process's own batches, by batch id."""
 
     position: OrderPosition
     outcomes: dict[str, list[object]] = field(default_factory=dict)
@@ -129,7 +129,7 @@ class _Applier:
 
 
 def _check_ballot_order(tx: Tx, command: EventsOrdered) -> None:
-    """Reject an externally signed ballot if a newer ballot by its agent was applied after it was prepared."""
+    """Reject an externally signed ballot if its agent has cast a newer one since the command was prepared."""
     if len(command.loose) == len(command.events):
         return
     loose = set(command.loose)

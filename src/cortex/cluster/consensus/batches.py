@@ -19,7 +19,7 @@ BATCH_BYTES_MAX = 1 << 20
 
 
 class OrderHalted(Unavailable):
-    """The node must not apply or propose changes until an operator intervenes. `code` is the alert's code."""
+    """A fault that stops the node from applying or proposing changes until an operator fixes it."""
 
     def __init__(self, code: str, message: str, hint: str) -> None:
         super().__init__(message, hint)

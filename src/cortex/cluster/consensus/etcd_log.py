@@ -59,7 +59,7 @@ class StoredBatch(Struct, frozen=True):
 
 @dataclass
 class LogPage:
-    """The cluster's keys at one revision. `heads` holds the number and id of each node's last batch."""
+    """A cluster's etcd keys at one revision. `heads` holds the number and id of each node's last batch."""
 
     revision: int
     asked: frozenset[str]
@@ -102,7 +102,7 @@ class EtcdLog:
         return self._parse_page(response, asked)
 
     async def append(self, position: OrderPosition, nodes: Iterable[str], batch: CommandBatch) -> LogPage:
-        """Write the batch under this node's next number if it is free, and read a page in the same round trip."""
+        """Write the batch under this node's next number, unless that is taken. Read a page in the same round trip."""
         number, head, value = position.get_next_number(self._node), self._make_head_key(), msgspec.json.encode(batch)
         asked = frozenset(nodes)
         ranges = self._build_range_requests(position, asked)
@@ -130,7 +130,7 @@ class EtcdLog:
         await self._write(position, [_put(self._make_report_key(self._node), report)])
 
     async def trim(self, position: OrderPosition, marks: Mapping[str, int], departed: Iterable[str]) -> None:
-        """Delete each node's batches below its mark, and the reports of `departed` nodes."""
+        """Delete each node's batches numbered below `marks[node]`. Also delete the reports of `departed` nodes."""
         ranges = [
             {"key": self._make_batch_key(n, 0), "range_end": self._make_batch_key(n, mark)} for n, mark in marks.items()
         ]
@@ -154,7 +154,7 @@ class EtcdLog:
         return await self._etcd.call_as(_Transaction, "/v3/kv/txn", request, seconds=seconds)
 
     def _build_range_requests(self, position: OrderPosition, nodes: frozenset[str]) -> list[_Operation]:
-        # Use an end key instead of `limit`, with which etcd would still scan its index over the whole backlog.
+        # Use an end key instead of `limit`. With `limit`, etcd would still scan its index for the whole backlog.
         spans = [(self._state, self._state + b"\xff")]
         for node in nodes:
             first = position.get_next_number(node)

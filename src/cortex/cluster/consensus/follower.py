@@ -1,4 +1,4 @@
-"""The follower, which checks that etcd continues this database's history, then applies batches or a snapshot."""
+"""The follower checks that etcd's history matches this database, then applies new batches or a snapshot."""
 
 import asyncio
 import secrets
@@ -42,7 +42,7 @@ class OrderFollower:
         self.jumped: Callable[[], None] = lambda: None
         self.position = OrderPosition()
         self.reports: dict[str, MemberReport] = {}
-        # The revision and total batch count of the last page, and whether all those batches are applied.
+        # etcd's revision and batch count in the last page read, and whether all those batches have been applied.
         self.revision = self.size = 0
         self.is_current = False
 
@@ -63,7 +63,7 @@ class OrderFollower:
         return await self.log.append(self.position, self._list_writers(), batch)
 
     async def advance(self, page: LogPage, readers: Mapping[str, Sequence[AnswerReader]]) -> dict[str, list[object]]:
-        """Apply some or all of the page's new batches, and return the outcomes of the batches in `readers`."""
+        """Apply some or all of the page's new batches. Return the outcomes of the batches listed in `readers`."""
         self.is_current = False
         try:
             if page.epoch is None or page.epoch != self.position.epoch or is_behind_file(page, self.position):
@@ -71,8 +71,7 @@ class OrderFollower:
                 return {}
             return await self._apply(page, readers)
         except HistoryRolledBack:
-            # End the history. Members that had applied less cannot detect the loss and would continue without those
-            # votes.
+            # End the history. Members that are further behind cannot detect the lost votes and would carry on.
             if page.epoch is not None and page.epoch == self.position.epoch:
                 await self.log.replace_epoch(self.position, _ROLLED_BACK + self.node)
             raise
@@ -102,7 +101,7 @@ class OrderFollower:
         return outcomes
 
     async def _check_history(self, page: LogPage) -> None:
-        """Check a majority-confirmed page, after an unconfirmed one did not match the database."""
+        """Check the history again with a page that a majority confirmed. An unconfirmed page failed the first check."""
         if page.epoch is not None and page.epoch.startswith(_ROLLED_BACK):
             raise HistoryRolledBack(page.epoch.removeprefix(_ROLLED_BACK))
         if self.position.epoch is None:

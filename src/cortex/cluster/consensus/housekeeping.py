@@ -29,7 +29,7 @@ async def wait_for_event(event: asyncio.Event, seconds: float) -> bool:
 
 
 class Housekeeper:
-    """The reporting loop. `failure` holds the last report's error, which tells an idle node that it has no majority."""
+    """The loop that reports this member's progress. If `failure` is set, an idle node knows that it has no majority."""
 
     def __init__(self, ctx: Context, follower: OrderFollower, *, compact: bool) -> None:
         self._ctx = ctx

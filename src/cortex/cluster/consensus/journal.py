@@ -1,4 +1,4 @@
-"""The journal of a running member. Facts are committed locally, and everything else is ordered through etcd."""
+"""The journal of a running member. It commits facts locally and orders all other changes through etcd."""
 
 import asyncio
 import json
@@ -31,7 +31,7 @@ from cortex.ops.journal import Command, LocalJournal, NeedsClusterOrder, Proposa
 POLL_SECONDS = 0.1
 RETRY_SECONDS = 0.05
 HALTED_RETRY_SECONDS = 2.0
-# An API key change waits up to CONFIRM_SECONDS for the members that reported in the last PRESENT_SECONDS.
+# An API key change waits up to CONFIRM_SECONDS for each member seen within the last PRESENT_SECONDS.
 CONFIRM_SECONDS = 2.0
 PRESENT_SECONDS = 10.0
 # A node that is more than this many batches behind counts as catching up.
@@ -134,7 +134,7 @@ class ClusterJournal:
         return await self._local.commit(command)
 
     async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
-        """Prepare a command against local state, order it through etcd, and return its result once applied here."""
+        """Prepare a command from local state and order it through etcd. Return its result once this node applies it."""
         if self._stopped:
             return await self._local.commit_events(decide)
         if not self._is_formed():
@@ -153,14 +153,14 @@ class ClusterJournal:
             metrics.CONSENSUS_SECONDS.labels().observe(time.monotonic() - started)
 
     async def catch_up(self, seconds: float | None = None) -> None:
-        """Wait until the database has everything that any member acknowledged before this call."""
+        """Wait until this database has every change that any member acknowledged before this call."""
         if self._stopped:
             await self._local.catch_up(seconds)
         elif self._is_formed() or await self._ctx.database.read(journal.read_ordering) != "local":
             await self._submit_until_fresh(None, seconds or journal.ORDER_SECONDS)
 
     async def await_members(self) -> dict[str, bool]:
-        """Wait briefly for the other members to apply this member's admin changes. Return which of them have."""
+        """Wait briefly for the other members to apply this member's admin changes. Report which members did."""
         follower = self._follower
         if self._stopped or follower is None or not self._is_formed():
             return await self._ctx.database.read(journal.list_unformed_members)
@@ -211,7 +211,7 @@ class ClusterJournal:
                 await follower.load_position()
                 while True:
                     await self._step(follower, housekeeper)
-            except Exception as error:  # noqa: BLE001 - reported to callers, status and log, then retried
+            except Exception as error:  # noqa: BLE001  # report it to callers, status and log, then retry
                 await asyncio.sleep(self._record_failure(error))
 
     async def _step(self, follower: OrderFollower, housekeeper: Housekeeper) -> None:

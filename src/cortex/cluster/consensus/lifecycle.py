@@ -37,7 +37,7 @@ async def prepare(ctx: Context) -> list[str]:
 
 
 def take_over_as_founder(tx: Tx) -> None:
-    """Allow this database to start the history in etcd, in case the founder that it replaces never did."""
+    """Allow this database to start the history in etcd. The founder that it replaces may never have done so."""
     tx.execute("UPDATE consensus_state SET founder = 1 WHERE epoch IS NULL")
 
 
@@ -52,7 +52,7 @@ async def detach(ctx: Context) -> None:
 
 
 async def share_api_keys(database: Database, order: ClusterOrder) -> None:
-    """Send the cluster the API keys that were created or revoked here before this node first reached etcd."""
+    """Send the cluster any API keys that this node created or revoked before it first connected to etcd."""
     if not await database.read(lambda tx: query_integer(tx, "SELECT unshared_keys FROM consensus_state")):
         return
     keys = await database.read(api_key_records.read_records)

@@ -1,4 +1,4 @@
-"""A database's position in the cluster's order, and the lock that lets only one node advance it."""
+"""A database's position in the cluster's log, and the lock that lets only one node advance that position."""
 
 import os
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""The queue of pending commands, which are prepared, sent to etcd in a batch, and completed once it is applied."""
+"""The queue of pending commands. Each is prepared, sent to etcd in a batch, and completed once applied."""
 
 import asyncio
 import secrets
@@ -33,7 +33,7 @@ PrepareCommand = Callable[[Tx], tuple[bytes, AnswerReader]]
 
 @dataclass(eq=False)
 class WaitingCaller:
-    """A caller waiting for its command or, if `prepare` is None, for any batch sent from now on."""
+    """A caller that waits for its command. If `prepare` is None, it waits for any batch sent after it arrived."""
 
     prepare: PrepareCommand | None
     future: "asyncio.Future[object]"
@@ -71,7 +71,7 @@ class ProposalQueue:
         self._node = node
         self._waiting: deque[WaitingCaller] = deque()
         self._sent: deque[_SentBatch] = deque(maxlen=SENT_BATCHES_MAX)
-        # The number of just-completed callers that have not sent another command yet, and how long to wait for them.
+        # How many callers just got a result and may send another command, and the deadline for waiting for them.
         self._expected, self._gather_until = 0, 0.0
         self._gathered = asyncio.Event()
 
@@ -108,7 +108,7 @@ class ProposalQueue:
         return None
 
     def complete_callers(self, position: OrderPosition, outcomes: Mapping[str, list[object]]) -> None:
-        """Complete the callers of the applied batch. Callers of a batch that lost its number must retry."""
+        """Deliver the applied batch's results. If another batch took a batch's number, its callers must retry."""
         while self._sent and self._sent[0].number < position.get_next_number(self._node):
             sent = self._sent.popleft()
             now = time.monotonic()
@@ -167,6 +167,6 @@ def _prepare_commands(tx: Tx, callers: list[WaitingCaller]) -> list[tuple[bytes,
                     break
                 batches.decode_command(decision[0])  # A command that cannot be decoded would halt every member.
             decisions.append(decision)
-        except Exception as error:  # noqa: BLE001  # raised to its own caller; the rest of the batch continues
+        except Exception as error:  # noqa: BLE001  # only this caller gets the error; the rest of the batch continues
             decisions.append(to_caller_error(error, tx.filename))
     return decisions

@@ -1,4 +1,4 @@
-"""The relay, a table through which other processes on a member's database send commands to its running node.
+"""The relay table, which other local processes use to send commands to the running member.
 
 Those processes prepare and sign commands with their own keys and passphrase. The node only orders them.
 """
@@ -31,7 +31,7 @@ from cortex.votes.apply import Applied
 IDLE_POLL_SECONDS = 0.1
 BUSY_POLL_SECONDS = 0.003
 BUSY_SECONDS = 0.5
-# A process waits this much longer for the node than the node waits for etcd.
+# A process's timeout for the node is the node's timeout for etcd plus this margin.
 GRACE_SECONDS = 1.0
 ROW_SECONDS_MAX = 60
 
@@ -53,7 +53,7 @@ class _Outcome(Struct):
 
 
 class RelayClient:
-    """Access to the cluster's order for a process other than the database's node."""
+    """A client that submits commands to the cluster through the node that is running on this database."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -137,7 +137,7 @@ class RelayServer:
     async def _serve(self, row_id: str) -> None:
         database = self._ctx.database
         oldest = times.to_stored(times.parse(times.now()) - timedelta(seconds=ROW_SECONDS_MAX))
-        # Ignore older requests, which were left by processes that were killed while the node was down.
+        # Ignore older requests. They come from processes that were killed while the node was down.
         find = "SELECT command FROM consensus_relay WHERE id = ? AND at >= ?"
 
         def finish(tx: Tx) -> None:

@@ -1,4 +1,4 @@
-"""Members' progress reports in etcd, which are used to check clocks and to decide what can be trimmed."""
+"""The progress reports that members store in etcd. They are used to compare clocks and to trim old batches."""
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -11,8 +11,7 @@ from cortex.base import times
 from cortex.cluster.consensus.position import OrderPosition
 from cortex.ops.clock_check import CLOCK_AHEAD_SECONDS
 
-# etcd keeps the batches that an absent member lacks for this long and up to this size. After that, the member needs a
-# snapshot.
+# The age and size limits for batches that etcd keeps for an absent member. Beyond them, the member needs a snapshot.
 ABSENCE_SECONDS_MAX = 7 * 86_400
 BACKLOG_BYTES_MAX = 128 << 20
 FIRST_MEMBERS = 3

@@ -8,10 +8,10 @@ from cortex.errors import Conflict
 
 
 def prepare_member_restore(stack: ExitStack, database: Path, current: str | None, backup: str | None) -> str:
-    """Prevent the node from starting until `stack` closes, and return a note on the votes log.
+    """Keep the node from starting until `stack` closes. Return a note for the user about the votes log.
 
     `current` and `backup` name the members that the two databases belong to. A member's votes log is not marked as
-    restored, because the backup records its position in the order and the node catches up from there.
+    restored. The backup records its log position, and the node catches up from there.
     """
     if current is not None and backup != current:
         raise Conflict(

@@ -29,7 +29,7 @@ class _SharedKeys(Struct):
 
 
 async def export_keys(ctx: Context) -> bytes:
-    """Export the votes log's signing key, the cluster secret, the agent keys in custody, and the admin key.
+    """Export the votes log's signing key, the cluster secret, the agent keys that Cortex holds, and the admin key.
 
     An admin key configured with the admin.key setting is not shared.
     """

@@ -138,7 +138,8 @@ def _parse_endpoint(url: str, tls: ssl.SSLContext | None) -> _Endpoint:
     try:
         parts = urlsplit(url)
         port = parts.port or CLIENT_PORT
-        (parts.hostname or "").encode("idna")  # Rejects an empty or overlong label, as connecting would.
+        # Reject a host name with an empty or overlong DNS label.
+        (parts.hostname or "").encode("idna")
     except ValueError:
         raise invalid from None
     if parts.username is not None:

@@ -6,7 +6,7 @@ from cortex.cluster.etcd.client import EtcdClient
 from cortex.errors import Unavailable
 
 STATUS_SECONDS = 1
-# A learner within this many Raft entries of the member that promotes it has caught up.
+# A learner has caught up when it is at most this many Raft entries behind the promoting member.
 LEARNER_LAG_MAX = 1_000
 
 
@@ -48,8 +48,8 @@ async def read_status(etcd: EtcdClient) -> EtcdStatus:
 async def add_learner(etcd: EtcdClient, url: str) -> list[str]:
     """Add an empty etcd at `url` as a learner, and return all peer URLs.
 
-    A member that ran there before is removed first. Without its data, it would violate Raft's guarantees if it kept its
-    old identity.
+    Any previous member at that URL is removed first. An etcd that lost its data but kept its old identity would violate
+    Raft's guarantees.
     """
     member = await _find_member(etcd, url)
     if member is not None and (member.name or not member.is_learner):
@@ -61,7 +61,7 @@ async def add_learner(etcd: EtcdClient, url: str) -> list[str]:
 
 
 async def promote_learner(etcd: EtcdClient, url: str, applied_index: int) -> None:
-    """Promote a learner to a voter. Raises Unavailable while it lags, which some etcd versions check poorly."""
+    """Promote a learner to a voter. Raises Unavailable if it lags, since some etcd versions check that poorly."""
     member = await _find_member(etcd, url)
     if member is None or not member.is_learner:
         return
@@ -79,7 +79,7 @@ async def remove_member(etcd: EtcdClient, url: str) -> None:
 
 
 async def _find_member(etcd: EtcdClient, url: str) -> _Member | None:
-    # The member list is read locally, so first do a linearizable read, which catches up or fails without a majority.
+    # etcd reads the member list locally. A linearizable read first brings it up to date, or fails without a majority.
     await etcd.call("/v3/kv/range", {"key": b"/"}, seconds=3 * STATUS_SECONDS)
     return next((member for member in await _list_members(etcd) if url in member.peer_urls), None)
 

@@ -1,4 +1,4 @@
-"""A managed etcd process, with a size-limited log and a watchdog that kills it when this process exits."""
+"""A managed etcd process. Its log has a size limit, and a watchdog kills it when Cortex exits."""
 
 import asyncio
 import os
@@ -15,7 +15,7 @@ from cortex.cluster.etcd.client import SOCKET_PATH_BYTES_MAX
 from cortex.cluster.etcd.program import EtcdProgram, make_environment, parse_version
 
 LOG_BYTES_MAX = 4 << 20
-# A leader hands over in milliseconds, and takes much longer only if the other members are stopping too.
+# Handing over leadership takes milliseconds, unless the other members are stopping too.
 STOP_SECONDS = 2
 
 # etcd 3.4 requires host:port even for a Unix socket, and creates a file with that name in its working directory.
@@ -34,14 +34,14 @@ _FLAGS = (
     "--logger=zap",
     "--log-outputs=stderr",
 )
-# SAN verification is off because, behind NAT or with several interfaces, a member connects from an address that is not
-# in its certificate. The snapshot count is lowered because etcd before 3.6 keeps 100,000 entries in memory.
+# SAN verification is off: behind NAT or with several interfaces, a member connects from an address that is not in its
+# certificate. The snapshot count is lowered because etcd before 3.6 keeps 100,000 entries in memory.
 _FLAGS_BEFORE_3_6 = ("--experimental-peer-skip-client-san-verification=true", "--snapshot-count=5000")
 _FLAGS_FROM_3_6 = ("--peer-skip-client-san-verification=true",)
 
 
 class EtcdProcess:
-    """An etcd that runs in `folder`, which holds its data, socket, log and pid file."""
+    """An etcd process. `folder` holds its data, socket, log and pid file."""
 
     def __init__(self, program: EtcdProgram, folder: Path) -> None:
         self._program = program
@@ -110,7 +110,7 @@ class EtcdProcess:
 
 @contextmanager
 def open_socket_path(folder: Path) -> Iterator[Path]:
-    """Yield a path to etcd's socket in `folder` that fits the length limit for socket paths."""
+    """Yield a path to etcd's socket in `folder`. The path is short enough for a Unix socket."""
     # On Linux, the client shortens the path itself.
     if len(os.fsencode(folder / _SOCKET)) <= SOCKET_PATH_BYTES_MAX or sys.platform == "linux":
         yield folder / _SOCKET

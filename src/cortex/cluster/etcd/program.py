@@ -19,7 +19,7 @@ _INSTALL_HINT = (
     f"install it with {_INSTALL} or from https://etcd.io, or set CORTEX_ETCD_BIN to its path, or "
     "CORTEX_ETCD_ENDPOINTS to a running etcd"
 )
-# For each release series, the oldest patch release that gives no warning.
+# The oldest patch release of each etcd series that Cortex accepts without a warning.
 _CURRENT_PATCH = {(3, 4): 42, (3, 5): 28, (3, 6): 9}
 
 
@@ -81,7 +81,7 @@ def _can_lose_data(numbers: tuple[int, ...]) -> bool:
 
 
 def make_environment() -> dict[str, str]:
-    """Return etcd's environment, without Cortex's secrets, proxy settings, or variables that override its flags."""
+    """Return the environment for etcd. Omit Cortex's secrets, proxy settings, and variables that override flags."""
     environment = {
         name: value
         for name, value in os.environ.items()

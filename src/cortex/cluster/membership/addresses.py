@@ -12,7 +12,7 @@ from cortex.settings import Settings
 
 MEMBER_PORT = limits.SERVE_PORT + 1
 ETCD_PORT = limits.SERVE_PORT + 2
-# Below the ephemeral port range, so that no outgoing connection takes the port of a stopped member.
+# These are below the ephemeral range, so an outgoing connection cannot take a stopped member's port.
 _SPARE_PORTS = range(10_000, 20_000)
 _PORT_ATTEMPTS = 50
 
@@ -52,7 +52,7 @@ def resolve_listen_address(settings: Settings, advertised: str) -> str:
 
 
 def choose_ports(settings: Settings, host: str, member_port: int | None, etcd_port: int | None) -> tuple[int, int]:
-    """Choose a new member's two ports: as specified, else the defaults, or any free ports on loopback."""
+    """Choose a new member's two ports. Unspecified ones get the defaults, or free ports on a loopback host."""
     if is_wildcard(host):
         raise Invalid(
             f"other members cannot connect to {host}", "pass a name or address of this machine to --advertise"

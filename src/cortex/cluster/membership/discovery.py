@@ -1,4 +1,4 @@
-"""Discovery among the nodes in cluster.peers, which query each other's membership using the shared secret."""
+"""Peer discovery. The nodes in cluster.peers ask each other for their membership, signing with the shared secret."""
 
 import codecs
 import hmac
@@ -39,7 +39,7 @@ class ListedNode(Struct, frozen=True):
 
 
 class NodeReport(Struct, frozen=True, kw_only=True):
-    """A node's report on itself. `roster` is None unless it is a member. `votes` is the size of its votes log."""
+    """A node's description of itself. `roster` is None for a non-member. `votes` is the size of its votes log."""
 
     id: str
     node: str

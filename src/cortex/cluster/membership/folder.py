@@ -1,4 +1,4 @@
-"""The private folder next to a member's database, which holds its roster, certificates, tokens and etcd's data."""
+"""The private folder next to a member's database. It holds the roster, certificates, tokens and etcd's data."""
 
 import os
 import shutil
@@ -35,7 +35,7 @@ class MemberFolder:
 
     @contextmanager
     def try_lock(self, seconds: float = 0) -> Iterator[bool]:
-        """Try to take the lock for running the member or changing its membership, and yield whether that worked."""
+        """Try to take the lock, and yield whether that worked. Running the member and changing membership need it."""
         handle = private_files.open_private(self.path / "lock", os.O_RDWR | os.O_CREAT, REPAIR_HINT)
         with ExitStack() as stack:
             stack.callback(os.close, handle)
@@ -93,7 +93,7 @@ class MemberFolder:
         return context
 
     def delete(self) -> None:
-        """Delete the folder, with the roster last, so that an interrupted `leave` is detected and can be repeated."""
+        """Delete the folder. The roster goes last, so that an interrupted `leave` can be detected and repeated."""
         with self._explain_errors():
             for path in sorted(self.path.iterdir(), key=lambda path: path == self.roster):
                 if path.is_dir() and not path.is_symlink():

@@ -13,7 +13,7 @@ from cortex.ops.context import Context
 
 @dataclass
 class PeerSurvey:
-    """The reports from the listed nodes, and the errors from those that sent none."""
+    """The reports that the listed nodes returned, and the errors for the nodes that did not respond."""
 
     reports: dict[ListedNode, NodeReport] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
@@ -69,7 +69,7 @@ async def enter_cluster(ctx: Context, peers: PeerList, token: ParsedToken | None
         request = JoinCluster(node_id=node, advertise=host, member_port=port, etcd_port=port + 1)
         await joining.join_issuer(ctx, request, token)
         return
-    # Clear any membership left by an interrupted founding or a restored backup, since no node has that cluster.
+    # No node belongs to a cluster, so clear any membership left by an interrupted founding or a restore.
     await ctx.database.write(tables.clear_membership)
     founding = InitCluster(node_id=node, advertise=host, member_port=port, etcd_port=port + 1, size=len(peers.nodes))
     await joining.found_cluster(ctx, founding)

@@ -92,9 +92,7 @@ async def join_issuer(ctx: Context, request: JoinCluster, token: tokens.ParsedTo
             await snapshot.install_snapshot(ctx, path, discard=request.discard_votes)
         answer = decode_message(await _ask_issuer(token, "join", join_request), JoinAnswer)
         roster = answer.roster
-        own = roster.get_entry(
-            join_request.entry.id
-        )  # After an interrupted join, this entry has the first attempt's ports.
+        own = roster.get_entry(join_request.entry.id)  # A retried join keeps the ports of the first attempt.
         await shared_keys.import_keys(ctx, answer.shared_keys)
         folder.write_certificates(answer.authority, own)
         if own.node == roster.first_node:
@@ -194,7 +192,7 @@ async def _ask_issuer(token: tokens.ParsedToken, topic: str, request: JoinReques
 
 
 def _reach_issuer(peers: Sequence[str], token: tokens.ParsedToken) -> str:
-    """Wait for one of the peers and for the token's issuer. Return the local address used to reach the issuer."""
+    """Wait until a peer and the token's issuer respond. Return the local address used to reach the issuer."""
     if peers:
         places = [addresses.parse_peer(part.strip()) for peer in peers for part in peer.split(",")]
         _wait_for_listener(places, "check that `cortex serve` is running there and listens on that address (--host)")

@@ -132,7 +132,7 @@ async def _retry(attempt: Callable[[], Awaitable[object]]) -> None:
 
 
 async def _detach_here_or_in_member(ctx: Context, folder: MemberFolder, *, freeze_votes: bool) -> list[str]:
-    """Detach the database in this process or, if the member is running, ask its process to stop and detach."""
+    """Detach the database. If the member is running, ask its process to stop and do the detaching."""
     with folder.try_lock() as locked:
         if locked:
             return await detach_database(ctx, folder, freeze_votes=freeze_votes)

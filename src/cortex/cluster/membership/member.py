@@ -32,7 +32,7 @@ from cortex.ops.context import Context
 from cortex.ops.node_state.cluster import ClusterStatus, MemberRole
 
 HEARTBEAT_SECONDS = 1
-# The interval for writing `cluster_nodes` if only its counts and timestamps change.
+# How often `cluster_nodes` is rewritten when only counts and timestamps have changed.
 RECORD_SECONDS = 30
 # The longest time that `status` waits for a hung member.
 REFRESH_SECONDS = 0.5
@@ -41,12 +41,12 @@ EXPIRY_WARNING_SECONDS = 60 * 86_400
 logger = logging.getLogger("cortex.cluster")
 
 READINESS_POLL_SECONDS = 0.2
-# Stop waiting once the fact lag stops shrinking: with constant writes or a forked ledger, it never reaches zero.
+# Stop waiting if the fact lag stops shrinking. With constant writes or a forked ledger, it never reaches zero.
 STALLED_SECONDS = 30
 
 
 class ClusterMember:
-    """The cluster member in a serving node. `context` replaces the application's. `url` is the node's client URL."""
+    """A server's cluster member. `context` replaces the application's context. `url` is the URL for clients."""
 
     def __init__(self, ctx: Context, peers: PeerDirectory, url: str) -> None:
         self.peers = peers

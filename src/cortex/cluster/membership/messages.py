@@ -32,7 +32,7 @@ class Heartbeat(Struct, frozen=True, kw_only=True):
 
 
 class JoinRequest(Struct, frozen=True, kw_only=True):
-    """A request to join as `entry`. Only the joining node knows `attempt`, which lets it retry an interrupted join."""
+    """A request to join as `entry`. `attempt` is a secret of the joining node, used to retry an interrupted join."""
 
     secret: bytes
     attempt: str

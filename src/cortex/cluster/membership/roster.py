@@ -1,4 +1,4 @@
-"""The roster: the member list that heartbeats spread.
+"""The roster is the cluster's member list. Members exchange it in their heartbeats.
 
 Entries are only added or marked as removed, so any two rosters can be merged.
 """
@@ -56,7 +56,7 @@ class Roster(Struct, frozen=True, kw_only=True):
 
     @property
     def first_node(self) -> str:
-        """The first member's name. A node that replaces it under this name continues forming the cluster."""
+        """The first member's name. A replacement node with this name takes over forming the cluster."""
         return self.get_entry(self.first).node
 
     def get_entry(self, member_id: str) -> RosterEntry:
@@ -66,7 +66,7 @@ class Roster(Struct, frozen=True, kw_only=True):
         return next((entry for entry in self.members if entry.node == node), None)
 
     def add_member(self, entry: RosterEntry) -> "Roster":
-        """Return a roster with the new member. If it was the last one needed, also record the founders."""
+        """Return a roster that includes the new member. If that completes the cluster, also record the founders."""
         roster = self._merge_entries([entry])
         if roster.forming and len(roster.members) >= roster.size:
             return structs.replace(roster, founders=tuple(member.id for member in roster.members))

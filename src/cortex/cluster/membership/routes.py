@@ -17,7 +17,7 @@ from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinReques
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
 
-# The steps of a join, which are authenticated by a token or cluster.secret instead of a certificate.
+# The topics used while joining. A token or cluster.secret authenticates them, instead of a certificate.
 JOIN_TOPICS = (discovery.TOPIC, "join-check", "join-snapshot", "join")
 
 
@@ -65,7 +65,7 @@ class MemberRoutes:
             return msgspec.json.encode(peers.roster)
         if topic == "join-snapshot":
             return await self._open_snapshot()
-        # Nothing is awaited between the checks and this point, so two joins cannot claim the same name or token use.
+        # There is no `await` since the checks, so two joins cannot claim the same name or the same use of a token.
         if not has_secret:
             tokens.redeem_token(peers.folder.tokens, request.secret, joiner, self._ctx.now())
         peers.save_roster(roster.add_member(request.entry))
@@ -81,7 +81,7 @@ class MemberRoutes:
         return self._listed.answer_challenge(question, self._peers.own.id, votes, self._peers.roster)
 
     def _drop_replaced_member(self, entry: RosterEntry) -> Roster:
-        """Return the roster without any member that had this name and address before it lost its disk.
+        """Return the roster without the member that `entry` replaces: one with its name and address that lost its disk.
 
         The old etcd member is removed later, when the new one asks to be added at the same URL.
         """

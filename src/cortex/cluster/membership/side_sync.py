@@ -1,4 +1,4 @@
-"""On-demand sync for other processes on a member's database: to pull a fact, confirm a `forget`, or compare members."""
+"""On-demand sync for other processes on a member's database, to pull a fact, confirm a `forget` or compare."""
 
 from functools import cache
 
@@ -9,7 +9,7 @@ from cortex.ops.context import Context
 
 
 def open_side_loop(ctx: Context) -> SyncLoop:
-    """Return a sync loop that is never started, because the serving node sends this process's writes."""
+    """Return a sync loop for on-demand use. It is never started: the server sends this process's writes."""
 
     @cache
     def list_peers() -> list[Peer]:

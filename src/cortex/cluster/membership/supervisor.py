@@ -1,4 +1,4 @@
-"""The supervisor of a member's etcd, which starts it as a founder, from its own data, or as an empty learner."""
+"""The supervisor of a member's etcd. It starts etcd as a founder, from existing data, or as an empty learner."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""The `hub_ballot` table, which queues a device's votes until the hub has counted them."""
+"""The `hub_ballot` table, where a device's votes wait until the hub has counted them."""
 
 import asyncio
 from collections.abc import Sequence
@@ -30,7 +30,7 @@ SEND_VOTES = 100
 
 
 class QueuedVote(Struct, frozen=True, kw_only=True):
-    """A queued vote and the fact revision that it is for. `may_sign` allows signing with the agent's local key."""
+    """A queued vote and its target revision. `may_sign` allows signing it with the agent's local key."""
 
     vote_id: str
     agent: str
@@ -45,7 +45,7 @@ _decode = msgspec.json.Decoder(QueuedVote).decode
 async def queue_votes(
     ctx: Context, votes: Sequence[NewVote], key_file: str | None, hub: HubInfo | None
 ) -> list[QueuedVote]:
-    """Validate votes as far as a device can, sign those with a local key, and queue them as one batch."""
+    """Run the checks that a device can do, sign votes whose agent has a local key, and queue all as one batch."""
     origin = None if hub is None else hub.votes_log
     key = None if key_file is None else await asyncio.to_thread(vote_checker.load_key_file, key_file, votes[0].agent)
     if key is not None and origin is None:
@@ -144,7 +144,7 @@ def find_last_queued_row(tx: Tx) -> int:
 
 
 async def load_next_batches(ctx: Context, origin: str | None, last_row: int) -> list[list[QueuedVote]]:
-    """Return the oldest batches up to `last_row`, signing any votes cast before the hub's votes log was known."""
+    """Return the oldest batches up to `last_row`. Sign any votes that were cast before the hub's log was known."""
     batches = await ctx.database.read(lambda tx: _read_batches(tx, last_row))
     unsigned = [one for batch in batches for one in batch if one.may_sign and one.vote.ballot is None]
     keys = await _load_keys(ctx, origin, {one.agent for one in unsigned})
@@ -176,7 +176,7 @@ def _read_batches(tx: Tx, last_row: int) -> list[list[QueuedVote]]:
 def to_request(tx: Tx, queued: QueuedVote) -> NewVote:
     """Return the vote to send to the hub.
 
-    An unsigned vote names its revision by number, which is looked up again because a merge may have changed it.
+    An unsigned vote names its revision by number. That number is looked up again, because a merge may have changed it.
     """
     if queued.vote.ballot is not None:
         return queued.vote
@@ -205,7 +205,7 @@ def mark_refused(tx: Tx, votes: list[QueuedVote], error: CortexError) -> None:
 
 
 def describe_waiting(tx: Tx, queued: QueuedVote, origin: str | None, at: str) -> CountedVote:
-    """Return the response for a vote that the hub has not counted yet, with the last known verdict."""
+    """Build the response for a vote that the hub has not counted yet. It includes the last known verdict."""
     fact = lookup.get_current(tx, queued.target.fact)
     sigma_e6 = query_integer(
         tx,

@@ -51,12 +51,12 @@ from cortex.ops.votes.vote_checker import NewVote
 
 # A vote is reported as queued if the hub has not responded within this time.
 VOTE_SECONDS = 3
-# The interval at which a process checks whether it should take over syncing from one that has exited.
+# How often a process checks whether the syncing process has exited, so that it can take over.
 TAKE_OVER_SECONDS = 1
 
 # Reads of the votes log, which are forwarded to the hub.
 _HUB_READS = {"vote.read", "agent.list", "agent.show", "agent.history", "vote_ledger.history", "hub.verdicts"}
-# Changes to the votes log that need the hub's admin. If a device made them, they would reach no other node.
+# Changes to the votes log that only the hub's admin can make. On a device, they would reach no other node.
 _HUB_ONLY_PREFIXES = ("agent.", "policy.", "vote.resolve", "event.submit")
 # Errors caused by the vote itself, which a retry would not fix.
 _VOTE_REFUSALS = (Invalid, BadSignature, Forbidden, NotFound, Conflict)
@@ -145,7 +145,7 @@ class DeviceLoop(SyncLoop):
         return await device_log.prepare_message(self._ctx, await withhold_user_facts(self._ctx, message))
 
     async def _send_votes(self, round_: SyncRound, batches: list[list[QueuedVote]]) -> bool:
-        """Send batches in one request, splitting it in half if the hub rejects it. Return False if they must wait."""
+        """Send vote batches in one request. If the hub rejects it, send each half. Return False to try again later."""
         ctx, votes = self._ctx, [one for batch in batches for one in batch]
         requests = await ctx.database.read(lambda tx: [ballot_queue.to_request(tx, one) for one in votes])
         answers: list[CountedVote | CortexError] = []
@@ -186,7 +186,7 @@ class DeviceLoop(SyncLoop):
                 page = await round_.connection.call(verdicts.ListHubVerdicts(after=cursor))
             except Unavailable:
                 if len(info.route) > 1:
-                    return  # The hub cannot reach its own hub, which must not slow down fact sync.
+                    return  # This hub cannot reach its upstream hub. That must not slow down fact sync.
                 raise
             await database.write(partial(verdicts.store_page, page=page, after=cursor))
             more = page.more and page.cursor != cursor
@@ -282,7 +282,7 @@ def _record_success(tx: Tx, at: str) -> None:
 
 
 def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
-    """Reject a rename that the hub would reject later, when it would block all the entries after it."""
+    """Reject a rename now if the hub would reject it. Otherwise it would block the sync of all later entries."""
     own = chain.find_active_log(tx)
     if own is not None and own.ts > times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
         raise Forbidden(

@@ -1,4 +1,4 @@
-"""A device's own log, which gets a new origin after a copy or restore, and a signature for each range sent."""
+"""A device's own log. It gets a new origin after a copy or restore, and each range of entries is signed when sent."""
 
 import json
 
@@ -18,7 +18,7 @@ _POSITION_FILE = "position.json"
 
 
 async def ensure_own_origin(ctx: Context) -> None:
-    """Start a new origin, unless this same database file wrote the active one and has lost no entries.
+    """Start a new origin, unless this database file wrote the active log and still has all its entries.
 
     Otherwise two databases would append different entries to one log. Call this before the first write.
     """
@@ -47,7 +47,7 @@ def _read_position(ctx: Context) -> tuple[str, int] | None:
         origin, size = json.loads(private_files.read(ctx.settings.hub_folder / _POSITION_FILE, ""))
         return str(origin), int(size)
     except (CortexError, ValueError, TypeError):
-        return None  # Nothing was sent yet. The hub detects any fork that this misses.
+        return None  # Nothing was sent yet. If this check misses a fork, the hub detects it.
 
 
 async def prepare_message(ctx: Context, message: SyncMessage) -> SyncMessage:

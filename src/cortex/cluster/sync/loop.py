@@ -1,4 +1,4 @@
-"""The scheduler of sync rounds, which run after commits, at intervals, after failures, and on demand."""
+"""The scheduler for sync rounds. They run after commits, at intervals, after failures, and on demand."""
 
 import asyncio
 import json
@@ -31,7 +31,7 @@ from cortex.ops.sync_handle import Confirmations, PeerState, RoundResult
 POLL_SECONDS = 0.05
 PEER_LIST_SECONDS = 1
 BACKOFF_SECONDS_MIN = 1
-# The times that an operation waits for peers, and that a closing process waits to send its last changes.
+# How long an operation waits for peers, and how long a closing process waits to send its last changes.
 PULL_SECONDS = 2
 CONFIRM_SECONDS = 5
 FLUSH_SECONDS = 1
@@ -52,14 +52,14 @@ _FULL_ID = re.compile(r"[0-9a-f]{32}")
 
 @dataclass
 class _Link:
-    """The sync state of one peer. At most one round runs, and all requests during that round share the next one."""
+    """The sync state of one peer. Only one round runs at a time. Requests made during a round share the next one."""
 
     connection: PeerConnection
     state: PeerState
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     next_round: asyncio.Task[Outcome] | None = None
     progress: Progress = ignore_progress
-    # The number of entries of each origin that the peer is known to share with this node.
+    # For each origin, the number of entries that both the peer and this node are known to have.
     shared: dict[str, int] = field(default_factory=dict)
     due: bool = True
     failures: int = 0
@@ -103,7 +103,7 @@ class SyncLoop:
         return [link.state for link in list(self._links.values())]
 
     async def run_operation(self, ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-        """Run an operation. If it fails on a missing fact (named by full id) or revision, pull once and retry."""
+        """Run an operation. If a revision or a fact (named by its full id) is missing, sync once and retry."""
         try:
             return await self._run_once(ctx, operation, request)
         except (NotFound, RevisionConflict) as error:
@@ -288,7 +288,7 @@ async def _close_link(link: _Link) -> None:
 
 
 def _build_missing_check(ctx: Context, request: Struct, error: CortexError) -> Callable[[Tx], bool] | None:
-    """Return a function that checks whether the request's data is still missing, or None if no peer can help."""
+    """Return a function that checks whether the requested data is still missing. Return None if sync cannot help."""
     items = getattr(request, "votes", None) or [request]
     if isinstance(error, RevisionConflict):
         # The voter may have read a newer revision on another node.

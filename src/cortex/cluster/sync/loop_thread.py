@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class LoopThread:
-    """A runner of coroutines for callers on any thread. `finish` runs last, on close."""
+    """Runs coroutines for callers on any thread. `finish` is the last coroutine, and runs on close."""
 
     def __init__(self, finish: Callable[[], Coroutine[Any, Any, None]]) -> None:
         self._finish = finish

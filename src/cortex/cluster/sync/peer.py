@@ -19,7 +19,7 @@ from cortex.ops.operation import Request
 from cortex.ops.sync import compression
 
 CONNECT_SECONDS = 5
-# The read timeouts. A large message gets longer, because the peer stores it before it responds.
+# The read timeouts. A large message gets more time, because the peer stores it before it responds.
 SILENCE_SECONDS = 15
 LARGE_SILENCE_SECONDS = 120
 LARGE_BYTES = 32 << 10

@@ -1,4 +1,4 @@
-"""One sync round with a peer, which exchanges messages until each side has what the other had at the start."""
+"""One sync round with a peer. Messages are exchanged until each side has all entries that the other started with."""
 
 from collections.abc import Awaitable, Callable
 
@@ -53,7 +53,7 @@ class SyncRound:
             adopted_before = self.side.adopted
             await self._receive(reply)
             local_sizes = log_sizes(await self._ctx.database.read(heads.read_heads))
-            # Fix the goal at the start. Otherwise a round would never end while either side keeps writing.
+            # Set the target once, at the start. Otherwise a round would never end while either side keeps writing.
             if theirs is None or self.side.adopted > adopted_before:
                 theirs, ours = log_sizes(reply.have), local_sizes
             done = self._has_reached(local_sizes, theirs) and self._has_reached(self._shared, ours)

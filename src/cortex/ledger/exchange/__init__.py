@@ -1,1 +1,1 @@
-"""Exchanging logs between nodes: the messages, comparing heads, and checking and appending foreign entries."""
+"""Log exchange between nodes: the message format, head comparison, and validation of received entries."""

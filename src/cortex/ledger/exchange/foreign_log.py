@@ -1,4 +1,4 @@
-"""Validation of entries from another origin, which are then appended unchanged to the local copy of its log."""
+"""Validates entries from another origin and appends them, unchanged, to the local copy of that origin's log."""
 
 import re
 from collections.abc import Sequence
@@ -81,7 +81,7 @@ def build_empty_state(sent: LogRange) -> LogState:
 
 
 def is_fork(tx: Tx, state: LogState, received: CheckedRange) -> bool:
-    """Check whether a range that starts within the log, or at its end, belongs to a different history."""
+    """Check whether a received range conflicts with the stored log. The range must start at or before the log's end."""
     if received.end <= state.size:
         return read_hash(tx, state.id, received.end - 1) != received.entries[-1].hash
     return received.entries[state.size - received.sent.start].prev != state.head

@@ -1,4 +1,4 @@
-"""Comparison of local log heads with a peer's, and the record of origins whose histories have forked."""
+"""Compares local log heads with a peer's, and records the origins whose histories have forked."""
 
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -100,11 +100,11 @@ def list_forks(tx: Tx) -> list[Fork]:
 
 
 def find_clocks_ahead(tx: Tx, now: str) -> dict[str, str]:
-    """Map each other origin whose newest entry is far ahead of `now` to that entry's time."""
+    """Find other origins whose newest entry is dated far after `now`. Return that entry's time for each."""
     bound = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS)
     rows: Any = tx.execute("SELECT origin, ts FROM ledger_log WHERE active = 0 AND ts > ? ORDER BY id", (bound,))
     ahead: dict[str, str] = dict(rows)
-    # Skip repaired logs. A log is repaired if a direct or indirect successor started at the correct time.
+    # Skip a log if the clock has since been fixed, that is, if one of its successors started at the correct time.
     first_entries = (
         "SELECT l.origin, t.parent, t.ts FROM ledger_log AS l CROSS JOIN transactions AS t ON t.log = l.id"
         " AND t.idx = 0 WHERE t.parent IS NOT NULL"

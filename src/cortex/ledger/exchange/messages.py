@@ -21,7 +21,7 @@ Name = Annotated[str, Meta(max_length=256)]
 
 
 class WireLeaf(NamedTuple):
-    """A ledger entry without its index and link, which follow from its position."""
+    """A ledger entry as sent to a peer. Its index and previous hash are omitted: they follow from its position."""
 
     kind: str
     subject: str | None
@@ -71,9 +71,9 @@ class WireKey(NamedTuple):
 
 
 class LogRange(Struct, frozen=True, kw_only=True, rename={"start": "from"}):
-    """Consecutive entries of one origin, which follow the hash `before` and end at the hash `head`.
+    """Consecutive entries of one origin. They start after the hash `before` and end at the hash `head`.
 
-    `texts` and `gone` (the times at which the sender forgot texts) are keyed by position in `leaves`. `note` is a
+    `texts` and `gone` are keyed by position in `leaves`. `gone` says when the sender forgot a text. `note` is a
     checkpoint that the origin signed. `keys` cannot be verified, so it is ignored if the caller uses an API key.
     """
 
@@ -90,7 +90,7 @@ class LogRange(Struct, frozen=True, kw_only=True, rename={"start": "from"}):
 
 
 class Probe(Struct, frozen=True, kw_only=True):
-    """A request for the digests of all buckets, the digests of the facts in some buckets, or hashes of entries."""
+    """A request for one of: all bucket digests, the fact digests in some buckets, or some entry hashes."""
 
     digests: bool = False
     buckets: Annotated[list[int], Meta(max_length=BUCKETS)] = []

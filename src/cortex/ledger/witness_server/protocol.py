@@ -1,4 +1,4 @@
-"""A witness's responses to `add-checkpoint` and to monitors, independent of the HTTP server (C2SP tlog-witness)."""
+"""A witness's responses to `add-checkpoint` and monitoring requests (C2SP tlog-witness), without the HTTP server."""
 
 import logging
 import re
@@ -125,8 +125,8 @@ def _drop_unknown_signatures(note: str, vkeys: list[str]) -> str:
 def _build_reply(decision: CosignDecision, head: Checkpoint, note: str) -> Reply:
     status = _STATUSES[decision.outcome]
     if decision.outcome == "forked":
-        # This note and the stored one prove that the log signed two histories. A bad proof is no such evidence, since
-        # anyone can send one with a valid note.
+        # This note and the stored one prove that the log signed two histories. A bad consistency proof would not show
+        # that, because anyone can attach one to a valid note.
         logger.warning("SPLIT_VIEW: %a signed a different root over %s leaves: %a", head.origin, head.size, note)
     if status == HTTPStatus.CONFLICT:
         return Reply(status, f"{decision.size}\n", SIZE)

@@ -28,7 +28,7 @@ WITNESS_BUSY_MS = 5_000
 
 _APPLICATION_ID = 0x43747877  # "Ctxw"
 
-# With a rollback journal, only EXTRA prevents a power cut right after a commit from undoing it.
+# With a rollback journal, a power cut can undo a recent commit unless `synchronous` is EXTRA.
 _PRAGMAS = "PRAGMA journal_mode = DELETE; PRAGMA synchronous = EXTRA;"
 
 _SCHEMA = f"""
@@ -90,8 +90,8 @@ class WitnessState:
     ) -> CosignDecision:
         """Cosign a checkpoint if it extends the last one. The caller has verified the log's signature.
 
-        Checking, signing and storing form one transaction, so a cosignature never has a time at which the witness
-        already knew a larger tree. The cosignature is returned only after it is stored.
+        Checking, signing and storing happen in one transaction, so the witness never signs a tree after it has seen a
+        larger one. The cosignature is returned only after it is stored.
         """
         with self._write_transaction() as tx:
             row = tx.execute("SELECT size, root FROM witnessed WHERE origin = ?", (head.origin,)).fetchone()

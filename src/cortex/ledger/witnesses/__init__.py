@@ -1,1 +1,1 @@
-"""Evidence held by third parties, so that a log's owner cannot rewrite it: witnesses, timestamps and cosignatures."""
+"""Witnesses, timestamps and cosignatures. Third parties hold this evidence, so a log's owner cannot rewrite the log."""

@@ -26,7 +26,7 @@ WITNESS_RETRY_MS = 60_000
 ProofFrom = Callable[[int], list[bytes]]
 
 _SIZE = re.compile(rb"(0|[1-9][0-9]{0,18})\n?")
-_ML_DSA_COSIGNATURE_BYTES = 8 + 2420  # a time and an ML-DSA-44 signature
+_ML_DSA_COSIGNATURE_BYTES = 8 + 2420  # a timestamp and an ML-DSA-44 signature
 _TRANSIENT_RETRY_MS = 5_000
 _URL_HINT = "check that the URL points to a witness"
 _HINTS: dict[int, str] = {
@@ -219,7 +219,7 @@ def _extract_cosignatures(target: WitnessTarget, note: str, body: bytes) -> tupl
             "ask its operator for its current key",
         )
     text, _ = checkpoints.split_note(note)
-    # Verify the new lines alone. An earlier signature by this witness in the note must not make them pass.
+    # Verify only the new lines. Otherwise an earlier signature by this witness could make them pass.
     cosignature.verify_cosignature("".join((text, "\n", *own)), target.vkey)
     return tuple(own)
 

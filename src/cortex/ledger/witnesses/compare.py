@@ -18,7 +18,7 @@ from cortex.ledger.stored_log import StoredLog
 
 
 class WitnessNote(Struct, frozen=True):
-    """The last checkpoint that a witness holds of a log."""
+    """The last checkpoint of a log that a witness has stored."""
 
     witness: str
     origin: str
@@ -28,7 +28,7 @@ class WitnessNote(Struct, frozen=True):
 def compare(tx: Tx, states: Iterable[LogState], notes: Iterable[WitnessNote], findings: Findings) -> None:
     known = {state.origin: state for state in states}
     for note in notes:
-        if (state := known.get(note.origin)) is not None:  # the verified state reports a missing log
+        if (state := known.get(note.origin)) is not None:  # another check reports a missing log
             with report_unexpected_errors(
                 findings, f"the checkpoint of the witness {note.witness}", origin=note.origin
             ):
@@ -67,7 +67,7 @@ def compare_note(
 
 
 def _find_root(log: StoredLog, size: int) -> bytes | None:
-    """Return the root over the first entries, or None if the tree is damaged. The integrity pass reports that."""
+    """Return the root of the first `size` entries. Return None for a damaged tree; the integrity pass reports it."""
     try:
         return log.compute_root(size)
     except PASSING:

@@ -43,7 +43,7 @@ def parse_witness_vkey(text: str) -> Key:
 
 
 def cosign(note: str, signer: WitnessSigner, at_seconds: int) -> str:
-    """Return the signature line, with its newline, that states that `signer` saw this checkpoint at `at_seconds`.
+    """Return a signature line, with its newline. It attests that `signer` saw this checkpoint at `at_seconds`.
 
     Only the note's syntax is validated. The caller must check the log's signature and consistency first.
     """

@@ -174,7 +174,7 @@ def _run_git(
 
 
 def _build_environment() -> dict[str, str]:
-    """Return the environment without inherited GIT_* variables, which point to another repository inside a hook."""
+    """Return the environment without GIT_* variables. Inside a git hook, they point to another repository."""
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
     identity = {f"GIT_{role}_{name}": value for role in ("AUTHOR", "COMMITTER") for name, value in _COMMITTER.items()}
     return (

@@ -1,4 +1,4 @@
-"""RFC 3161 timestamps, which prove that a checkpoint existed at a time. They are fetched over HTTP and checked offline.
+"""RFC 3161 timestamps prove that a checkpoint existed at a given time. They are fetched over HTTP and checked offline.
 
 The authority signs the SHA-256 of the note together with its own time. Its response is stored unchanged as the
 checkpoint's `external_proof`, so `openssl ts -verify -data NOTE -in RESPONSE -CAfile ROOTS` can check it too.
@@ -187,7 +187,7 @@ def _load_roots(pem: bytes) -> "list[Certificate]":
 
 def _list_certificate_errors() -> tuple[type[Exception], ...]:
     x509 = _import_extra("cryptography.x509")
-    # The last two are raised for a name with an unsupported string type.
+    # The last two errors are raised if a certificate name has an unsupported string type.
     return (
         ValueError,
         x509.InvalidVersion,

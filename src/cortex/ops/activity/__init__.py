@@ -1,1 +1,1 @@
-"""Operations that show the activity record: recent agent sessions, and the clients that use the memory."""
+"""Operations that show recorded activity: recent agent sessions, and the clients that use the memory."""

@@ -14,14 +14,15 @@ def list_clients(settings: Settings) -> list[ClientActivity]:
     record, installed = ActivityRecord.locate(settings), list_installed(settings)
     try:
         used, off = record.read_marks("used"), set(record.read_marks("off"))
-    except OSError:  # `status` must still work. Listing the sessions reports this error.
+    except OSError:  # `status` must still work. The command that lists sessions reports this error.
         used, off = {}, set()
     return sort_clients(
         ClientActivity(
             name=name,
             installed=name in installed,
             last_used_at=times.to_stored(datetime.fromtimestamp(used[name], UTC)) if name in used else None,
-            keeps_sessions=name not in off,  # A per-project opt-out has a different mark name.
+            # This is the global opt-out. Per-project ones have other names.
+            keeps_sessions=name not in off,
         )
         for name in installed | used.keys()
     )

@@ -42,7 +42,7 @@ async def list_activity(ctx: Context, request: ListActivity) -> Activity:
 
 
 async def _drop_unshared(ctx: Context, joined: list[JoinedSession]) -> list[JoinedSession]:
-    """Drop the owner's sessions in projects missing from the shared database, because those names are private."""
+    """Drop the owner's sessions if their project is not in the shared database. Such project names are private."""
     names = {one.events[0].project for one in joined}
     shared = await ctx.database.read(partial(projects.keep_with_facts, names=names))
     return [one for one in joined if one.events[0].project in shared or any(event.has_key for event in one.events)]

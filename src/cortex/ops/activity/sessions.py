@@ -48,7 +48,7 @@ async def read_sessions(record: ActivityRecord, reach: ProjectAccess) -> list[Jo
 async def describe_sessions(
     joined: Sequence[JoinedSession], request: ListActivity, look_up: LookUp
 ) -> list[AgentSession]:
-    """Describe the requested sessions with all their events, plus one extra session to show that more exist."""
+    """Describe the requested sessions with all their events. Include one extra session to signal that more exist."""
     sessions: list[AgentSession] = []
     for session in joined:
         first = session.events[0]
@@ -132,7 +132,7 @@ def _list_revisions(event: RecordedEvent) -> list[ToldRevision]:
 
 
 def _describe_event(event: RecordedEvent, facts: dict[ToldRevision, ToldFact | None]) -> ActivityEvent | None:
-    """Describe an event without the facts that the caller may not see. Return None if that hides all its facts."""
+    """Describe an event, omitting facts that the caller may not see. Return None if all its facts are omitted."""
     shown, changed = (
         [fact for ref in refs if (fact := facts[_name_revision(ref, event)])] for refs in (event.shown, event.changed)
     )

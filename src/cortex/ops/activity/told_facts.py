@@ -79,7 +79,7 @@ def _find_revision(history: list[Fact], wanted: ToldRevision) -> Fact | None:
 
 
 def _read_state(tx: Tx, ctx: Context, shown: Fact, latest: Fact, now: str) -> tuple[FactState, str | None]:
-    """Return the state of a revision, and the id of the fact that replaced it if the caller may see that fact."""
+    """Return a revision's state, and its replacement's id if the caller may see that replacement."""
     if latest.retired_at is not None:
         return "retracted", None
     if replacements.read_link(latest) is not None:

@@ -127,7 +127,7 @@ async def _set_locked(ctx: Context, *, locked: bool) -> AdminStatus:
     file = signing.get_admin_key_file(ctx.settings, log.origin)
     signing.require_admin_key_file(file)
     passphrase = ctx.settings.admin_passphrase
-    # If the key is already in the requested state, `lock` or `unlock` reports that, so no passphrase is needed.
+    # No passphrase is needed if the key is already in the requested state. `lock` or `unlock` just reports that.
     if passphrase is None and file.state == ("plain" if locked else "locked"):
         raise Forbidden("the passphrase is missing", "set CORTEX_ADMIN_PASSPHRASE")
     async with key_rotation.lock_rotation(file.path):

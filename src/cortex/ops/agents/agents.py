@@ -80,7 +80,7 @@ async def _add(ctx: Context, request: AddAgent) -> AgentChange:
         path = fields.parse_path(request.key_out)
     else:
         path = agent_keys.get_agent_path(ctx.settings.home, log.origin, request.name)
-    # A remote caller never receives this key and may reach another cluster member next time, so derive the key.
+    # Derive the key. A remote caller never receives it, and may connect to another cluster member next time.
     stays_on_node = request.key_out is None and ctx.caller.grant.key is not None
     new = ctx.keyring.derive_key(log.origin, request.name) if stays_on_node else None
     # Reuse a key that an earlier, failed attempt left behind.
@@ -111,7 +111,7 @@ async def _register(
 
 
 def _require_unused_name(tx: Tx, name: str) -> Log:
-    """Return the log. Raises Conflict if the name is taken, ignoring case, so that no key is created in vain."""
+    """Return the log. Raises Conflict if the name is taken (ignoring case), before any key is created."""
     taken = verdicts.find_agent_like(tx, name)
     if taken is not None:
         raise Conflict(
@@ -122,7 +122,7 @@ def _require_unused_name(tx: Tx, name: str) -> Log:
 
 
 async def _find_vouching_key(ctx: Context, trust: str | None) -> EventSigner | None:
-    """Return the admin key, or None if it is not used. Raises Forbidden if `trust` needs it and it is missing."""
+    """Return the admin key, or None if it is not used. Raises Forbidden if `trust` requires a missing admin key."""
     if trust == "untrusted":
         return None
     return (
@@ -178,7 +178,7 @@ async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
     """List agents with their trust, reputation and vote weight."""
     now = ctx.now()
     within, patterns = ctx.reach.to_sql("p.name")
-    # A caller that may access only some projects sees only the agents that voted in them.
+    # A caller with access to only some projects sees only the agents that voted in those projects.
     voted_in_projects = (
         "AND EXISTS (SELECT 1 FROM vote_current AS c JOIN fact AS f ON f.id = c.fact"
         f" JOIN project AS p ON p.id = f.project_id WHERE c.agent = name AND {within})"
@@ -203,7 +203,7 @@ async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
 
 
 def _count_votes(tx: Tx, name: str, reach: ProjectAccess) -> int:
-    """Count an agent's effective votes: on current revisions in accessible projects, and not withdrawn or revoked."""
+    """Count an agent's votes on current revisions in accessible projects. Skip withdrawn and revoked votes."""
     within, patterns = reach.to_sql("p.name")
     return query_integer(
         tx,

@@ -11,7 +11,7 @@ from cortex.votes.keys.agent_keys import AgentKey
 
 
 async def restore_derived_key(ctx: Context, origin: str, name: str) -> None:
-    """Write the file of an agent's valid key, if another member derived that key and this one lacks it."""
+    """Recreate the file of an agent's valid key if another member derived the key and this member lacks it."""
     if ctx.keyring.derive_key(origin, name) is None:
         return
     query = "SELECT public, custody, ended FROM vote_key WHERE agent = ?"

@@ -1,7 +1,7 @@
-"""Key rotation, which updates the log first and the key file second, and recovery from a crash between the two.
+"""Key rotation updates the log first and the key file second. This module also recovers from a crash in between.
 
-The next key is stored next to the current one. It replaces the current key once the log has its event. Until then, each
-new attempt reuses it. Neither key is ever lost.
+The new key is stored beside the current one, and replaces it once the log has the rotation event. Until then, each
+attempt reuses the same new key. Neither key is ever lost.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ from cortex.votes.log import Log
 
 @asynccontextmanager
 async def lock_rotation(path: Path) -> AsyncIterator[None]:
-    """Prevent other rotations of the key in `path`, from writing the event until the file is replaced."""
+    """Lock out other rotations of the key in `path`. Hold this from writing the event until the file is replaced."""
     # Use a separate lock, because each change to the key file takes that file's own lock.
     lock = private_files.lock_exclusively(path.with_name(f"{path.name}.rotation"))
     # Wait in a dedicated thread, so that waiters cannot use up the pool threads that the lock holder needs.
@@ -62,14 +62,15 @@ async def finish(ctx: Context, log: Log, path: Path, name: str) -> AgentKey | No
 
 
 def activate_next_key(path: Path) -> AgentKey:
-    """Replace an agent's key with the prepared one. The old key is kept, because older backups know only that key."""
+    """Replace an agent's key with the prepared one. Keep the old key, because older backups need it."""
     return agent_keys.take_next(path, keep_old=True)
 
 
 async def reinstate_old_key(ctx: Context, log: Log, path: Path, name: str) -> Path | None:
     """Reinstate an agent's older key if the log was restored to a point before its rotation.
 
-    Return the path to which the newer key was moved. Return None if the log knows the current key or no older one.
+    Return the path to which the newer key was moved. Return None if the log has the current key, or none of the old
+    keys.
     """
     if not await asyncio.to_thread(private_files.list_old_keys, path):
         return None
@@ -85,7 +86,7 @@ async def reinstate_old_key(ctx: Context, log: Log, path: Path, name: str) -> Pa
 
 
 def _find_valid_old_key(tx: Tx, name: str, current: AgentKey, old_keys: list[tuple[Path, AgentKey]]) -> Path | None:
-    """Return the path of the newest old key that may sign, or None if the log knows the current key."""
+    """Return the path of the newest old key that is still valid. Return None if the log has the current key."""
     if tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (current.public,)).fetchone() is not None:
         return None
     query = "SELECT 1 FROM vote_key WHERE public = ? AND agent = ? AND ended IS NULL"
@@ -136,7 +137,7 @@ async def finish_admin(ctx: Context, file: AdminKeyFile) -> bool:
 
 
 def activate_next_admin_key(file: AdminKeyFile) -> None:
-    """Replace the admin key with the prepared one. The old key is kept, because older backups know only that key."""
+    """Replace the admin key with the prepared one. Keep the old key, because older backups need it."""
     file.take_next(keep_old=True)
 
 

@@ -1,7 +1,7 @@
 """People in the votes log: recognizing them, making them trusted, and keeping agents from using their names.
 
-The log has no field for "this agent is a person". Instead, the `trust` event that Cortex signs for a person has an id
-derived from the name, so any copy of the log can answer with one lookup.
+The log has no field for "this agent is a person". Instead, Cortex signs a `trust` event for each person, with an id
+derived from the name. One lookup in any copy of the log then shows whether a name is a person's.
 """
 
 from collections.abc import Iterable, Sequence
@@ -59,7 +59,7 @@ def is_by_hand(ctx: Context) -> bool:
 async def find_stand_ins(
     ctx: Context, names: Sequence[str], ballots: Sequence[Signed | None], key: EventSigner | None
 ) -> dict[str, str]:
-    """Map each person's name that a non-person caller uses to the name that the caller votes under instead."""
+    """Find substitute voter names for a caller that is not a person but uses a person's name."""
     if is_person(ctx):
         return {}
 
@@ -83,7 +83,7 @@ async def find_stand_ins(
 
 
 def refuse_person_names(tx: Tx, log: Log, names: Iterable[str]) -> None:
-    """Raise Unavailable if one of the names became a person's after the caller's votes were prepared."""
+    """Raise Unavailable if a person has claimed one of these names since the caller's votes were prepared."""
     for name in names:
         if _find_mark(tx, log.origin, name)[1]:
             raise Unavailable(f"{name} has just become a person's name", "vote again", retry_after_ms=100)
@@ -99,14 +99,14 @@ def read_level(tx: Tx, name: str) -> str | None:
 
 
 def was_lowered(tx: Tx, name: str) -> bool:
-    """Check whether the admin ever lowered or revoked an agent. Only `cortex agent trust` may raise it again."""
+    """Check whether the admin ever lowered or revoked an agent's trust. Only `cortex agent trust` undoes that."""
     ranks = [_LEVELS.index(str(level)) for (level,) in tx.execute(_LEVEL_HISTORY, (name,))]
     return any(after < before for before, after in pairwise(ranks))
 
 
 @dataclass(frozen=True, slots=True)
 class Promotion:
-    """The step that makes a person trusted when they vote. If `admin` is None, `obstacle` gives the reason."""
+    """A plan to make a person trusted when they vote. If `admin` is None, `obstacle` says why that is impossible."""
 
     name: str
     admin: EventSigner | None
@@ -156,7 +156,7 @@ async def plan_promotion(ctx: Context, *, required: bool) -> Promotion | None:
 
 
 def _find_mark(tx: Tx, origin: str, name: str) -> tuple[str, bool]:
-    """Return the id of the event that marks a name as a person's, and whether the log contains it."""
+    """Return the id of the event that marks `name` as a person, and whether the log contains that event."""
     event_id = ids.uuid8(f"person\n{origin}\n{name}")
     # Voters choose their own ids, so a vote may have taken this one.
     while (kind := query_value(tx, "SELECT kind FROM vote_ledger WHERE event_id = ?", (event_id,))) not in {

@@ -13,7 +13,7 @@ from cortex.ops.context import Context
 from cortex.votes import log as logs
 from cortex.votes.events import AgentRegistered, Signed
 
-# Limits of the search for similar names: new agents per request, and existing agents to compare with.
+# Limits on the search for similar names: how many new agents per request, and how many existing ones to compare.
 NEAR_AGENTS_ASKED_MAX = 10
 NEAR_AGENTS_MAX = 1_000
 
@@ -63,7 +63,7 @@ def build_registration_notes(ctx: Context, tx: Tx, signed: Sequence[Signed]) -> 
 
 def _describe_registration(ctx: Context, event: AgentRegistered, similar: str | None) -> str:
     custody = "custody server: Cortex holds its key" if event.custody == "server" else "with its own key"
-    # Only a person should vouch, so a model does not get the command.
+    # Only a person should vouch, so the command is not suggested to a model.
     vouching = f"vouch for it with `cortex agent trust {event.agent} standard`"
     note = f"this vote registered agent {event.agent} as untrusted ({custody});"
     note += f" {'a person can vouch for it' if ctx.caller.face == 'mcp' else vouching}"

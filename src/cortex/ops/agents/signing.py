@@ -19,7 +19,7 @@ from cortex.votes.keys.admin_key import AdminKeyFile, read_origin
 from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.log import Log
 
-# The number of attempts to create the votes log while other processes race to do the same.
+# How often to try creating the votes log when other processes are creating it at the same time.
 BEGIN_ATTEMPTS_MAX = 100
 
 
@@ -156,7 +156,7 @@ async def _prepare_admin_key(ctx: Context, at: str) -> AdminKeyFile | None:
 
 
 async def _choose_origin(ctx: Context, at: str) -> str | None:
-    """Return a new origin, or that of an admin key whose process was killed before it wrote the genesis event."""
+    """Choose the log's origin. Reuse the admin key's origin if a crash left that key without a genesis event."""
     key_path = ctx.settings.admin_key
     key_origin = None if key_path is None else await asyncio.to_thread(read_origin, key_path)
     transactions = await ctx.database.read(chain.find_active_log)
@@ -180,9 +180,9 @@ async def _choose_origin(ctx: Context, at: str) -> str | None:
 
 
 def _is_unused_key(settings: Settings, file: AdminKeyFile) -> bool:
-    """Check whether this machine has no trace of a log that was created with this admin key.
+    """Check that no log on this machine was ever created with this admin key.
 
-    Without this check, a database copy that predates the log would create a second log with the same origin.
+    Otherwise a database copy that predates the log would create a second log with the same origin.
     """
     folders = (
         locate(settings.home, file.origin, "x").parent

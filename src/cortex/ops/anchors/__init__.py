@@ -1,1 +1,1 @@
-"""Anchors, which link a fact to code: they are created when the fact is written and checked when it is read."""
+"""Anchors link a fact to code. They are created when the fact is written and checked when it is read."""

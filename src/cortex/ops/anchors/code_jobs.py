@@ -24,7 +24,7 @@ STARTING_SECONDS = 3
 
 
 class AnchorJobs:
-    """Anchor jobs for one caller.
+    """Runs anchor jobs for one caller.
 
     `check` and `select_nearby` never fail, so facts stay readable when code memory is unavailable.
     """
@@ -50,7 +50,7 @@ class AnchorJobs:
     async def check(
         self, records: list[AnchorRecord], *, wait: bool = False, renew: bool = False
     ) -> jobs.CheckedAnchors:
-        """Return the state of each anchor. If code memory fails, mark them all unchecked, with the error as reason."""
+        """Return each anchor's state. If code memory fails, mark all as unchecked, with the error as the reason."""
         job = jobs.CheckAnchors(records=records, wait=wait, renew=renew)
         try:
             return await (run_job(self._ctx, job) if wait else self._run_with_deadline(job))
@@ -70,7 +70,7 @@ class AnchorJobs:
         return (await run_job(self._ctx, jobs.ListTouchedUnits(since=since))).addresses
 
     def _is_in_workspace(self) -> bool:
-        """Check this in the current process, so that storing a fact outside any workspace starts no worker."""
+        """Check for a workspace in this process, so that storing a fact outside one does not start the worker."""
         caller, records = describe_caller(self._ctx.caller), registry.recall_records(self._ctx.settings.code_folder)
         if caller.folder is None:
             return any(record.project == caller.project for record in records)

@@ -1,4 +1,4 @@
-"""Anchor states for the facts in a response. They are added after any cache lookup, so they are never cached."""
+"""Adds anchor states to the facts in a response. This runs after the cache lookup, so the states are never cached."""
 
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, TypeVar

@@ -39,7 +39,7 @@ def to_http(operation: Operation, request: Struct) -> HttpCall:
 
 
 def _drop_defaults(value: object, plain: Any) -> Any:
-    """Remove fields that have their default from `plain`, because an older server rejects unknown fields."""
+    """Remove default-valued fields from `plain`, because an older server rejects fields that it does not know."""
     if isinstance(value, list):
         return list(map(_drop_defaults, value, plain))
     if not (isinstance(value, Struct) and isinstance(plain, dict)):
@@ -78,7 +78,7 @@ def _encode_value(value: object) -> str:
 
 
 def decode_error(body: bytes, place: str) -> CortexError:
-    """Decode a server's error response. If it is not a Cortex error, return Unavailable, naming `place`."""
+    """Decode a server's error response. For a non-Cortex error, return an Unavailable that names `place`."""
     try:
         problem = msgspec.json.decode(body, type=Problem)
         return BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)

@@ -1,4 +1,4 @@
-"""Local signing of votes for agents whose private keys are on this machine, so the server never sees the keys."""
+"""Signs votes locally if the agent's private key is on this machine. The server never sees the key."""
 
 import asyncio
 import os
@@ -154,7 +154,7 @@ def _check_digest(shown: FactView) -> None:
 
 
 async def keep_receipt(local: LocalSigner, counted: CountedVote, signed: NewVote) -> CountedVote:
-    """Save the receipt of a locally signed vote, with the log's promise and proof. Return the vote's result."""
+    """Save the receipt of a locally signed vote, with the log's inclusion promise and proof. Return the result."""
     if signed.ballot is None or counted.queued:
         return counted
     try:

@@ -1,4 +1,4 @@
-"""The operation that checks whether peers have derived the same facts from the same entries."""
+"""The operation that checks whether peers derived the same facts from the same ledger entries."""
 
 from typing import Literal
 

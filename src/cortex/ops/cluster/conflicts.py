@@ -162,7 +162,7 @@ class SettleConflict(Request[SettledConflict], frozen=True, kw_only=True):
 
 
 class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="conflict_settled"):
-    """A choice between the sides of a fact's conflicts, recorded in the ledger so that it reaches every node."""
+    """The command that resolves a fact's conflicts. It is recorded in the ledger, so it reaches every node."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -215,10 +215,10 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
         if current.retired_at is None:
             facts.revise(tx, log, new, None)
             return
-        # The winning side was retracted. The new revision overrules that, which must not count as a new conflict.
+        # The winning side was retracted. Overriding that retraction must not count as a new conflict.
         row_id = lookup.find_row_id(tx, current)
         overruled = str(query_value(tx, "SELECT rev FROM revision WHERE id = ?", (row_id,)))
-        tx.execute("UPDATE revision SET retired_at = NULL WHERE id = ?", (row_id,))  # the merge rule sets it again
+        tx.execute("UPDATE revision SET retired_at = NULL WHERE id = ?", (row_id,))  # the merge rule retires it again
         facts.revise(tx, log, new, None)
         digest = compute_fact_digest(new.salt, get_fact_fields(new))
         log.add("retract", subject=new.id, project=new.project, parent=overruled, digest=digest)

@@ -91,7 +91,7 @@ class LeaveCluster(Request[MembershipChange], frozen=True, kw_only=True):
 
 
 class MembershipCommands(Protocol):
-    """The implementation of these operations, which a higher layer provides."""
+    """The interface to the membership commands. A higher layer implements it."""
 
     async def init_cluster(self, ctx: Context, request: InitCluster) -> JoinToken: ...
 

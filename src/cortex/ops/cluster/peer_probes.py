@@ -1,4 +1,4 @@
-"""Comparison of digests and hashes with peers, to find differing facts and the point where a log forked."""
+"""Compares digests and hashes with peers, to find differing facts and the entry at which a log forked."""
 
 from functools import partial
 from typing import Any
@@ -86,7 +86,7 @@ async def _find_forks(ctx: Context, name: str, own: ProbeAnswer, theirs: ProbeAn
 
 
 async def _count_common_entries(ctx: Context, name: str, origin: str, size: int) -> int:
-    """Count the entries before the first difference. Each hash covers all earlier entries, so a search works."""
+    """Count the entries before the first difference. A search works because each hash covers all earlier entries."""
     low, high = 0, size
     while low < high:
         indexes = list(range(high - 1, low - 1, -((high - low) // PROBED_HASHES_MAX + 1)))
@@ -100,7 +100,7 @@ async def _count_common_entries(ctx: Context, name: str, origin: str, size: int)
 
 
 async def find_forks_to_give_up(ctx: Context) -> dict[str, int]:
-    """Find the forked logs that this node must give up, each with the number of entries in common.
+    """Find the forked logs that this node must abandon, and how many entries each shares with the peers.
 
     Raises Conflict if this node has the majority's history.
     """
@@ -114,7 +114,7 @@ async def find_forks_to_give_up(ctx: Context) -> dict[str, int]:
     for name, theirs in reached.items():
         for origin, common in (await _find_forks(ctx, name, own, theirs)).items():
             forks.setdefault(origin, {})[name] = common
-    # This node counts towards its own side. In a tie, either side may give up its history.
+    # This node counts as one supporter of its own history. In a tie, either side may abandon its history.
     lost = {origin: min(by.values()) for origin, by in forks.items() if 2 * len(by) > len(reached)}
     if forks and not lost:
         others = ", ".join(sorted({name for by in forks.values() for name in by}))

@@ -1,4 +1,4 @@
-"""The operation that repairs a fork, which arises when a database is copied with its key and both are written to."""
+"""The operation that repairs a fork. Forks arise when a database is copied with its key and both copies get writes."""
 
 import asyncio
 from functools import partial
@@ -52,8 +52,8 @@ async def rejoin_cluster(ctx: Context, request: RejoinCluster) -> Rejoined:
     logs, notes = [], []
     for origin, common in (await peer_probes.find_forks_to_give_up(ctx)).items():
         forget = partial(verified_state.update, ctx.settings.home, ctx.database.path, partial(_drop_log, origin))
-        # Clear the verified state before the write in case of a crash, and afterwards in case a verification ran in
-        # between.
+        # Clear the verified state twice: before the write in case of a crash, and after it in case a verification ran
+        # meanwhile.
         await asyncio.to_thread(forget)
         count = await ctx.database.write(
             partial(rejoin_log, origin=origin, common=common, key=ctx.node_key, at=ctx.now(), actor=ctx.caller.actor)

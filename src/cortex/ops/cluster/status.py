@@ -33,7 +33,7 @@ async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus
     """Show the cluster's members, leader and lag, and whether votes work."""
     status = await read_status(ctx)
     if ctx.caller.grant.key is not None and await ctx.database.read(is_removed):
-        # A removed member no longer hears of revoked API keys, so it reveals only that it was removed.
+        # A removed member is not told when API keys are revoked, so it reveals only that it was removed.
         return ClusterStatus(state="removed", summary=MemberRemoved().message)
     return status
 
@@ -52,7 +52,7 @@ async def list_nodes(ctx: Context, request: ListClusterNodes) -> ClusterNodes:
 
 
 async def read_status(ctx: Context) -> ClusterStatus:
-    """Get the status from the running member, in any process. If none is running, read it from the database."""
+    """Get the status from the running member, even in another process. If none is running, read the database."""
     if ctx.cluster is not None:
         return await ctx.cluster.refresh_status()
     stored = await ctx.database.read(read_stored_status)

@@ -1,4 +1,4 @@
-"""Embedding of code in the caller's process, either while the caller waits or in the background."""
+"""Embeds code in the caller's process, either while the caller waits or in the background."""
 
 import logging
 import threading
@@ -56,7 +56,7 @@ def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) ->
             return True
         if ctx.caller.face == "cli":
             return embedding.start_embedder_process(ctx.settings, caller, job)
-    except OSError:  # For example in a sandbox. The response then says that embedding is not running.
+    except OSError:  # This can happen in a sandbox. The response then says that embedding is not running.
         return False
     _start_thread(ctx, embedder, caller, job)
     return True
@@ -80,7 +80,7 @@ def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job
     def embed_in_background() -> None:
         try:
             TreeEmbedder(job, exchange, embed).embed_unless_busy(WorkerFiles(ctx.settings.code_folder))
-        except (CortexError, OSError) as error:  # the next search starts it again, or reports the same error
+        except (CortexError, OSError) as error:  # the next search restarts the embedding, or reports the same error
             logger.info("embedding code stopped: %s", error)
 
     def stop() -> None:

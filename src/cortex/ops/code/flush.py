@@ -48,7 +48,7 @@ OPERATIONS = (
         output=Output(output.format_resolved),
         example={"tree": "draft", "path": "src/pay.py", "use": "merge"},
     ),
-    # This is not an MCP tool, because it would give shell access to a model whose client denies it.
+    # This is not an MCP tool. It would let a model run shell commands even if its client forbids that.
     dataclasses.replace(
         declare(
             "command.set",

@@ -1,4 +1,4 @@
-"""Recording of an episode when a work session ends."""
+"""Records an episode when a work session ends."""
 
 from typing import Any, cast
 
@@ -33,6 +33,6 @@ async def end_with_episode(ctx: Context, job: MergeSession | AbandonSession) -> 
         episode.check()
         is_tested = isinstance(result, SessionMerge) and result.check is not None and result.check.passed
         await store_episode(ctx, episode, "tested" if is_tested else "assumed")
-    except CortexError as error:  # The session has ended anyway, so report this as a note.
+    except CortexError as error:  # The session has already ended, so report the error as a note.
         return replace(result, notes=[*result.notes, f"No episode was recorded: {error.message}."])
     return result

@@ -1,4 +1,4 @@
-"""The `cortex_session` tool, which bundles the common work session operations because every tool costs tokens."""
+"""The `cortex_session` tool. It bundles the common work session operations, because each tool costs tokens."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -62,7 +62,7 @@ async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
         raise Invalid("`name` and `session` have different values", "pass only one of them")
     if kind is jobs.StartSession:
         arguments["name"] = arguments.pop("session", None)
-    elif tree := arguments.pop("tree", None):  # An agent in a worktree passes that folder to every tool.
+    elif tree := arguments.pop("tree", None):  # An agent in a worktree passes its folder as `tree` to every tool.
         if ctx.caller.folder and Path(tree).is_absolute():
             ctx = replace(ctx, caller=replace(ctx.caller, folder=Path(tree)))
         elif kind is not jobs.ListSessions:

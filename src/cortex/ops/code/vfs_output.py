@@ -33,7 +33,7 @@ def _decode_content(file: results.FileContent) -> bytes:
 
 
 def _shorten_content(file: results.FileContent, fits: Callable[[Any], bool]) -> results.FileContent:
-    """Truncate at a line ending or a complete base64 group, and set the offset from which to continue."""
+    """Truncate the content after a full line or base64 group. Set the offset at which the next read continues."""
     while file.content and not fits(file):
         part = file.content[: len(file.content) // 6 * 4]
         file = replace(file, content=part[: part.rfind("\n") + 1] or part)

@@ -1,4 +1,4 @@
-"""Updating a project's patterns from its episodes."""
+"""Updates a project's patterns from its episodes."""
 
 from contextlib import suppress
 
@@ -18,7 +18,7 @@ from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts import write
 
-# Grouping takes quadratic time in the number of episodes that belong to no pattern.
+# Grouping time is quadratic in the number of episodes that are not yet in a pattern.
 GROUPED_EPISODES_MAX = 500
 DRAWING_ATTEMPTS_MAX = 4
 
@@ -37,7 +37,7 @@ async def update_patterns(ctx: Context, project: str) -> None:
 
 
 def read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[str, str]]:
-    """Read the episodes that count as evidence, oldest first, and map imported episodes' old ids to local ids."""
+    """Read the episodes that count as evidence, oldest first. Also map the old ids of imported ones to local ids."""
     # Exclude untrusted agents. Otherwise their text could reach briefings inside a pattern with a trusted author.
     filters = Filters(projects=(project,), vouched=True).without_false()
     facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(compute_effective_now(tx, now))))

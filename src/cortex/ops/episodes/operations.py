@@ -59,7 +59,7 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
     new = write.StoreFact(
         content=data.format_content(),
         type=model.EPISODE,
-        # A unique key, so that doing the same work twice records two episodes instead of a duplicate.
+        # Use a unique key, so that repeating a task records a second episode and is not treated as a duplicate.
         key=request.key or f"episode {shorten_id(ctx.new_id())}",
         meta={model.EPISODE: msgspec.to_builtins(data)},
         tags=request.tags,

@@ -1,4 +1,4 @@
-"""The choice of anchors for a stored or revised fact, made before the journal command is built."""
+"""Chooses the anchors for a new or revised fact. This happens before the journal command is built."""
 
 from typing import Annotated
 
@@ -34,8 +34,8 @@ async def anchor_new(
 ) -> tuple[FactsStored, dict[int, str]]:
     """Add anchors to the facts of a command.
 
-    A fact gets the anchors in `named`. If it has none there, they are detected from its text, except in a bulk load.
-    Also return notes, by position, for the facts that got no anchors because code memory failed.
+    A fact gets the anchors listed in `named`. Otherwise they are detected from its text, except in a bulk load. If code
+    memory fails for a fact, the result also has a note under that fact's position.
     """
     detect = len(named) <= STORED_COMPARED_MAX and ctx.code.has_workspaces(ctx.settings)
     if not detect and not any(named):
@@ -53,7 +53,7 @@ async def anchor_new(
 
 
 async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionContent) -> StoredFact:
-    """Attach anchors to the response of a store. A duplicate keeps its anchors, and a note says how to change them."""
+    """Attach anchors to a stored fact's response. A duplicate keeps its old anchors; a note says how to change them."""
     shown = await attach_anchors(ctx, fact)
     if not (fact.duplicate and wanted.meta):
         return shown
@@ -68,7 +68,7 @@ async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionConten
 async def anchor_revised(
     ctx: Context, before: Fact, after: RevisionContent, at: list[str] | None, *, restated: bool, confirm: bool
 ) -> RevisionContent:
-    """Add anchors to a revision. Passing the text again confirms them; changing only other fields does not."""
+    """Add anchors to a revision. Resubmitting the text confirms the anchors. Changing other fields does not."""
     records = stored.read_records(before.meta)
     if at is not None:
         return _add_records(after, await _cite_named(ctx, at) if at else [])
@@ -90,7 +90,7 @@ async def anchor_revised(
 
 
 async def _renew_records(ctx: Context, records: list[AnchorRecord], *, confirm: bool) -> list[AnchorRecord]:
-    """Update anchor records to the current code. Fresh ones stay unchanged, so confirming twice adds one revision."""
+    """Update anchor records to the current code. Fresh anchors stay unchanged, so a second confirmation is a no-op."""
     checked = {one.record: one for one in (await load_code_jobs(ctx).check(records, wait=confirm, renew=True)).checked}
     renewed = []
     for record in records:

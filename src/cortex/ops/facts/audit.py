@@ -1,4 +1,4 @@
-"""The audit, which finds facts to clean up in the database or an export file and suggests a command for each."""
+"""The audit finds facts that need cleanup, in the database or an export file. It suggests a command for each."""
 
 import asyncio
 import json
@@ -237,7 +237,7 @@ def _read_batch(tx: Tx, filters: lookup.Filters, now: str, before: int) -> tuple
 
 
 def _read_vector(tx: Tx, revision: lookup.Revision) -> StoredVector | None:
-    """Return a revision's vector if it was embedded as a single passage, by a model that supports its language."""
+    """Return a revision's vector. It must be a single passage, embedded by a model that supports its language."""
     rows: list[Any] = tx.execute(_VECTORS, (revision.row_id,)).fetchall()
     # The English model gives similar vectors to any two texts in another language.
     if len(rows) != 1 or (rows[0][2] == model_files.ENGLISH.version and is_foreign(revision.fact.content)):
@@ -251,7 +251,7 @@ def _find_secret_vote_reason(tx: Tx, fact: str) -> str:
 
 
 def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVector | None) -> AuditedText:
-    """Build the statement for a fact. It includes a vote's reason, because forgetting the fact erases that too."""
+    """Build the statement for a fact. Include the vote reason, because forgetting the fact erases that too."""
     fact = revision.fact
     return audit_rules.make_audited_text(
         id=fact.id,
@@ -371,7 +371,7 @@ def _list_removal_commands(statement: AuditedText, flaw: AuditFinding) -> list[s
 def build_edit_command(path: str) -> str:
     """Build the shell command that opens a document in the editor.
 
-    Agents choose these paths, and some editors execute an argument such as `+!reboot`, so odd names get a `./` prefix.
+    Agents choose these paths, and some editors run arguments like `+!reboot`, so unusual names get a `./` prefix.
     """
     home = "~/" if path.startswith("~/") else ""
     prefix = "" if home or re.match(r"[\w./]", path) else "./"

@@ -46,9 +46,9 @@ def name_position(number: int, *, is_batch: bool = True) -> Iterator[None]:
 class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="facts_stored"):
     """The command that stores the facts of one request atomically.
 
-    `compared_by` and `notes` belong to the response of a single store. They are here because an idempotency key saves
-    that response in the same transaction. `reach` holds the caller's project patterns, which limit the other facts that
-    an error may name.
+    `compared_by` and `notes` go into the response when a single fact is stored. They are here because an idempotent
+    request saves its response in the same transaction. `reach` holds the caller's project patterns. An error names
+    other facts only if they are in those projects.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -113,7 +113,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     def _replace_predecessors(
         self, tx: Tx, log: LogAppender, new: RevisionContent, fact_id: str, *, duplicate: bool
     ) -> list[ChainFact]:
-        """End the facts that a stored fact replaces, and take over the pin from its key's previous value."""
+        """End the facts that a new fact replaces. If the previous value of its key was pinned, move the pin to it."""
         if new.key is not None and not duplicate:
             pins.pass_pin_by_key(tx, log, fact_id, new.project)
         if not new.replaces:
@@ -154,7 +154,7 @@ def _add_texts(tx: Tx, fact: StoredFact) -> StoredFact:
 class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_revised"):
     """The command that revises a fact if it is still at `if_revision`.
 
-    With `is_unchanged`, it only ends the facts that this fact replaces.
+    With `is_unchanged`, it writes no revision and only ends the facts that this fact replaces.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -247,7 +247,7 @@ class ProjectRenamed(Command[int], frozen=True, kw_only=True, tag="project_renam
 
 
 class ImportAdvanced(Command[import_runs.ImportRun], frozen=True, kw_only=True, tag="import_advanced"):
-    """The command that stores the next items of an imported file together with the import's position."""
+    """The command that stores the next items of an imported file. It also saves the import's progress."""
 
     order: ClassVar[Order] = "gossip"
 

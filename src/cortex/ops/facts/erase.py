@@ -1,4 +1,4 @@
-"""Permanent erasure of facts from the database, its indexes, its raw files and the receipts of votes."""
+"""Permanently erases facts from the database, its indexes, its files on disk, and the vote receipts."""
 
 import asyncio
 from collections.abc import Sequence
@@ -31,7 +31,7 @@ from cortex.votes.receipts.comparison import drop_reasons
 # Facts erased per transaction. Other writers can run between batches.
 ERASE_BATCH_FACTS = 250
 RESIDENT_STOP_SECONDS = 3
-# After a bulk erasure, only this many facts are searched for in the raw files. Each costs a pass over the file.
+# After a bulk erasure, the raw files are searched for only this many facts. Each search reads a whole file.
 SAMPLED_FACTS = 8
 
 
@@ -59,7 +59,7 @@ class ErasureCleanup(Struct, frozen=True):
 async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
     patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, [fact_id], ctx.reach))
     samples = await _prepare_erasure(ctx, [*patterns, fact_id])
-    if patterns:  # Patterns quote the episode. Erase them first, because only the episode leads to them.
+    if patterns:  # Patterns quote the episode. Erase them first, because they can be found only through the episode.
         await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(patterns)))
     erased = await ctx.journal.commit(FactErased(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id))
     cleanup = await _confirm_erasures(ctx, await _clean_up(ctx, [*patterns, fact_id], samples), patterns)
@@ -94,7 +94,7 @@ async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> 
 
 
 async def _confirm_erasures(ctx: Context, cleanup: ErasureCleanup, patterns: Sequence[str]) -> ErasureCleanup:
-    """Send the erasures to the other nodes now, and report which confirmed them. A hub cannot contact its devices."""
+    """Send the erasures to the other nodes now and report which nodes confirmed. A hub cannot contact its devices."""
     peers = await ctx.sync.confirm_changes()
     devices = await ctx.database.read(hub_state.list_devices)
     unconfirmed = [*peers.unconfirmed, *devices]
@@ -110,7 +110,7 @@ async def _confirm_erasures(ctx: Context, cleanup: ErasureCleanup, patterns: Seq
 
 
 async def _prepare_erasure(ctx: Context, fact_ids: Sequence[str]) -> tuple[erasure.Sample, ...]:
-    # Drop the reasons first. After a crash the facts then still exist, and can be forgotten again.
+    # Drop the vote reasons first. After a crash, the facts then still exist and `forget` can be repeated.
     await _drop_reasons(ctx, fact_ids)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         batch = fact_ids[start : start + ERASE_BATCH_FACTS]
@@ -166,7 +166,7 @@ def clear_activity(settings: Settings, fact_ids: Sequence[str]) -> bool:
 
 
 async def scrub(ctx: Context) -> bool:
-    """Delete the vector graphs and the full-text index's leftovers, and empty the write-ahead log.
+    """Delete the vector graphs, purge deleted text from the full-text index, and empty the write-ahead log.
 
     Return False if another process is reading the log, or if a graph cannot be deleted.
     """

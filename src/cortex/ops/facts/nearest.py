@@ -21,8 +21,8 @@ from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE
 from cortex.settings.project_detection import USER
 
-# The cosine above which two facts are on the same subject, tuned on updates that paraphrase the fact they replace.
-# Other embedders have different scales and may be slow, so with them facts are compared by word overlap.
+# Two facts are on the same subject if their cosine is above this. It was tuned on updates that paraphrase the old fact.
+# Other embedders have different scales and may be slow, so word overlap is used for them.
 _COSINE_MIN = {model_files.ENGLISH.version: 0.3, model_files.MULTILINGUAL.version: 0.55}
 # Very recent facts have no vectors yet, so up to _UNEMBEDDED_MAX of them are embedded here. The first store of a
 # process embeds up to _UNEMBEDDED_SCANNED_MAX, because no background thread has run yet.
@@ -54,7 +54,7 @@ def choose_method(ctx: Context, content: str) -> ComparedBy:
 
 
 async def add_nearest(ctx: Context, fact: StoredFact) -> StoredFact:
-    """Add the facts that this one may repeat or contradict. The fact is already stored, so a failure is only a note."""
+    """List the facts that this one may repeat or contradict. It is already stored, so a failure only adds a note."""
     try:
         cosines = await _find_semantic_matches(ctx, fact) if fact.compared_by == "meaning" else None
     except CortexError as error:
@@ -72,7 +72,7 @@ async def add_nearest(ctx: Context, fact: StoredFact) -> StoredFact:
 
 
 async def _find_semantic_matches(ctx: Context, fact: StoredFact) -> dict[int, float] | None:
-    """Return the cosines of sufficiently similar revisions, or None if another embedder made the stored vectors."""
+    """Return the cosines of similar revisions. Return None if the stored vectors come from a different embedder."""
     index, text = ctx.semantic_index, fact.content[:COMPARED_CHARS]
     cosine_min = _COSINE_MIN[index.embedder.name or ""]
     limit = _UNEMBEDDED_MAX if index.embedder.loaded else _UNEMBEDDED_SCANNED_MAX

@@ -7,7 +7,7 @@ from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
-# Only these types are checked. A fact of another type, such as a decision, was not meant as a preference.
+# Only these types are checked for preferences. A caller who chose another type did not mean a preference.
 TYPES = frozenset({None, "preference", "knowledge"})
 
 
@@ -20,9 +20,9 @@ class PreferencePlace(Struct, frozen=True):
 
 
 def detects_by_default(face: str, settings: Settings) -> bool:
-    """Check whether preferences are detected by default, as they are for agents and people.
+    """Check whether preference detection is on by default. It is on for agents and people.
 
-    Programs are excluded: they may use one project per end user, and those users must not see each other's facts.
+    It is off for programs. They may use one project per end user, and those users must not see each other's facts.
     """
     return face == "mcp" or (face == "cli" and settings.project is None)
 
@@ -36,7 +36,7 @@ async def place_preference(ctx: Context, project: str | None, kind: str | None, 
 
 
 async def _has_key_value(ctx: Context, key: str | None) -> bool:
-    """Check whether the current project has a value for this fact key, which the new fact should then replace."""
+    """Check whether the current project already has a value for this fact key. The new fact should then replace it."""
     if key is None or not ctx.reach.includes(ctx.caller.project):
         return False
     return await ctx.database.read(lambda tx: slots.find_current_id(tx, ctx.caller.project, key, ctx.now())) is not None

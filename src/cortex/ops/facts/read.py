@@ -258,7 +258,7 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
         fields.check_range(self.since, self.until)
 
 
-# The allowed clock skew of a client, which converts a relative time such as "7d" again for each page.
+# The allowed clock skew of a client. The client converts a relative time such as "7d" again for each page.
 _CLOCK_SLACK_SECONDS = 60
 
 _Row = Annotated[int, Meta(ge=0, le=limits.SEQ_MAX)]
@@ -273,7 +273,7 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
     log: _Row
     size: _Row
     asked: str
-    # In a database merged from several nodes, this replaces `log` and `size`, and `before` is a `rev`.
+    # In a database merged from several nodes, this replaces `log` and `size`. `before` is then a `rev`.
     snapshot: pages.Snapshot | None = None
     since: str | None = None
     until: str | None = None

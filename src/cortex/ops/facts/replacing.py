@@ -1,4 +1,4 @@
-"""Replacement of older facts, which are ended in the transaction that stores or revises the newer fact."""
+"""Replacing facts. The old facts are ended in the same transaction that stores or revises the new one."""
 
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any
@@ -20,8 +20,8 @@ from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.settings.project_detection import USER
 
-# The most facts that one request may end. Removing more at once needs the scope `admin` (`cortex retract` with a
-# filter).
+# The maximum number of facts that one request may replace. Removing more needs the `admin` scope (`cortex retract` with
+# a filter).
 REPLACES_MAX = 20
 
 Replaces = Annotated[
@@ -45,14 +45,14 @@ def resolve_all(tx: Tx, names: Iterable[str], reach: ProjectAccess) -> tuple[str
 
 
 def choose_time(tx: Tx, now: str) -> str:
-    """Choose a replacement time later than every recorded change, so that even a just-stored fact can be ended."""
+    """Choose a replacement time after every recorded change, so that even a fact stored just now can be ended."""
     return times.add_seconds(
         compute_effective_now(tx, times.add_seconds(now, seconds=-_MICROSECOND)), seconds=_MICROSECOND
     )
 
 
 def choose_end(old: Fact, since: str, now: str) -> str:
-    """Choose the end of a replaced fact: its successor's start `since`, or now if that is not after its own start."""
+    """Choose when a replaced fact ends: at `since` if that is after the fact's start, and otherwise now."""
     end = since if since > old.valid_from else max(now, times.add_seconds(old.valid_from, seconds=_MICROSECOND))
     return min(end, old.valid_until or end)
 
@@ -68,7 +68,7 @@ def check_replaceable(old: Fact, project: str) -> None:
 
 
 def check_successor(new: Fact) -> None:
-    """Raise Conflict if a fact may not replace another. This also rules out cycles."""
+    """Raise Conflict if `new` is not allowed to replace other facts. This also prevents cycles."""
     fault = f"fact {shorten_id(new.id)} cannot replace another"
     if new.retired_at is not None:
         raise Conflict(f"{fault}: it was retracted", "store it again if it is true")
@@ -128,8 +128,8 @@ def _end_fact(tx: Tx, log: LogAppender, old: Fact, new_id: str, end: str, ending
     ended = _record_again(
         tx, log, structs.replace(old, valid_until=end, meta={**(old.meta or {}), REPLACED_BY: new_id})
     )
-    # Among a key's values with the same start time, the last one recorded wins. Record the others again, so that the
-    # ended fact does not become the winner.
+    # If several values of a key start at the same time, the last one recorded wins. Record the other values again, so
+    # that the ended fact does not win.
     for (fact_id,) in tied:
         if fact_id not in ending:
             _record_again(tx, log, lookup.get_current(tx, fact_id))
@@ -137,7 +137,7 @@ def _end_fact(tx: Tx, log: LogAppender, old: Fact, new_id: str, end: str, ending
 
 
 def _record_again(tx: Tx, log: LogAppender, fact: Fact) -> Fact:
-    """Write a revision with the previous salt, which preserves the fact's author and votes (`memory/tally_sql.py`)."""
+    """Write a revision that reuses the salt. That preserves the fact's author and votes (`memory/tally_sql.py`)."""
     content = RevisionContent(
         id=fact.id, project=fact.project, salt=read_salt(tx, fact), dated=True, **fields.as_stored(fact)
     )
@@ -172,7 +172,7 @@ def only_ends_or_reopens(before: Fact, after: RevisionContent) -> bool:
 
 
 def describe_retraction(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[str]:
-    """Describe the facts that stay ended after their successor is retracted, each with the command to restore it."""
+    """List the facts that remain ended after their successor was retracted. Give the command that restores each."""
     return [
         f"Fact {shorten_id(old.id)}, which it replaced, stays ended. To restore it: {describe_undo(old.id)}."
         for old in replacements.list_predecessors(tx, fact, reach)[:REPLACES_MAX]

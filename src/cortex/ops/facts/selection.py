@@ -77,7 +77,7 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class SelectedFacts(NamedTuple):
-    """The selected ids (newest first), their digest, the first few facts in full, and a note about other nodes."""
+    """The selected facts: their ids (newest first), a digest, the first few in full, and a note about other nodes."""
 
     ids: list[str]
     digest: str

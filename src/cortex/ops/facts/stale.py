@@ -29,7 +29,7 @@ class StaleFacts(NamedTuple):
         return structs.replace(filters, stale=self.staleness, hide_false=True)
 
     def includes(self, fact: Fact) -> bool:
-        """Check whether a fact that matched `narrow` is stale. Facts from documents and junk never go stale by age."""
+        """Check whether a fact that matched `narrow` is stale. Junk and facts from documents never go stale by age."""
         if fact.id in self.staleness.outdated_ids:
             return True
         if document_names.find_document(fact.key, fact.source):

@@ -137,7 +137,7 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
 
 
 async def _confirm_known(ctx: Context, fact: StoredFact) -> StoredFact:
-    """Count a repeat of another agent's fact as a vote. This needs MCP, which records what the caller was shown."""
+    """Count restating another agent's fact as a vote. This works only over MCP, which records what the caller saw."""
     if ctx.caller.face != "mcp" or not (fact.duplicate or fact.nearest or fact.similar_to):
         return fact
     from cortex.ops.votes.confirming import confirm_known  # imported late for fast start-up
@@ -208,7 +208,8 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
         stored = [await _confirm_known(ctx, fact) for fact in stored]
     stored[-1] = write_guard.add_notes(stored[-1], warnings)
     if len(stored) == 1:
-        stored = [structs.replace(stored[0], nearest=[], replaces=None)]  # Match the response of larger batches.
+        # Use the same response format as for larger batches.
+        stored = [structs.replace(stored[0], nearest=[], replaces=None)]
     duplicates = sum(fact.duplicate for fact in stored)
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 
@@ -292,7 +293,7 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
             )
             return await attach_anchors(ctx, make_written_fact(before, after.personal, slot_before=slot, slot_now=slot))
         if replacing.only_ends_or_reopens(before, after):
-            after = structs.replace(after, salt=salt)  # The same salt preserves the author and votes.
+            after = structs.replace(after, salt=salt)  # Reusing the salt preserves the author and votes.
         command = FactRevised(
             actor=ctx.caller.actor,
             at=max(ctx.now(), earliest),
@@ -371,7 +372,7 @@ async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
 
     fact_id = await resolve_id(ctx, request.id)
     if len(to_hex(request.id)) < 32 and await ctx.database.read(journal.read_ordering) != "local":
-        # On the member that showed the short id, it may mean another fact, which has not reached this member yet.
+        # The short id may come from another member, where it could mean a fact that has not been synced here yet.
         raise Invalid(
             f"{request.id!r} is a shortened id", f"a cluster requires the full id; on this node it matches {fact_id}"
         )
@@ -416,7 +417,7 @@ async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[
 
 
 def decide(ctx: Context, fact: NewFact, now: str, *, allow_secret: bool = False) -> RevisionContent:
-    """Assign a new fact's id, salt, times and project, which `apply` must not choose. Raises Sensitive for a secret."""
+    """Choose a new fact's id, salt, times and project, so `apply` is deterministic. Raises Sensitive for secrets."""
     values = fields.as_stored(fact)
     values["type"] = values["type"] or "knowledge"
     values["valid_from"] = values["valid_from"] or now
@@ -454,7 +455,7 @@ def _check_interval(valid_from: str, valid_until: str | None) -> None:
 
 
 async def _refuse_user_facts(ctx: Context, facts: Iterable[RevisionContent]) -> None:
-    """Refuse `user` facts from an API key if that project is private: they can be neither shared nor the owner's."""
+    """Reject `user` facts from an API key if that project is private. They belong in neither database."""
     if ctx.caller.grant.key is None or not ctx.private.exists() or all(fact.project != USER for fact in facts):
         return
     if await ctx.private.keeps_user():

@@ -206,7 +206,7 @@ def _read_revision(tx: Tx, fact_id: str, number: int | None) -> tuple[Any, ...]:
 
 
 def _get_covering_note(tx: Tx, state: chain.LogState, log: int, idx: int, key: NodeKey) -> str:
-    """Return a checkpoint that covers an entry: a new one if the log is active and intact, or else a stored one."""
+    """Return a checkpoint that covers an entry. If the log is active and intact, sign a new one."""
     if log == state.id:
         with suppress(Corrupt):
             return checkpoint_signing.seal(tx, state, key)

@@ -85,7 +85,7 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
 
 
 def _verify_earlier_log(request: VerifyExternal) -> ExternalReport | None:
-    from cortex.importers.cortex4 import votes_export  # rarely needed, and every command imports this module
+    from cortex.importers.cortex4 import votes_export  # imported late for fast start-up
 
     path = fields.parse_path(request.path)
     report = ExternalReport(status="unchecked", origin="CORTEX 4", entries=0, checked=[], findings=[], reason="")

@@ -32,7 +32,7 @@ class ApiKeyAccess:
 
 
 class ApiKeyCache:
-    """A cache of API keys that any commit by any process invalidates. Use it on a single event loop.
+    """A cache of API keys. A commit by any process invalidates it. Use it on a single event loop.
 
     A revoked key is therefore refused at once. Expiry needs no commit, because every lookup reads the clock.
     """
@@ -42,7 +42,7 @@ class ApiKeyCache:
         self._database = database
         self._version: int | None = None
         self._known: dict[bytes, ApiKeyAccess] = {}
-        # For each key: the requests left, and the time of that count.
+        # For each key: how many requests are left, and when that was computed.
         self._left: dict[str, tuple[float, float]] = {}
         self._noted: dict[str, float] = {}
         self._noting: set[asyncio.Task[None]] = set()
@@ -100,7 +100,7 @@ class ApiKeyCache:
         return matches[0] if matches else None
 
     def _take_token(self, key: str, per_minute: int) -> None:
-        """Take one request from a token bucket that holds a minute's requests and refills at a constant rate."""
+        """Take one token from the key's rate-limit bucket. It holds a minute's worth and refills at a constant rate."""
         now = time.monotonic()
         left, at = self._left.get(key, (float(per_minute), now))
         left = min(float(per_minute), left + (now - at) * per_minute / 60)
@@ -128,7 +128,7 @@ async def _write_last_used(database: Database, key: str) -> None:
             lambda tx: tx.execute("UPDATE api_key SET last_used_at = ? WHERE id = ?", (at, key)) and None
         )
     except CortexError:
-        pass  # Requests still work if the database is not writable. The next minute tries again.
+        pass  # Requests still work if the database is not writable. The update is retried a minute later.
 
 
 def _read_access(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:

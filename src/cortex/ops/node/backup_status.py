@@ -1,4 +1,4 @@
-"""The outcome of the last backup to a folder or bucket, saved next to the database for all processes to read."""
+"""The outcome of the last backup to a folder or bucket. It is saved beside the database for all processes."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -68,7 +68,7 @@ def record_attempt(settings: Settings) -> Iterator[BackupRecord]:
             status.running, status.error = False, _INTERRUPTED
             try:
                 yield record
-                # keep an error that the block set
+                # keep any error message that the `with` block set
                 status.error = None if status.error == _INTERRUPTED else status.error
                 status.succeeded_at = times.now()
             except CortexError as error:

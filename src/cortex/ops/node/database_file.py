@@ -112,7 +112,7 @@ async def init(ctx: Context, request: InitNode) -> Initialized:
 
 
 def _list_verifier_keys(tx: Tx, key: NodeKey) -> list[str]:
-    """List the verifier keys of the ledger's logs that this machine signs, active first. Each restore adds a log."""
+    """List the verifier keys of the logs that this machine signs, active log first. Each restore adds a log."""
     rows: Any = tx.execute("SELECT origin, vkey FROM ledger_log ORDER BY active DESC, id DESC")
     return [vkey for origin, vkey in rows if vkey == key.vkey(origin)]
 

@@ -25,5 +25,5 @@ def fill_reserve(database: Path) -> None:
 def release_reserve(database: Path) -> None:
     """Free the space if the disk is nearly full."""
     if is_disk_full(database.parent):
-        with suppress(OSError):  # The next write reports a disk that is still full.
+        with suppress(OSError):  # If the disk is still full, the next write reports it.
             _locate_reserve(database).unlink()

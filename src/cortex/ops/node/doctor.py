@@ -70,8 +70,8 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
     """Check for problems."""
 
 
-# This counts as a read because it changes no facts. It only finishes the scrubbing that `forget` began, if the database
-# is writable.
+# This counts as a read because it changes no facts. If the database is writable, it only finishes the cleanup that
+# `forget` began.
 @operation(
     "node.doctor",
     effect="read",
@@ -285,7 +285,7 @@ async def _check_merged_origins(ctx: Context, name: str, count: int) -> Check:
 
 
 async def _check_votes(ctx: Context, name: str) -> Check:
-    """Check that the votes log can accept events: its key is present, any restore is recorded, and its time is sane."""
+    """Check that the votes log can accept events: its key exists, any restore is recorded, its time is plausible."""
 
     def read(tx: Tx) -> tuple[Log | None, CheckpointState]:
         return logs.read_state(tx), checkpoint_signing.read_checkpoint_state(tx)
@@ -383,8 +383,7 @@ async def _check_scrubbed(ctx: Context, name: str) -> Check:
             f"{format_count(len(waiting), 'forgotten fact')} may remain in the activity record, which is read-only"
         )
         return _report_problem(name, finding, "make the folder that ends in .activity writable, or delete it")
-    # The erased text is no longer known, so it cannot be searched for. Rewriting the database removes it wherever it
-    # is.
+    # The erased text is unknown now, so it cannot be searched for. Rewriting the database removes any copy of it.
     if await scrub(ctx):
         await asyncio.to_thread(ctx.database.rewrite)
         if await asyncio.to_thread(ctx.database.empty_log):

@@ -130,7 +130,7 @@ async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
 
 
 def _estimate_latency_ms(quantile: float) -> float | None:
-    """Return an upper bound for this latency quantile, or None if there are no requests or it exceeds all buckets."""
+    """Return an upper bound for a latency quantile. Return None without requests, or if it is above the last bucket."""
     bound = process_metrics.quantile_bound(
         quantile, process_metrics.sum_counts(list(process_metrics.REQUEST_SECONDS.series.values()))
     )

@@ -95,7 +95,7 @@ def _check_database(ctx: Context) -> HealthCheck:
 
 
 def _check_ledger(last: list[LastRun]) -> HealthCheck:
-    """Report the last verifications. A finding only degrades the server, because a person must decide what to do."""
+    """Report the last verifications. A finding means only `degraded`, because a person must decide what to do."""
     if any(not run.ok or run.damaged for run in last):
         return _build_check("ledger", "degraded", "the last verification found something wrong")
     if any(run.unchecked for run in last):
@@ -115,7 +115,7 @@ def _check_embeddings(ctx: Context) -> HealthCheck:
 
 
 def _check_cluster(ctx: Context) -> HealthCheck:
-    """Check the cluster. Only a removed member fails, because facts keep working in any partition.
+    """Check the cluster. Only a removed member fails the check, because facts still work during a network partition.
 
     Load balancers match the words "no majority", so do not change them.
     """

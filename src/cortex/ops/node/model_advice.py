@@ -11,7 +11,7 @@ FOREIGN_SHARE_MIN = 0.2
 
 
 def suggest_multilingual(tx: Tx, ctx: Context) -> str | None:
-    """Suggest the multilingual model if the English one is in use, many facts are not English, and it would fit."""
+    """Suggest the multilingual model if many facts are not English, the English model is in use, and memory allows."""
     if ctx.semantic_index.embedder.name != ENGLISH.version or choose.explain_too_big(ctx.settings, MULTILINGUAL):
         return None
     if backlog.find_stored_embedder(tx) == MULTILINGUAL.version:

@@ -1,4 +1,4 @@
-"""Packing of the private database into a backup of the shared one, in a table that exists only in backups."""
+"""Packs the private database into a backup of the shared one. It goes into a table that only backups have."""
 
 from contextlib import closing, suppress
 from pathlib import Path
@@ -65,7 +65,7 @@ def unpack_private_file(settings: Settings, copy: Path) -> Path | None:
 
 
 def _carry_keeps_user(settings: Settings, unpacked: Path) -> None:
-    """Keep `user` private after restoring a backup from before it became private."""
+    """Keep the `user` project private, even if the restored backup is from before it became private."""
     keeps = False
     # Ignore a damaged database here. The restore reports it.
     with suppress(apsw.Error, CortexError):

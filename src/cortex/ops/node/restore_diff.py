@@ -1,4 +1,4 @@
-"""The changes that a restore undid, found by comparing with the replaced database: erasures and admin events."""
+"""Finds the erasures and admin events that a restore undid, by comparing with the replaced database."""
 
 import os
 import shlex
@@ -95,7 +95,7 @@ def _describe_error(error: Exception, path: Path) -> str:
 
 
 def _find_unforgotten(tx: Tx) -> tuple[int, list[str]]:
-    """Count the forgotten facts that the restore brought back, and list the first of their ids."""
+    """Count the forgotten facts that the restore brought back, and list the first few ids."""
     rows: Any = tx.execute(
         "SELECT o.id FROM replaced.fact AS o CROSS JOIN main.fact AS n ON n.id = o.id"
         " WHERE o.erased_at IS NOT NULL AND n.erased_at IS NULL ORDER BY o.id"
@@ -109,7 +109,7 @@ def _find_unforgotten(tx: Tx) -> tuple[int, list[str]]:
 
 
 def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple["_Rank", int, RevertedChange]], list[str]]:
-    """List the votes log changes that the restore undid, most serious first, and notes on what was not compared."""
+    """List the votes log changes that the restore undid, most serious first. Add notes on what was not compared."""
     log = logs.read_state(tx)
     row: Any = tx.execute("SELECT origin, size FROM replaced.vote_log").fetchone()
     if row is None:
@@ -198,7 +198,7 @@ def _list_valid_keys(tx: Tx, agent: str) -> list[str]:
 
 
 class _Rank(IntEnum):
-    """The order of changes in a report. Access that was wrongly regained comes before access that was lost."""
+    """The sort order of changes in a report. Wrongly regained access comes before lost access."""
 
     ADMIN = auto()
     LOWERED = auto()

@@ -1,1 +1,1 @@
-"""Records of API keys, the hub, devices, the cluster and workspaces that several groups of operations share."""
+"""Records that several groups of operations share: API keys, the hub, devices, the cluster and workspaces."""

@@ -18,7 +18,7 @@ _HINT = "pass a duration (90d, 12h; units s, m, h, d, w, y), a date (2030-01-31,
 
 
 def parse_expiry(text: str, now: str) -> str:
-    """Convert a duration, a date (its start in UTC) or a time to a stored time. Raises Invalid if it is in the past."""
+    """Convert a duration, date or time to a stored time. A date means 00:00 UTC. Raises Invalid for a past time."""
     text = text.strip()
     try:
         expires_at = times.read_span(f"{text}T00:00:00Z" if _DATE.fullmatch(text) else text, now, ahead=True)[0]

@@ -9,10 +9,10 @@ from cortex.ops.permissions import Scope
 
 
 class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A row of `api_key`, without the time of last use, which each node tracks separately.
+    """A row of `api_key`. It omits the time of last use, which each node tracks separately.
 
-    `expires_at` is omitted unless set. A member too old to enforce expiry can therefore read keys without one, but
-    stops with UPGRADE_NEEDED at a key with one, instead of accepting that key forever.
+    `expires_at` is omitted unless set, so a member too old to enforce expiry can still read keys that never expire. At
+    an expiring key, that member stops with UPGRADE_NEEDED instead of accepting the key forever.
     """
 
     id: str
@@ -54,7 +54,7 @@ def read_records(tx: Tx, id_or_name: str | None = None) -> tuple[ApiKeyRecord, .
 
 
 def list_key_agents(tx: Tx) -> frozenset[str]:
-    """List the agents that API keys are bound to, in lowercase so that a change of case cannot impersonate one.
+    """List the agents that API keys are bound to. Names are lowercased to prevent impersonation by changing case.
 
     An expired key keeps its agent's name reserved until the key is revoked.
     """

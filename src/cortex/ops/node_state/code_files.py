@@ -1,4 +1,4 @@
-"""Code memory's part in `status`, `doctor`, `backup`, `project rename` and `project delete`.
+"""Code memory support for `status`, `doctor`, `backup`, `project rename` and `project delete`.
 
 The functions import code memory late, so that a process without workspaces never loads it.
 """
@@ -54,7 +54,7 @@ def measure_workspaces(settings: Settings) -> list[WorkspaceFigures]:
 
 
 def describe_kept_code(settings: Settings, project: str) -> str:
-    """Describe what code memory retains after a project's facts are erased, and how to erase that too."""
+    """Describe the code data that remains after a project's facts are erased, and how to erase it too."""
     if not count_workspaces(settings):
         return ""
     from cortex.code.workspaces import registry

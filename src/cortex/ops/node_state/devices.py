@@ -13,7 +13,7 @@ from cortex.ops.node_state import hub_state
 
 
 class SkippableEntry(Struct, frozen=True, array_like=True):
-    """A refused entry that the hub can undo. `target` is the revision that it writes or ends, or the new name."""
+    """A refused entry that the hub can undo. `target` is the revision that the entry writes or ends, or a new name."""
 
     origin: str
     idx: int
@@ -23,7 +23,7 @@ class SkippableEntry(Struct, frozen=True, array_like=True):
 
 
 class Refusal(Struct, frozen=True):
-    """The reason why a device's log is held back, and fingerprints of the refused entries that an admin can admit."""
+    """Why the hub holds back a device's log, with fingerprints of the refused entries that an admin can admit."""
 
     cause: str
     entries: list[str] = []
@@ -54,7 +54,7 @@ class DeviceState(Struct, frozen=True, kw_only=True):
 
 
 def fingerprint_entry(part: LogRange, position: int) -> str:
-    """Return a fingerprint unique to this entry, so that admitting it admits no other."""
+    """Return a unique fingerprint of an entry, so that an admin's approval applies to that entry only."""
     named = (part.origin, part.start + position, part.leaves[position])
     return hashlib.sha256(msgspec.json.encode(named)).hexdigest()[:32]
 
@@ -104,7 +104,7 @@ def diagnose_devices(tx: Tx, now: str) -> tuple[str, str] | None:
 
 
 def explain_unconfirmed(tx: Tx, peers: list[str], now: str) -> list[str]:
-    """Explain when, if ever, the unconfirmed peers and this hub's devices will erase a forgotten text."""
+    """Explain when, if ever, this hub's devices and the peers that did not confirm will erase a forgotten text."""
     states, notes = list_states(tx, now), []
     if "hub" in peers and (refusal := hub_state.read_value(tx, hub_state.REFUSAL)) is not None:
         peers = [name for name in peers if name != "hub"]

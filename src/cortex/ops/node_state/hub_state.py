@@ -1,4 +1,4 @@
-"""A device's stored state about its hub, and checks that reject writes which the hub would refuse."""
+"""A device's stored state about its hub. Also rejects writes early if the hub would refuse them."""
 
 from typing import Annotated
 
@@ -53,7 +53,7 @@ def write_info(tx: Tx, info: HubInfo) -> None:
 
 
 def drop_forgotten(tx: Tx) -> None:
-    """Delete the queued votes and the verdicts of just-erased facts, because their reasons may quote the text."""
+    """Delete queued votes and verdicts for facts that were just erased. Their reasons may quote the erased text."""
     for table in ("hub_ballot", "hub_verdict"):
         tx.execute(f"DELETE FROM {table} WHERE fact IN (SELECT id FROM fact WHERE {UNSCRUBBED})")
 
@@ -77,7 +77,7 @@ def read_limits(tx: Tx, settings: Settings) -> KeyLimits | None:
 
 
 def check_actor(key: KeyLimits, actor: str) -> None:
-    """Raise Forbidden if the hub would refuse an entry by `actor`, which would hold back all later entries."""
+    """Raise Forbidden if the hub would refuse an entry by `actor`. A refused entry blocks all later ones."""
     fault = f"cannot write as {actor!r} on this device"
     if key.agent is not None and actor != key.agent:
         raise Forbidden(f"{fault}: its API key for the hub acts as {key.agent!r}", f"set CORTEX_AGENT={key.agent}")

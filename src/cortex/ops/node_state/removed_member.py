@@ -1,7 +1,7 @@
 """The marker for a member that was removed from its cluster.
 
-Such a member hears of no revocations and its writes reach no other node, so it refuses API keys and writes. The marker
-is in the database, so that every process sees it.
+Such a member is not told of revoked keys, and its writes reach no other node. It therefore refuses API keys and writes.
+The marker is in the database, so that every process sees it.
 """
 
 from cortex.db.connect import Tx, query_integer

@@ -1,4 +1,4 @@
-"""Storage of the facts that hooks capture. `ctx` is always the context of the private database."""
+"""Stores the facts that hooks capture. `ctx` is always the context of the private database."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -12,7 +12,7 @@ from cortex.ops.facts.write import NewFact, decide
 
 
 async def store_once(ctx: Context, fact_id: str, fact: NewFact) -> bool:
-    """Store a fact under this id unless the id was ever used, so that retracted and forgotten facts stay gone."""
+    """Store a fact under this id, unless the id was ever used. Retracted and forgotten facts must not return."""
     assert ctx.settings.is_private_file, "captured facts are private"
     if await ctx.database.read(partial(captured.is_used, fact_id=fact_id)):
         return False

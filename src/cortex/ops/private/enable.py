@@ -1,4 +1,4 @@
-"""Making the project `user` private, and the texts with which `doctor` reports that it is shared."""
+"""Makes the `user` project private. Also has the `doctor` messages for when that project is still shared."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -56,7 +56,8 @@ async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -
             )
 
     await ctx.database.read(check)
-    await moving.set_keeps_user(ctx, keeps=True)  # Do this first, so that other processes stop adding shared ones.
+    # Do this first, so that other processes stop storing `user` facts in the shared database.
+    await moving.set_keeps_user(ctx, keeps=True)
     own = await ctx.database.read(list_own)
     sent = {one for one, is_sent in own.items() if is_sent}
     await moving.move_facts(ctx, own, keep=sent)
@@ -70,7 +71,7 @@ async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -
 
 
 async def enable_for_client(private: Context) -> PrivateFile:
-    """Make `user` private on a server's client.
+    """Make the `user` project private for a client that uses a remote server.
 
     Nothing is copied, because the server does not record which person a `user` fact is about.
     """

@@ -21,7 +21,8 @@ _FULL_ID_DIGITS = 32
 class BothFiles:
     """The two targets of a request.
 
-    `shared` runs it on the shared database or a server, and `private` on the private database, whose context is `ctx`.
+    `shared` runs it on the shared database or a server. `private` runs it on the private database, whose context is
+    `ctx`.
     """
 
     shared: Run

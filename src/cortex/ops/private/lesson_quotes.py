@@ -1,4 +1,4 @@
-"""Removal of a forgotten lesson from the shared episode that quotes it."""
+"""Removes a forgotten lesson from the shared episode that quotes it."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -47,7 +47,7 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
 
 
 async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLesson, CapturedLesson]:
-    """Read the shared lessons that a request may erase, while their text still exists."""
+    """Read the shared lessons that a request may erase, before their text is gone."""
     links = await both.ctx.database.read(captured.list_shared_lessons)
     if not links or not getattr(request, "yes", True):
         return {}
@@ -55,7 +55,7 @@ async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLess
         # Do not ask the server about private facts, so that they can be erased while it is down.
         ids = set()
         for name in [name for name in names if await both.find_private(name) is None]:
-            with suppress(NotFound):  # `forget` reports it
+            with suppress(NotFound):  # `forget` reports the missing fact
                 ids.add((await both.shared(ShowFact(id=name))).id)
         links = [link for link in links if link.shared_id in ids]
     elif both.is_only_private(request):
@@ -81,7 +81,8 @@ async def _read_revisions(both: BothFiles, fact_id: str) -> list[Fact] | None:
 async def _find_first_wording(both: BothFiles, link: SharedLesson, project: str, shared_text: str) -> str:
     """Find a lesson's original wording, which its episode quotes.
 
-    If the lesson was edited before sharing, only its private id, which derives from the original text, identifies it.
+    A lesson may have been edited before it was shared. The original is then identified by the private id, which derives
+    from its text.
     """
 
     async def is_original(text: str) -> bool:

@@ -1,4 +1,4 @@
-"""The move of `user` facts to the private database. It copies before it erases, so a crash loses nothing."""
+"""Moves `user` facts to the private database. It copies before it erases, so a crash loses nothing."""
 
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
@@ -70,7 +70,7 @@ def _is_next(tx: Tx, step: _Step) -> bool:
 
 
 class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copied_facts_erased"):
-    """The command that erases facts that are unchanged since they were copied. It returns the ids of the others."""
+    """The command that erases copied facts. It skips any that changed after the copy, and returns their ids."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -96,7 +96,7 @@ def list_user_facts(tx: Tx, ctx: Context, hub_sizes: Mapping[str, int]) -> dict[
 async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collection[str] = ()) -> None:
     """Copy facts to the private database, then erase them from the shared one, except those in `keep`.
 
-    Erasures sync, so `keep` must include every fact that another node has.
+    Erasures sync to other nodes, so `keep` must include every fact that another node has.
     """
     private, left = await ctx.private.open(), list(fact_ids)
     while left:
@@ -146,8 +146,8 @@ def list_steps(histories: dict[str, list[Fact]], actor: str, new_salt: Callable[
 async def withhold_user_facts(ctx: Context, message: SyncMessage) -> SyncMessage:
     """Remove the texts of this machine's new `user` facts from a sync message, and make those facts private.
 
-    Such facts can reach the shared database through a store that raced with the move, an interrupted move, or a
-    restore.
+    Such facts end up in the shared database if a store raced with the move, the move was interrupted, or a backup was
+    restored.
     """
     own = (part for part in message.logs if ctx.node_key.vkey(part.origin) == part.vkey)
     strays = {

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from cortex.ops.search.recall import Recall
     from cortex.ops.transfer.export import ExportFacts
 
-# The weight of matching all query words, which is added to the cosine.
+# The score bonus for matching all query words. It is added to the cosine similarity.
 _WORDS_WEIGHT = 0.35
 _FAR_NOTES = frozenset({briefings.NOTHING_CLOSE, briefings.ONLY_NEAREST})
 
@@ -69,7 +69,7 @@ async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
         fit = cosine + _WORDS_WEIGHT * min(1.0, words / max(1, len(shared.terms)))
         return fit if phrase is None else period_ranking.weigh_across_files(phrase, hit.fact, fit)
 
-    # If one database has close hits and the other has none, keep only the other's hits that share a query word.
+    # If only one database has close hits, keep the other database's hits only if they share a word with the query.
     candidates = ([hit for hit in hits if is_close or not close or hit.highlights] for hits, is_close in lists)
     hits: list[Hit] = []
     for hit in heapq.merge(*candidates, key=score_hit, reverse=True):
@@ -95,7 +95,7 @@ async def _attach_later(both: BothFiles, request: SearchFacts, hits: list[Hit]) 
 
 
 def _choose_period(*results: tuple[Period | None, Sequence[Fact]]) -> Period | None:
-    """Choose a period if the databases read a phrase such as "October" differently: the latest with results wins."""
+    """Choose a period if the databases resolve a phrase like "October" differently. The latest with results wins."""
     periods = [(period, facts) for period, facts in results if period is not None]
     ranked = (
         (any(period.covers(fact.valid_from) for fact in facts), period.until, period) for period, facts in periods
@@ -114,7 +114,7 @@ def _read_phrase(both: BothFiles, request: "SearchFacts | Recall", period: Perio
 def _put_dated_first(
     merged: list[Fact], lists: Sequence[list[Fact]], phrase: TimePhrase, apart: set[str]
 ) -> list[Fact]:
-    """Move up the facts that each database ranked first for the period, so that undated facts do not come between."""
+    """Move each database's top facts for the period to the front, so that undated facts do not separate them."""
 
     def is_standing(fact: Fact) -> bool:
         return fact.pinned or fact.type == "preference"

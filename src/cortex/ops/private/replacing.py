@@ -1,4 +1,4 @@
-"""Replacements in which the older and the newer fact are in different databases.
+"""Replacing a fact with one in the other database.
 
 Two databases cannot share a transaction. So the checks come first, then the newer fact is written, then the older ones
 are ended. Repeating an interrupted request completes it. The shared database never gets a private fact's id.
@@ -32,7 +32,7 @@ async def split_names(both: BothFiles, names: list[str]) -> tuple[list[str], lis
 
 
 async def read_replaceable(both: BothFiles, names: list[str], project: str, *, shared: bool) -> list[FactView]:
-    """Read the facts that a fact in the other database will replace. Raises if any cannot be replaced."""
+    """Read the facts that will be replaced by a fact in the other database. Raises if any cannot be replaced."""
     views: list[FactView] = [await _choose_target(both, shared=shared)(ShowFact(id=name)) for name in names]
     for old in views:
         replacing.check_replaceable(old, project)
@@ -141,7 +141,7 @@ async def _find_fact(both: BothFiles, fact_id: str) -> FactView | None:
 
 
 async def _find_linked_fact(both: BothFiles, fact_id: str) -> FactView | None:
-    """Find a fact by an id from a link. An import changes ids but preserves their endings, so try those too."""
+    """Find the fact that a link points to. An import changes ids but keeps their suffixes, so try the suffix too."""
     return await _find_fact(both, fact_id) or await _find_fact(both, fact_id[-replacements.ENDING_DIGITS :])
 
 

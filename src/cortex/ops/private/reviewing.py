@@ -1,4 +1,4 @@
-"""Review on a server's client, which merges the server's queue with that of the private database."""
+"""Review for a client of a remote server. It merges the server's queue with the private database's queue."""
 
 from collections import Counter
 from contextlib import suppress
@@ -37,7 +37,7 @@ async def route_review(
 
 
 async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
-    """Merge both queues. Within each kind, the server's items come first."""
+    """Merge both queues. Within each kind of item, the server's items come first."""
     cursors = (None, None) if request.before is None else request.before.partition(_SEPARATOR)[::2]
     requests = [
         (run, structs.replace(request, before=cursor))

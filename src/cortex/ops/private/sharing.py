@@ -76,7 +76,7 @@ def refuse_unknown(name: str) -> NoReturn:
 
 
 async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
-    """Check all facts, then store and erase each in turn. A repeated store is a duplicate, so retrying is safe."""
+    """Check all facts, then share and erase them one by one. Retrying is safe, because duplicates are stored once."""
     facts = {fact.id: fact for fact in [await _read_shareable(both, name) for name in request.ids]}
     shared: list[SharedFact] = []
     for fact in facts.values():
@@ -96,7 +96,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
 
 
 async def _copy_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:
-    """Copy the fact's review decisions, unless it goes to a server, whose reviewers have not seen it."""
+    """Copy the fact's review decisions. Skip this for a server, because its reviewers have not seen the fact."""
     if both.shared_ctx is None or not is_person(both.shared_ctx):
         return
     if decided := (await both.ctx.database.read(exporting.read_all_decisions)).get(fact.id[-ENDING_DIGITS:]):
@@ -130,7 +130,7 @@ async def _read_shareable(both: BothFiles, name: str) -> Fact:
 
 
 def _make_store(fact: Fact) -> StoreFact:
-    """Build the store request. Drop the client tags, which would hide the fact from every user of that client."""
+    """Build the store request. Drop client tags, since they would hide the fact from every user of that client."""
     own_tags = {captured.make_memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
     meta = {key: value for key, value in (fact.meta or {}).items() if key not in _PRIVATE_META}
     values = {name: getattr(fact, name) for name in FACT_FIELDS}

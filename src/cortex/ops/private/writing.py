@@ -71,7 +71,7 @@ async def store_batch(both: BothFiles, request: StoreFacts) -> Any:
 
 
 async def forget(both: BothFiles, request: ForgetFact) -> Any:
-    """Erase a fact. One that reached the hub before it became private is erased from both databases."""
+    """Erase a fact. If it reached the hub before it became private, erase it from both databases."""
     fact_id = await both.resolve_private(request.id)
     if fact_id is None:
         return await both.shared(request)
@@ -98,7 +98,7 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
     digest = hashlib.sha256("".join(preview.digest for _, _, preview in previews).encode()).hexdigest()
     if request.if_digest not in (None, digest):
         raise Conflict("the facts have changed since the preview; nothing was done", "run the preview again")
-    # Skip an empty shared part, because a device's API key may not be allowed to confirm it.
+    # Skip the shared part if it is empty, because a device's API key may not be allowed to confirm a bulk removal.
     previews = [one for one in previews if one[2].facts] or previews[-1:]
     if request.yes and not both.is_remote and "Retract" not in type(request).__name__:
         await _forget_shared_copies(both, request)
@@ -107,7 +107,7 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
         for run, part, preview in previews
     ]
     newest = sorted((fact for one in results for fact in one.newest), key=lambda fact: fact.recorded_at, reverse=True)
-    # Prefer a result whose raw files are not clean yet, then the first one with facts.
+    # Prefer a result that may have left traces on disk. Otherwise use the first result that has facts.
     main = min(results, key=lambda one: (one.state != "erased", not one.facts))
     return structs.replace(main, facts=sum(one.facts for one in results), digest=digest, newest=newest[:PREVIEW_FACTS])
 

@@ -1,1 +1,1 @@
-"""The review queue: items for a person to check, their decisions, and agents' proposals."""
+"""The review queue: items for a person to check, the decisions on them, and agents' proposals."""

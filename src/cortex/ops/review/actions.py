@@ -5,7 +5,7 @@ from typing import get_args
 from cortex.memory.review.cases import ReviewKind
 from cortex.ops.review.model import ActionName, ReviewAction
 
-# A proposal stores an action as its position here plus 1, so new actions go last.
+# A stored proposal refers to an action by its index here plus 1, so add new actions at the end.
 ACTION_NAMES: tuple[ActionName, ...] = get_args(ActionName)
 
 TITLES: dict[ReviewKind, str] = {

@@ -1,4 +1,4 @@
-"""Copying of review decisions to facts that have a new id, salt or database."""
+"""Copies review decisions to facts that have a new id or salt, or that moved to another database."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -29,7 +29,7 @@ class PlacedFact(NamedTuple):
 
 
 class DecidedFact(NamedTuple):
-    """The decisions for a copied fact, with the content and end time that it had when they were read."""
+    """The decisions for a copied fact, and the fact's `content` and `valid_until` when they were read."""
 
     fact: PlacedFact
     decided: FactDecisions
@@ -40,7 +40,7 @@ class DecidedFact(NamedTuple):
 async def carry_decisions(
     files: Sequence[Context], facts: Sequence[DecidedFact], renamed: Mapping[str, PlacedFact] | None = None
 ) -> None:
-    """Write the decisions that the databases lack. `renamed` maps the endings of former ids to their facts."""
+    """Write the decisions that the databases lack. `renamed` maps the suffixes of old ids to the copied facts."""
     partners = dict(renamed or {})
     for file, ctx in reversed([*enumerate(files)]):
         if missing := {ending for one in facts for ending in one.decided.holds_with} - partners.keys():

@@ -1,4 +1,4 @@
-"""Applying a review action to one case, through the usual operations, which check permissions and revisions."""
+"""Applies a review action to one case. It uses the normal operations, which check permissions and revisions."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -27,7 +27,7 @@ from cortex.ops.votes.quiet_month import confirm_evident_time
 from cortex.ops.votes.resolve import ResolveFact
 
 STAMP_BITS = 32
-# The actions that give a fact a new revision, each with the verb of its summary.
+# The actions that create a new revision, each with the verb used in its summary.
 REVISING = {"confirm": "Confirmed", "accept": "Accepted", "edit": "Edited"}
 _UNCONFIRMED_TAGS = (captured.LESSON_TAG, captured.CANDIDATE_TAG)
 
@@ -43,7 +43,7 @@ def read_truth(fact: Fact) -> int:
 
 
 def read_text_stamp(tx: Tx, fact_id: str) -> int:
-    """Return the low bits of a stamp that, like the fact's votes, stays the same when the fact is replaced."""
+    """Return the low bits of a stamp of the fact's text. Like its votes, the stamp survives replacing the fact."""
     return decisions.stamp_revision(replacing.read_salt(tx, lookup.get_current(tx, fact_id)), None) % (1 << STAMP_BITS)
 
 
@@ -55,7 +55,7 @@ def list_endorsed(case: ReviewCase, action: ActionName) -> Sequence[FactRow]:
 
 @dataclass
 class CaseChanges:
-    """The undo steps and marks for one case, each with its database index. `name` is the prefix of the steps' names."""
+    """The undo steps and marks for one case, each with its database index. Each step's name starts with `name`."""
 
     files: ReviewFiles
     case: ReviewCase
@@ -97,7 +97,7 @@ class CaseChanges:
         return f"Resolved {shorten_id(row.id)} as {resolution.truth}."
 
     async def _replace(self, older: Sequence[FactRow], newer: FactRow) -> str:
-        # An earlier item of the same request may have ended one of them.
+        # An earlier item in the same request may have ended one of these facts.
         holding = [row for row in older if row.holds and (await self._read(row)).valid_until == row.valid_until]
         if not holding:
             return f"{shorten_id(older[0].id)} was already replaced."
@@ -115,7 +115,7 @@ class CaseChanges:
             raise Conflict(
                 f"{shorten_id(newer.id)} has already replaced {shorten_id(older.id)}", "undo that decision first"
             )
-        # The displayed facts may be rewordings of the linked ones, with a link of their own.
+        # The displayed facts may be rewordings of the linked facts. They can have a link of their own.
         pairs = [
             (self.case.subject, self.case.topic),
             *((newer.id, row.id[-decisions.ENDING_DIGITS :]) for row in self.case.rows[:-1]),

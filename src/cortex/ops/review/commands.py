@@ -29,7 +29,7 @@ class NewMark(NamedTuple):
 
 
 class ReviewRecorded(Command[None], frozen=True, kw_only=True, tag="review_recorded"):
-    """The command that writes marks, and the steps that a decision took or that were undone."""
+    """The command that writes review marks, and records the steps that a decision performed or undid."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -59,7 +59,7 @@ class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_r
     def apply(self, tx: Tx, log: LogAppender) -> Fact:
         earlier = lookup.read_history(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))[self.number - 1]
         facts.revise(tx, log, copy_revision(earlier, replacing.read_salt(tx, earlier)), self.if_revision)
-        # Undo the certain score that the replacement gave the link.
+        # The replacement scored this link as certain. Reset that score.
         tx.execute(f"UPDATE fact_link SET score = 0 WHERE earlier = ? AND score >= {REPLACED_SCORE}", (self.fact_id,))
         return lookup.get_current(tx, self.fact_id)
 

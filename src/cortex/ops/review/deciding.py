@@ -1,4 +1,4 @@
-"""The operations by which a person decides on review items and an agent proposes decisions."""
+"""The operations that let a person decide review items and let an agent propose decisions."""
 
 import asyncio
 from collections.abc import Awaitable, Sequence
@@ -59,14 +59,14 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     await ctx.database.read(partial(refuse_unvouched, actor=ctx.caller.actor))
     cases, outcomes = await _select_cases(files, request.items, request.action)
     name = await _name_decision(files)
-    # In a chain of updates, handle the oldest first, while its successor is still current.
+    # In a chain of updates, handle the oldest fact first, while its successor is still current.
     ordered = sorted(cases, key=lambda item_id: cases[item_id].rows[-1].order)
     changes = {item_id: CaseChanges(files, cases[item_id], f"{name}{n:04x}") for n, item_id in enumerate(ordered)}
     notes: list[str] = []
     if ctx.caller.at_terminal and _list_votes([*changes.values()], request.action):
         await check_passphrase(ctx)
-    # A vote applies to one revision, so it must follow a revising action. For other actions, vote first, in case the
-    # admin key is locked.
+    # A vote applies to one revision, so vote after an action that revises the fact. For other actions, vote first, in
+    # case the admin key is locked.
     has_voted = request.action in REVISING or await _vote(ctx, [*changes.values()], request.action, notes)
     try:
         for item_id, change in changes.items():

@@ -29,7 +29,7 @@ class ReviewFiles:
         return self.contexts[0]
 
     def is_private(self, file: int) -> bool:
-        """Check whether a database is the private one. On a server's client, it is the only one."""
+        """Check whether a database is the private one. A client of a remote server has only that one."""
         return self.contexts[file].settings.is_private_file
 
     async def read(self, projects: tuple[str, ...] | None, read: Callable[[RowReader], T]) -> T:
@@ -50,7 +50,7 @@ class ReviewFiles:
 
 
 async def count_waiting(ctx: Context) -> int:
-    """Count the review items of the caller's project, without stale facts."""
+    """Count the review items in the caller's project, excluding stale facts."""
 
     def count(reader: RowReader) -> int:
         return waiting.count_cases(reader.sources, reader.now, reviewer=ctx.caller.actor)

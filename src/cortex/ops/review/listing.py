@@ -106,7 +106,7 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[
     cases, anchored = await files.read(None, read)
     stale, _, _ = await _find_stale(ctx, anchored)
     by_id = {case.id: case for case in (*cases, *stale)}
-    # A single project's listing omits rewordings in other projects, so its item ids can differ. Try each project.
+    # Item ids can differ in a single project's listing, which omits rewordings in other projects. Try each project.
     for project in sorted(projects) if len(projects) > 1 else ():
         if all(item_id.strip() in by_id for item_id in item_ids):
             break
@@ -125,7 +125,7 @@ def parse_item_id(item_id: str) -> tuple[str, str]:
 def _resolve_ending(reader: RowReader, ctx: Context, ending: str) -> list[str]:
     fact_ids = []
     for tx, _ in reader.sources:
-        with suppress(NotFound):  # It is in the other database, or forgotten.
+        with suppress(NotFound):  # The fact is in the other database, or was forgotten.
             fact_ids.append(lookup.resolve(tx, ending, ctx.reach))
     return fact_ids
 
@@ -183,7 +183,7 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
 
 
 def name_proposal_topic(case: ReviewCase) -> str:
-    """Return the topic under which a proposal is stored, which identifies one version of one item."""
+    """Return the topic under which a proposal is stored. The topic identifies one version of one item."""
     return f"{KINDS.index(case.kind):06x}{case.check}"
 
 

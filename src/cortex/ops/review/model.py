@@ -6,7 +6,7 @@ from msgspec import Meta, Struct
 
 from cortex.errors import Invalid
 from cortex.memory.model import Fact
-from cortex.memory.review.cases import ReviewKind as ReviewKind  # noqa: PLC0414 - part of this interface
+from cortex.memory.review.cases import ReviewKind as ReviewKind  # noqa: PLC0414  # re-exported from this module
 from cortex.ops import fields
 from cortex.ops.operation import Request
 
@@ -134,7 +134,7 @@ class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
     text: Annotated[fields.Content, Meta(description="The new text, for `edit`.")] | None = None
 
     def check(self) -> None:
-        """Raise Invalid unless `text` is set exactly for `edit`, with a single item."""
+        """Raise Invalid unless `edit` has a `text` and a single item. Other actions must not have a `text`."""
         if (self.action == "edit") != (self.text is not None):
             raise Invalid("`edit` needs a text, and no other action takes one", "pass `text` with `edit` only")
         if self.text is not None:

@@ -81,7 +81,7 @@ async def _undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
 
 
 def _read_steps(reader: RowReader, ctx: Context, names: list[str]) -> tuple[list[tuple[int, ReviewStep]], list[str]]:
-    """Read the decisions' steps, latest first, each with its database index. Also return the names without steps."""
+    """Read the decisions' steps, latest first, with their database indexes. Also return names with no steps."""
     names = names or [*filter(None, [listing.find_latest_decision(reader, ctx)])]
     steps = {
         (file, step)
@@ -129,7 +129,7 @@ def _quote_fact(reader: RowReader, fact_id: str) -> str:
 
 
 async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: list[str]) -> NewMark | None:
-    """Reverse a step in the database of `ctx`. For a mark, return the mark to write, so the caller can batch them."""
+    """Reverse a step in the database of `ctx`. Return any mark to write, so that the caller can batch the writes."""
     if step.kind == StepKind.MARKED:
         topic = f"{step.argument:012x}"
         state = await ctx.database.read(lambda tx: decisions.read_earlier_state(tx, step.fact_id, topic, step.name))
@@ -179,7 +179,7 @@ async def _store_again(ctx: Context, fact: Fact) -> str:
     """Store a copy of a retracted fact. Older Cortex versions treat a revision after a retraction as tampering."""
     copy = structs.replace(copy_revision(fact, ctx.new_salt()), id=ctx.new_id())
     command = FactsStored(actor=fact.actor, at=ctx.now(), facts=(copy,))
-    with suppress(Forbidden):  # The API key may be barred from acting as the author.
+    with suppress(Forbidden):  # The API key may not be allowed to act as the original author.
         ctx.caller.grant.check_agent(fact.actor)
         return (await ctx.journal.commit(command))[0].id
     return (await ctx.journal.commit(structs.replace(command, actor=ctx.caller.actor)))[0].id

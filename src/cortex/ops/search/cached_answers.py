@@ -45,7 +45,7 @@ def make_cache_key(
 
 
 def find_calendar_expiry(phrase: TimePhrase | None, now: str, *dates: str | None) -> str:
-    """Return the time at which a request's dates may change meaning. Any of `dates` may have been typed as "today"."""
+    """Return when the request's dates may change their meaning. Any of `dates` may have been typed as "today"."""
     if phrase is not None:
         return find_expiry(phrase, now)
     return times.find_next_midnight(now) if any(dates) else times.LAST

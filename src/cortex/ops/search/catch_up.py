@@ -1,4 +1,4 @@
-"""Embedding and linking of the facts that short-lived processes left pending, for the next session's hooks."""
+"""Embeds and links the facts that short-lived processes left pending, so the next session's hooks can use them."""
 
 import time
 
@@ -18,7 +18,7 @@ async def catch_up(ctx: Context, *, for_ms: int) -> None:
             indexes.append((await ctx.private.open()).semantic_index)
         except CortexError as error:
             ctx.semantic_index.record_error(error)
-    # Handle new facts in both databases before the backlog of either.
+    # Process the new facts in both databases first, and the older backlog afterwards.
     for place, index in enumerate(indexes):
         await index.try_embed_pending(for_ms=max(1, round(1000 * (until - time.monotonic()) / (len(indexes) - place))))
     for index in reversed(indexes):

@@ -11,7 +11,7 @@ from cortex.errors import Unavailable
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 
-# Limits on the pauses that an embedding server requests: the longest, and the number in a row without progress.
+# Limits on pauses that an embedding server requests: their length, and how many in a row without progress.
 PAUSE_SECONDS_MAX = 120
 FRUITLESS_PAUSES_MAX = 3
 
@@ -63,7 +63,7 @@ async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
 
 
 async def _run_with_pauses(ctx: Context, step: Callable[[], Awaitable[int | None]]) -> None:
-    """Run `step`, which returns the work left, and repeat it after each pause that the embedding server requests."""
+    """Run `step`, which returns the remaining work. If the embedding server requests a pause, wait and retry."""
     embedder = ctx.semantic_index.embedder
     fruitless, pending_before = 0, None
     while True:

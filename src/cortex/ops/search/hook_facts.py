@@ -70,7 +70,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     """
     # The dashboard only previews a briefing.
     if (api_key := ctx.caller.grant.key) is not None and ctx.caller.face != "dashboard":
-        # Only the hook knows which of these facts the agent sees, and it records that on its own machine.
+        # Only the hook knows which of these facts the agent sees. It records that on its own machine.
         for name in (ctx.caller.actor, api_key):
             ActivityRecord.locate(ctx.settings).mark("remote", name)
     filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=False), [], [])
@@ -105,7 +105,7 @@ def _has_english_model(ctx: Context) -> bool:
 
 
 async def _embed_prompt(ctx: Context, prompt: str) -> tuple[VectorSearch, VectorSearch] | None:
-    """Return semantic searches for the prompt and a neutral baseline, or None if they are off or would mislead."""
+    """Return semantic searches for the prompt and for a neutral baseline. None if disabled or unreliable here."""
     index, request = ctx.semantic_index, terms.extract_request(prompt)
     if index.embedder.unwanted or not request:
         return None

@@ -1,4 +1,4 @@
-"""Lookup of newer facts on the same subject as a search hit or a shown fact, in one or both databases."""
+"""Finds newer facts on the same subject as a search hit or a displayed fact, in one or both databases."""
 
 from collections.abc import Callable, Sequence
 from typing import TypeVar
@@ -29,7 +29,7 @@ def find_for_fact(sources: Sequence[Source], view: TimeView, fact: Fact) -> list
     later = [one for one in find_later(sources, view, [fact]).get(fact.id, []) if one.id != successor]
     if fact.key is None or len(sources) > 1:
         return later
-    # Omit other values of its fact key too. They are linked only through other facts, which may be inaccessible.
+    # Also omit other values of its fact key. They are linked only through other facts, which may be inaccessible.
     return [one for one in later if (one.project, one.key) != (fact.project, fact.key)]
 
 

@@ -117,8 +117,8 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
         # Build the briefing again, because anchor states use tokens too. Do not cache it, because code can change
         # without any change to the database.
         return (await ctx.database.read(read))[0].answer
-    # Do not cache a fallback result, because the failure may be temporary, unless the embedder was already known to be
-    # unavailable.
+    # Do not cache a fallback result, because the failure may be temporary. The exception is an embedder that was
+    # already known to be unavailable.
     if used_mode == mode or embedder_problem is not None:
         ctx.answers.put(cache_key, result, make_warmup_request(ctx, request, filters))
     return result.answer

@@ -151,9 +151,9 @@ async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
     entry = await ctx.database.read(lambda tx: _run_search(tx, ctx, request, filters, plan))
     result = entry.answer
     if result.pending:
-        ctx.semantic_index.on_pending_work()  # Another process may have stored them.
-    # Do not cache a fallback result, because the failure may be temporary, unless the embedder was already known to be
-    # unavailable.
+        ctx.semantic_index.on_pending_work()  # Another process may have stored facts without embedding them.
+    # Do not cache a fallback result, because the failure may be temporary. The exception is an embedder that was
+    # already known to be unavailable.
     if request.use_cache and (
         result.notes in ([], [relevance.FAR_NOTE]) or (embedder_problem is not None and request.mode != "deep")
     ):
@@ -167,7 +167,7 @@ async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
 def _run_search(
     tx: Tx, ctx: Context, request: SearchFacts, filters: lookup.Filters, plan: SearchPlan
 ) -> CachedResult[SearchResult]:
-    """Search this snapshot. Return the result with the data that tells the cache how long it stays valid."""
+    """Search this snapshot. Also return the data that tells the cache how long the result stays valid."""
     wall = ctx.now()
     now = compute_effective_now(tx, wall)
     view = fields.view(request.as_of, request.known_at, now)

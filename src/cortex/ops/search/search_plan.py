@@ -20,7 +20,7 @@ from cortex.retrieval.index.fuse import Fusion
 
 EMBED_BEFORE_SEARCH_MS = 1_000
 
-# Cosine thresholds by embedder name. Other embedders have unknown scales, so they get none.
+# Cosine thresholds by embedder name. Other embedders get no threshold, because their scales are unknown.
 FLOORS = {model_files.ENGLISH.version: Floor(0.21, 0.30), model_files.MULTILINGUAL.version: Floor(0.21, 0.33)}
 
 
@@ -89,7 +89,7 @@ async def embed_query(
     speaker_info = None
     if dialogues is not None and mode != "semantic" and ctx.database.try_read_now(speakers.has_any_turns) is not False:
         speaker_info = await ctx.database.read(lambda tx: _find_speakers(tx, dialogues, query))
-    # Removing a speaker's name may leave little of the query, so all cosines are low and no threshold applies.
+    # Little of the query may remain without the speaker's name. All cosines are then low, so use no threshold.
     uses_floor = mode != "semantic" and not (speaker_info and speaker_info.named)
     try:
         near = await ctx.semantic_index.prepare_search(

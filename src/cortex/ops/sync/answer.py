@@ -17,7 +17,7 @@ from cortex.ops.node_state import devices
 from cortex.ops.sync import key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
 
-# A sync that changes nothing is recorded at most this often.
+# A sync that changes nothing is recorded at most once per this interval.
 IDLE_WRITE_SECONDS = 300
 
 

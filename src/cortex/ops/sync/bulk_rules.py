@@ -1,7 +1,7 @@
-"""The hub's rule that erasing or retracting many facts needs the scope `admin`, even through a device.
+"""A hub requires the `admin` scope for erasing or retracting many facts, even if the change comes from a device.
 
-The hub enforces it, because a device may run any version. A device checks first too (`facts/selection.py`), so that it
-does not block its own log.
+The hub enforces this, because a device may run any version. A device also checks it first (`facts/selection.py`), so
+that it does not block its own log.
 """
 
 import itertools
@@ -15,7 +15,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.messages import LogRange, WireLeaf
 from cortex.memory.episodes.model import PATTERN
 
-# A device of any version commits a bulk removal in batches of this size, so the last one may hold a single fact.
+# Devices of every version commit a bulk removal in batches of this size. The last batch may hold a single fact.
 FULL_BATCH_FACTS = 250
 BATCH_GAP_SECONDS = 60
 
@@ -32,7 +32,7 @@ _IS_FROM_OTHERS = (
 
 
 def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) -> dict[int, str]:
-    """Find the positions in a range that need the scope `admin`, each with the reason."""
+    """Find the entries in a range that need the `admin` scope. Return their positions with the reasons."""
     causes: dict[int, str] = {}
     erased: dict[str | None, str] = {}
     for _, group in itertools.groupby(enumerate(part.leaves[first_new:], first_new), key=lambda item: item[1].batch):
@@ -41,7 +41,7 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
         if (cause := _judge_batch(tx, key_name, batch.values(), earlier)) is not None:
             causes |= dict.fromkeys(batch, cause)
             erased |= {leaf.subject: cause for leaf in batch.values() if leaf.kind == "erase"}
-    # Refuse earlier revisions of such a fact too. They arrive without their text, which would also erase the fact.
+    # Also refuse such a fact's earlier revisions. They arrive without text, so accepting them would erase the fact.
     for position in part.gone:
         subject = part.leaves[position].subject if first_new <= position < len(part.leaves) else ""
         if subject in erased and query_value(tx, _HAS_TEXT, (json.dumps([subject]), PATTERN)):
@@ -50,7 +50,7 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
 
 
 def _count_continued(tx: Tx, part: LogRange, position: int) -> int:
-    """Return the size of the full batch that the entry at `position` continues, or 0 if it starts a new command."""
+    """Return the size of the full batch that the entry at `position` continues. Return 0 for a new command."""
     leaf, before = part.leaves[position], part.leaves[position - 1]
     row: Any = (before.kind, before.batch_n, before.ts)
     if position == 0:
@@ -63,11 +63,11 @@ def _count_continued(tx: Tx, part: LogRange, position: int) -> int:
 def _judge_batch(tx: Tx, key_name: str, leaves: Iterable[WireLeaf], earlier: int) -> str | None:
     leaves = list(leaves)
     erased = [leaf.subject for leaf in leaves if leaf.kind == "erase"]
-    # Ignore patterns, which are erased along with a single episode, and facts that this hub never had.
+    # Do not count patterns, since erasing one episode erases them too. Also skip facts that this hub never had.
     if earlier + len(erased) > 1 and query_value(tx, _HAS_TEXT, (json.dumps(erased), PATTERN)):
         return f"erasing {format_count(earlier + len(erased), 'fact')} at once needs 'admin'"
     retracted = [leaf.subject for leaf in leaves if leaf.kind == "retract" and leaf.digest is None]
-    # Allow retractions by an import, and of the device's own facts, which may date from before it had a hub.
+    # Allow retractions made by an import. Also allow those of the device's own facts, which may predate its hub.
     is_bulk = earlier + len(retracted) > 1 and all(leaf.kind != "import" for leaf in leaves)
     if is_bulk and query_value(tx, _IS_FROM_OTHERS, (json.dumps(retracted), key_name)):
         return f"retracting {format_count(earlier + len(retracted), 'fact')} at once needs 'admin'"

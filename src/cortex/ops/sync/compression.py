@@ -1,4 +1,4 @@
-"""Compression of sync messages, with a limit on what they may expand to."""
+"""Compresses and decompresses sync messages, with a limit on the decompressed size."""
 
 import zlib
 
@@ -13,7 +13,7 @@ _ZLIB_OR_GZIP = 32 + zlib.MAX_WBITS
 
 
 def deflate(data: bytes) -> bytes:
-    """Compress quickly: hashes and salts make up much of a message, so higher levels gain little."""
+    """Compress at a fast level. Much of a message is hashes and salts, so higher levels gain little."""
     return zlib.compress(data, 1)
 
 

@@ -1,4 +1,4 @@
-"""One side of a sync exchange, which receives the peer's message and composes the next. Both sides run this code."""
+"""One side of a sync exchange: it receives the peer's message and composes the next. Both sides run this code."""
 
 import asyncio
 import time
@@ -22,10 +22,10 @@ from cortex.ops.sync import compression
 from cortex.ops.sync_handle import RoundResult
 
 SCRUB_ATTEMPTS_MAX = 3
-# The time to leave erased facts alone, because a running `forget` may be scrubbing them.
+# Wait this long before scrubbing erased facts, because a running `forget` may already be scrubbing them.
 SCRUB_GRACE_SECONDS = 20
 
-# The limit of the wire format.
+# The wire format allows no longer text.
 _CAUSE_CHARS_MAX = 256
 # Smaller messages take less time to process than to hand to a thread.
 INLINE_BYTES = 16 << 10
@@ -86,7 +86,7 @@ class ExchangeSide:
         self.skipped |= causes.keys()
 
     async def receive(self, message: SyncMessage, progress: Progress = ignore_progress) -> Comparison:
-        """Store a message's entries and scrub what they erase. Return how the two sides compare afterwards."""
+        """Store a message's entries, and scrub any facts that they erase. Return how the two sides then differ."""
         database = self._ctx.database
         self.skipped |= message.refused.keys()
         forks = await self._take_ranges(message.logs, progress)
@@ -188,7 +188,7 @@ class ExchangeSide:
 
 
 async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
-    """Scrub after receiving erasures. If a reader blocks that, `_scrub_leftovers` finishes it later."""
+    """Scrub erased facts from the files on disk. If a reader blocks this, `_scrub_leftovers` finishes it later."""
     for _ in range(SCRUB_ATTEMPTS_MAX):
         cleanup = await erase.scrub_erased(ctx, samples)
         if cleanup.state == "scrubbed":
@@ -198,13 +198,13 @@ async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
 
 
 async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:
-    """Finish scrubbing that a crash or a long reader interrupted, at the first exchange or after a grace period."""
+    """Finish a scrub that a crash or slow reader interrupted. Runs at the first exchange or after a grace period."""
     before, now = ctx.sync.unscrubbed, time.monotonic()
     is_same = before is not None and before[0] == unscrubbed
     is_due = before is None or (is_same and now - before[1] >= SCRUB_GRACE_SECONDS)
     if is_due or not is_same:
         ctx.sync.unscrubbed = unscrubbed, now
     if unscrubbed and is_due and await erase.scrub(ctx):
-        # The erased texts can no longer be searched for. Rewriting the database removes them wherever they are.
+        # The erased texts are unknown now, so they cannot be searched for. Rewriting the database removes every copy.
         await asyncio.to_thread(ctx.database.rewrite)
         await erase.scrub_erased(ctx)

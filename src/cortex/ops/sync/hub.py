@@ -113,7 +113,7 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
 
 
 def _read_saved_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | None:
-    """Return an unreachable hub's last report. If the API key is being replaced, drop the old key's limits."""
+    """Return the saved report of an unreachable hub. If the API key is being replaced, drop the old key's limits."""
     known = hub_state.read_info(tx)
     with suppress(Unavailable):  # a damaged hub file
         if (hub_file.read_address(ctx.settings) or address).key == address.key:
@@ -122,7 +122,7 @@ def _read_saved_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | Non
 
 
 async def apply_hub_settings(ctx: Context) -> None:
-    """Set the hub from the setting `hub.url`. If it is already set, do not contact it, so start-up is not delayed."""
+    """Set the hub from the `hub.url` setting. To keep start-up fast, do not contact a hub that is already set."""
     settings = ctx.settings
     if settings.hub_url is None:
         return
@@ -164,7 +164,7 @@ def _read_ca(name: str) -> str:
 
 
 def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
-    """Fetch the hub's report, or return Unavailable. Raises if the key is refused or the certificate is untrusted."""
+    """Fetch the hub's report, or return an Unavailable error. Raises for a refused key or an untrusted certificate."""
     reply = http_post.post(
         f"{address.url}/v1/hub/info",
         b"{}",

@@ -1,4 +1,4 @@
-"""The owner-only file in which a device stores its hub's URL and API key, outside the database and its backups."""
+"""The file that holds a device's hub URL and API key. Only its owner can read it, and backups do not include it."""
 
 import hashlib
 import json

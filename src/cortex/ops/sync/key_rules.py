@@ -1,4 +1,4 @@
-"""Permission checks for sync, which must not let an API key do more than the other routes do."""
+"""Permission checks for sync. An API key must not be able to do more through sync than through other routes."""
 
 from collections.abc import Iterable, Iterator
 
@@ -31,7 +31,7 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
     """Find the origins whose new entries this caller may not send, each with the reason."""
     grant = ctx.caller.grant
     if grant.allows("admin") and grant.agent is None:
-        return {}  # Such a caller could create any other API key anyway.
+        return {}  # An unbound admin key could create any other API key anyway.
     admitted, refusals = set(devices.read_record(tx, key_name).admitted), {}
     for part in ranges:
         causes = {devices.fingerprint_entry(part, at): cause for at, cause in _find_causes(tx, ctx, key_name, part)}
@@ -43,7 +43,7 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
 
 
 def claim_origins(tx: Tx, origins: Iterable[str], key_name: str) -> None:
-    """Record which API key introduces each origin that is new to this database.
+    """Record which API key first sent each new origin.
 
     The key's name is recorded instead of its id, so that a device keeps its logs when an admin replaces its key.
     """
@@ -82,7 +82,7 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
 def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> Iterator[devices.SkippableEntry]:
     """Yield the refused entries that can be undone.
 
-    Personal data cannot, because a skipped text stays in the history. Neither can a merge of two projects.
+    Entries with personal data cannot be, because a skipped text stays in the history. Project merges cannot be either.
     """
     bound = times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
     for position, leaf in enumerate(part.leaves):
@@ -97,9 +97,9 @@ def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> 
 
 
 def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:
-    """Check whether this API key introduced the log, or the log's origin signed the new entries.
+    """Check whether this API key first sent the log, or the log's own key signed the new entries.
 
-    Otherwise any key could fork another node's log by appending to it. The intake verifies the signed root.
+    Otherwise any key could fork another node's log by appending to it. The signed root is verified on intake.
     """
     if query_value(tx, "SELECT key_name FROM sync_origin WHERE origin = ?", (part.origin,)) == key_name:
         return True
@@ -110,7 +110,7 @@ def _is_signed_by_this_node(ctx: Context, part: LogRange) -> bool:
     try:
         return ctx.node_key.exists() and _is_signed(part, ctx.node_key.load_signer(part.origin).vkey)
     except Invalid:
-        return False  # The intake reports an invalid origin.
+        return False  # An invalid origin is reported later, on intake.
 
 
 def _is_signed(part: LogRange, vkey: str) -> bool:
@@ -121,7 +121,7 @@ def _is_signed(part: LogRange, vkey: str) -> bool:
 
 
 def _is_own_rename(tx: Tx, ctx: Context, key_name: str, leaf: WireLeaf) -> bool:
-    """Check that a rename moves only facts sent with this API key. A future-dated one would move later facts too."""
+    """Check that a rename moves only facts sent with this API key. A future-dated rename would move later facts too."""
     if leaf.ts > times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
         return False
     others = (

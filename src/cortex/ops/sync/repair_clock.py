@@ -1,4 +1,4 @@
-"""`cortex doctor --repair-clock`, which returns the ledger to the real time after the clock was far ahead."""
+"""`cortex doctor --repair-clock`, which resets the ledger's time after the clock was set far ahead."""
 
 import asyncio
 from functools import partial
@@ -61,8 +61,8 @@ async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
         return clock_repair.repair_clock(tx, ctx.node_key, find_cuts(tx), now=ctx.now(), actor=actor)
 
     cuts = await ctx.database.read(find_cuts)
-    # Clear the verified state before the write in case of a crash, and afterwards in case a verification ran in
-    # between.
+    # Clear the verified state before the write, in case of a crash. Clear it again afterwards, in case a verification
+    # ran in between.
     await _forget_verified(ctx, cuts)
     facts = await ctx.database.write(repair)
     await _forget_verified(ctx, cuts)
@@ -72,7 +72,7 @@ async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
 
 
 def _count_shared(tx: Tx, ctx: Context) -> dict[str, int]:
-    """Count the entries of each origin that others may have. With devices, members or witnesses, that is all."""
+    """Count each origin's entries that others may have. With devices, members or witnesses, all entries count."""
     if ctx.settings.witnesses or hub_state.list_devices(tx) or query_value(tx, "SELECT cluster FROM member"):
         return {log.origin: log.size for log in chain.list_logs(tx)}
     info = hub_state.read_info(tx)

@@ -15,7 +15,7 @@ logger = logging.getLogger("cortex.sync")
 
 
 async def record_round(ctx: Context, node: str, result: RoundResult, error: str | None = None) -> None:
-    """Record a round and delete the oldest. A failure to record it does not fail the round."""
+    """Record a round and delete the oldest records. If that fails, the round still succeeds."""
     row = (node, ctx.now(), result.received, result.sent, result.ms, error and error[:ERROR_CHARS_MAX])
 
     def write(tx: Tx) -> None:

@@ -1,4 +1,4 @@
-"""Reversal of the entries that an admin chose to skip. They stay in their log, so that every node can verify it."""
+"""Reverses the entries that an admin chose to skip. They stay in their log, so that every node can verify the log."""
 
 from functools import partial
 from typing import Any, ClassVar
@@ -29,7 +29,7 @@ _REVISIONS = (
 
 
 async def rescue_facts(ctx: Context, device: str, ranges: list[LogRange]) -> None:
-    """Copy the facts that skipped entries will erase, under new ids. No node can ignore an erasure."""
+    """Save copies, under new ids, of the facts that skipped entries will erase. No node can ignore an erasure."""
     ends = {part.origin: part.start + len(part.leaves) for part in ranges}
     skipped = (await ctx.database.read(lambda tx: devices.read_record(tx, device))).skipped if ranges else []
     doomed = [one for one in skipped if one.kind == "erase" and one.idx < ends.get(one.origin, 0)]
@@ -41,7 +41,7 @@ async def rescue_facts(ctx: Context, device: str, ranges: list[LogRange]) -> Non
 
 
 async def undo_skipped(ctx: Context, device: str) -> None:
-    """Reverse the other skipped entries once they have arrived."""
+    """Reverse the skipped entries that are not erasures, once they have arrived."""
     while await ctx.database.read(lambda tx: _find_arrived(tx, device)):
         await ctx.journal.commit(SkipsUndone(actor=ACTOR, at=ctx.now(), device=device))
 
@@ -85,7 +85,7 @@ class SkipsUndone(Command[None], frozen=True, kw_only=True, tag="skips_undone"):
 
 
 def _sort_as_recorded(tx: Tx, entries: list[SkippableEntry]) -> list[SkippableEntry]:
-    """Sort entries oldest first, because the last recorded of a key's values with equal `valid_from` is current."""
+    """Sort entries oldest first. Among a key's values with the same `valid_from`, the last one recorded is current."""
     query = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
     return sorted(entries, key=lambda entry: str(query_value(tx, query, (entry.subject,))))
 
@@ -114,7 +114,7 @@ def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> No
             facts.retract(tx, log, fact_id, None)
         return
     content = _to_content(fact_id, earlier)
-    tx.execute("UPDATE revision SET retired_at = NULL WHERE rev = ?", (head,))  # the merge rule sets it again
+    tx.execute("UPDATE revision SET retired_at = NULL WHERE rev = ?", (head,))  # the merge rule retires it again
     facts.revise(tx, log, content, None)
     if is_retracted:  # Record a resolution, so that this is not listed as a conflict.
         digest = compute_fact_digest(content.salt, get_fact_fields(content))

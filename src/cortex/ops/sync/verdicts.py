@@ -1,4 +1,4 @@
-"""Verdicts for devices: a hub lists the changed ones, and a device stores copies for offline reads."""
+"""Verdict sync. A hub lists the verdicts that changed, and a device stores copies for offline reads."""
 
 from typing import Annotated, Any
 
@@ -18,7 +18,7 @@ PAGE_EVENTS = 2_000
 
 # A cursor is `<last reweighing event>-<position>-<hash at that position>`.
 _FIRST_CURSOR = "0-0-"
-# The prefix of `hub_state` rows for objections that arrived before their fact. The value is their page's cursor.
+# The prefix of `hub_state` rows for objections that arrived before their fact. Each row holds its page's cursor.
 _SKIPPED = "objection "
 
 _TALLIES = (

@@ -1,4 +1,4 @@
-"""Re-import of a document: facts of deleted sections end, and those with changed tags or links are revised."""
+"""Re-importing a document. Facts from deleted sections end, and facts with changed tags or links are revised."""
 
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
@@ -96,12 +96,12 @@ class DocumentUpdate:
                 f"{item.where} keeps its earlier tags and links, because adding the new ones failed: {refused.reason}"
             )
             return
-        with suppress(CortexError):  # The entry itself fails for the same reason, and is reported.
+        with suppress(CortexError):  # Importing the entry fails for the same reason, and that failure is reported.
             new = self._task.decide(item, fact.valid_from)
             self._changes.append(ImportedChange(structs.replace(new, id=fact.id), fact.revision))
 
     def _find_replaced(self, gone: Sequence[Fact]) -> list[Fact]:
-        """Find replaced facts: old parts of remaining sections, and sections that moved to another heading."""
+        """Find replaced facts: outdated parts of existing sections, and sections that moved to another heading."""
         if self._task.report().lost:
             return []
         return [
@@ -111,13 +111,13 @@ class DocumentUpdate:
             or _extract_body(fact) in self._new_bodies
             or (
                 fact.source in self._new_parents and _extract_body(fact) == fact.content
-            )  # a bare heading got subsections
+            )  # a heading without text gained subsections
             or _is_front_matter(fact)
         ]
 
 
 def _is_front_matter(fact: Fact) -> bool:
-    """Detect front matter that earlier versions stored as text, which they did unless it was YAML on line 1."""
+    """Detect front matter that was stored as text. Earlier versions did that unless it was YAML on line 1."""
     lines = fact.content.split("\n")
     return str(fact.key).endswith("#") and bool(front_matter.extract(lines).properties) and not any(lines)
 
@@ -140,7 +140,7 @@ async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, 
 async def end_facts(ctx: Context, facts: Sequence[Fact], *, dry_run: bool, missing: bool = True) -> int:
     """End facts now, and return their number. `--as-of` still finds them.
 
-    The end of a `missing` section is recorded as an import, so that it is not later mistaken for a user's decision.
+    If a section is `missing`, its end is recorded as part of an import. Otherwise it would look like a user's decision.
     """
     if not facts or dry_run:
         return len(facts)
@@ -154,7 +154,7 @@ async def end_facts(ctx: Context, facts: Sequence[Fact], *, dry_run: bool, missi
             if fact.valid_from < now:
                 await revise.run(ctx, ReviseFact(id=fact.id, valid_until=Deadline(now)))
             else:
-                await retract.run(ctx, RetractFact(id=fact.id))  # It has not become valid yet.
+                await retract.run(ctx, RetractFact(id=fact.id))  # The fact is not valid yet, so retract it instead.
     return len(facts)
 
 

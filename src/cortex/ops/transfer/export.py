@@ -63,7 +63,7 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     ] = False
 
     def nests_retired(self) -> bool:
-        """Check whether this is a complete JSON lines export, whose lines carry retired revisions in a nested field."""
+        """Check whether this is a complete JSON lines export. Such an export nests retired revisions in its lines."""
         narrowed = self.types or self.tags or self.believed_only
         return self.all_projects and self.choose_format() == "jsonl" and not (narrowed or self.history)
 
@@ -135,7 +135,7 @@ def _write_facts(
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
     retired = RetiredRevisions(tx, filters) if request.nests_retired() else None
     mark = partial(exporting.mark_for_export, decisions=exporting.read_all_decisions(tx))
-    # Order by `rev` instead of arrival, because that order decides a key's current value among equal dates.
+    # Order by `rev`, not by arrival. Among a key's values with the same date, `rev` decides which is current.
     rows: Any = tx.execute(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
     )

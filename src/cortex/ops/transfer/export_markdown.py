@@ -22,7 +22,7 @@ EXPORT_FILE_FACTS = 1_000
 EXPORT_FILE_BYTES = 1 << 20
 
 _NAME_CHARS_MAX = 40
-# Names that Windows reserves, and those that agents would load as their instructions.
+# File names that Windows reserves, or that agents would load as their instructions.
 _RESERVED = re.compile(r"con|prn|aux|nul|com\d|lpt\d|agents|claude|gemini|cortex|template|")
 
 
@@ -47,7 +47,8 @@ def _plan_files(
 ) -> Iterator[tuple[str, str, list[Fact]]]:
     """Yield the suffix, title and facts of each file of a project.
 
-    History files must sort first, because the last imported of a key's values with the same start time becomes current.
+    History files must sort first. If a key has several values with the same start time, the last one imported becomes
+    current.
     """
     current: set[str] = set()
     for number, facts in enumerate(
@@ -75,7 +76,7 @@ def _split_into_files(facts: Iterable[Fact], decisions: dict[str, FactDecisions]
 
 
 def _choose_file_stem(project: str) -> str:
-    """Return a file name that is valid on every system and unique per project, even on case-insensitive ones."""
+    """Return a portable file name that is unique per project, even on case-insensitive file systems."""
     plain = re.sub(r"[^\w-]+", "-", project.lower()).strip("-")[:_NAME_CHARS_MAX]
     if plain == project and not _RESERVED.fullmatch(plain):
         return plain

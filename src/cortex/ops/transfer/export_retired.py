@@ -22,7 +22,7 @@ _FIELDS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "actor")
 
 
 class RetiredRevisions:
-    """Retired revisions, spread evenly over the lines of their own project so that filtering by project is safe."""
+    """Spreads retired revisions evenly over the lines of their own project, so that filtering by project is safe."""
 
     def __init__(self, tx: Tx, filters: lookup.Filters) -> None:
         self._tx = tx
@@ -44,7 +44,7 @@ class RetiredRevisions:
                 self._revised.add(fact_id)
 
     def take(self, fact: Fact) -> list[msgspec.Raw]:
-        """Return the revisions to nest in a fact's line: some retracted facts, then its own. Omit any that overflow."""
+        """Return the revisions to nest in a fact's line: some retracted facts, then its own, as many as fit."""
         waiting = self._retracted[fact.project]
         share = math.ceil(len(waiting) / self._lines_left[fact.project])
         self._lines_left[fact.project] -= 1

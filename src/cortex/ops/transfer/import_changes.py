@@ -1,4 +1,4 @@
-"""Revisions caused by an imported file, recorded so that a later import can tell them from other changes."""
+"""Revisions made by an import. They are recorded so that a later import can distinguish them from other changes."""
 
 from collections.abc import Sequence
 from typing import ClassVar
@@ -18,7 +18,7 @@ from cortex.ops.transfer.import_task import ImportTask
 
 
 class ImportedChange(Struct, frozen=True):
-    """A new fact or, with `if_revision`, a revision of the fact `new.id`. With `retract`, its retraction."""
+    """A new fact. With `if_revision`, it revises the fact `new.id` instead. With `retract`, it retracts that fact."""
 
     new: RevisionContent
     if_revision: int | None = None

@@ -1,7 +1,7 @@
-"""Import of agents and votes from a Cortex 4 database into the votes log. The server signs for these agents.
+"""Imports agents and votes from a Cortex 4 database into the votes log. The server signs for these agents.
 
-Event ids derive from the file's digest, so a resumed or repeated import counts each vote once. An imported agent gets
-an unused name, because nothing in the file proves who voted, and it must not impersonate an existing agent.
+Event ids derive from the file's digest, so a resumed or repeated import counts each vote once. Nothing in the file
+proves who voted, so an imported agent gets an unused name and cannot impersonate an existing one.
 """
 
 import itertools
@@ -102,7 +102,7 @@ class VotesImport:
 
     @property
     def voted(self) -> frozenset[int | str]:
-        """The file's ids of the facts that have votes."""
+        """The ids, as given in the file, of the facts that have votes."""
         return frozenset(vote.fact for vote in self.source.votes)
 
     def event_id(self, log: Log, *parts: str) -> str:
@@ -111,7 +111,7 @@ class VotesImport:
 
 @dataclass(frozen=True, slots=True)
 class _NamedAgent:
-    """An imported agent and its local name, or None if it could not be registered. `is_new` means just registered."""
+    """An imported agent. `name` is its local name, or None if registration failed. `is_new` means just registered."""
 
     agent: OldAgent
     name: str | None
@@ -199,13 +199,13 @@ def _read_registered_name(kind: str, event: str | None) -> str | None:
 def _choose_free_name(
     ctx: Context, tx: Tx, log: Log, state: VotesImport, preferred: str, assigned: set[str | None]
 ) -> str:
-    """Choose an imported agent's local name: its own if that is unused, otherwise with a numeric suffix."""
+    """Choose an imported agent's local name. If its own name is taken, add a numeric suffix."""
     others = {name.lower() for name in assigned if name is not None} | {ctx.caller.actor.lower()}
     others |= list_key_agents(tx)
 
     def is_taken(name: str) -> bool:
         known = tx.execute("SELECT 1 FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,)).fetchone() is not None
-        # Also reserve the importer's name and names with a local signing key, which may vote later.
+        # Also reserve the importer's name and any name with a local signing key. Those agents may vote later.
         own = files.stat_or_none(agent_keys.get_agent_path(ctx.keyring.home, log.origin, name)) is not None
         return known or own or name.lower() in others
 

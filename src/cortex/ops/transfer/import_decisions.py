@@ -1,4 +1,4 @@
-"""Protection of a user's edits, so that re-importing an unchanged part does not undo a revision or removal."""
+"""Protects a user's edits. Re-importing an unchanged part of a file must not undo a revision or removal."""
 
 import hashlib
 from collections import defaultdict
@@ -17,8 +17,7 @@ from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops import fields
 
-# Before schema 15, an import that ended a section left no ledger entry. Such an end is recognized by matching its time
-# of recording.
+# Before schema 15, an import that ended a section left no ledger entry. Such an end is recognized by its recorded time.
 _MARKED_SINCE = "SELECT applied_at FROM migration WHERE number = 15"
 _ENDED_NOW_SECONDS = 300
 _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = ?)"
@@ -29,7 +28,7 @@ class UserDecisions:
 
     def __init__(self, key: NodeKey, actor: str) -> None:
         self._key, self._actor = key, actor
-        # Maps a project and a part's hash to the facts with a matching revision that is no longer current.
+        # Maps (project, hash of a part) to the facts that had that text in a revision that is no longer current.
         self._retired: dict[tuple[str, bytes], list[str]] = defaultdict(list)
         self._read_until: dict[str, str] = {}
 
@@ -124,7 +123,7 @@ def _is_imported(tx: Tx, row: Any, source: str | None) -> bool:
 
 
 def _was_imported_since(tx: Tx, last: Fact) -> bool:
-    """Check whether the part was imported with a different text after the decision, which cancels the decision."""
+    """Check whether the part was imported with a different text after the decision. That cancels the decision."""
     decided_at = last.retired_at or last.recorded_at
     slot = _list_key_values(tx, last.project, last.key) if last.key else []
     return any(row[0] > decided_at and _is_imported(tx, row, last.source) for row in slot)
@@ -159,7 +158,7 @@ def _is_ended_by_import(tx: Tx, history: list[Fact]) -> bool:
 
 
 def _repeat_revision(new: RevisionContent, revised: Fact) -> RestoredFact:
-    """Apply the user's revision to a section that moved or came back, because the section's earlier fact ends."""
+    """Reapply the user's revision to a section that moved or came back, since the section's old fact is ended."""
     values = fields.as_stored(revised)
     edited = {name: values[name] for name in ("content", "type", "tags", "confidence")}
     last = structs.asdict(structs.replace(new, salt=random_bytes.take_random_block(), **edited))

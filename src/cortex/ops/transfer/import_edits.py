@@ -27,7 +27,7 @@ async def import_edits(task: ImportTask) -> None:
     run = await asyncio.to_thread(task.new_run, file.header.export)
     changes, removed = await task.ctx.database.read(lambda tx: _Merge(tx, task, file, run).plan())
     await import_changes.commit_changes(task, run, changes)
-    # After a loss, an item with a damaged id may only appear deleted.
+    # If parts of the file were lost, a missing item may just have a damaged id.
     if task.request.end_missing and not task.report().lost:
         task.ended = await document_updates.end_facts(task.ctx, removed, dry_run=task.request.dry_run)
     elif removed:
@@ -43,7 +43,7 @@ class _Merge:
         self._tx, self._task, self._file, self._run = tx, task, file, run
         self._now = task.ctx.now()
         self._project = file.header.project if task.request.project is None else task.project
-        # Facts that match an item without an id, which means that only the item's id comment was deleted.
+        # Facts that match an item without an id. The user deleted only the id comment of such an item.
         self._repeated: set[str] = set()
 
     def plan(self) -> tuple[list[ImportedChange], list[Fact]]:
@@ -133,7 +133,7 @@ class _Merge:
         return import_changes.find_entries(self._tx, self._run)
 
     def _find_history(self, fact_id: str, origin_id: str = "") -> list[Fact] | None:
-        """Return the revisions of an exported fact or its local copy: empty if forgotten, None if unknown."""
+        """Return the revisions of an exported fact or its local copy ([] if it was forgotten, None if unknown)."""
         row: Any = self._tx.execute(
             "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?", (fact_id,)
         ).fetchone()

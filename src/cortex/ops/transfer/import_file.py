@@ -1,4 +1,4 @@
-"""Import of one file in batches, one transaction each, so that an interrupted import can resume."""
+"""Imports one file in batches. Each batch is one transaction, so an interrupted import can resume."""
 
 import asyncio
 import itertools
@@ -31,7 +31,7 @@ from cortex.ops.transfer.import_request import FileImported
 from cortex.ops.transfer.import_task import ImportTask
 
 IMPORT_BATCH_BYTES = 4 << 20
-# The minimum size charged for an earlier revision, so that a batch with history stays within LEDGER_BATCH_MAX.
+# Each earlier revision counts as at least this size, so that a batch with history stays within LEDGER_BATCH_MAX.
 _REVISION_BYTES_MIN = 4 << 10
 
 
@@ -89,7 +89,7 @@ async def _import_entries(task: ImportTask) -> None:
 
 
 async def _begin_run(task: ImportTask) -> ImportRun:
-    """Start a run, or resume an interrupted one with the same bytes and options, so that its position is valid."""
+    """Start a run, or resume an interrupted one. A saved position is valid only for the same bytes and options."""
     request = task.request
     flags = (request.project is None, request.all_projects, request.allow_secret, request.restore_forgotten)
     variant = (__version__, request.read_options(), *flags)
@@ -104,7 +104,7 @@ async def _begin_run(task: ImportTask) -> ImportRun:
 
 
 class _BatchWriter:
-    """The writer that advances an import run through its file's entries."""
+    """Writes a file's entries in batches and records the progress of the import run."""
 
     def __init__(self, task: ImportTask, run: ImportRun) -> None:
         self.run = run
@@ -143,7 +143,7 @@ class _BatchWriter:
         self._recorded = True
 
     async def _replay(self, entries: Iterator[Entry]) -> None:
-        """Skip the entries before the interruption, but count their losses again, because no report was shown."""
+        """Skip the entries imported before the interruption. Recount their losses, which were never reported."""
         done = itertools.islice(entries, self.run.position)
         while batch := await asyncio.to_thread(take_batch, done):
             if self.run.skipped:
@@ -198,7 +198,7 @@ def _hash_fact(fact: RevisionContent) -> int:
 
 
 async def _read_trust(task: ImportTask) -> CortexError | None:
-    """Read the agents and votes of a Cortex 4 database. Return an error instead of raising, so its facts import."""
+    """Read a Cortex 4 database's agents and votes. Errors are returned, not raised, so the facts are still imported."""
     if task.format != "cortex4":
         return None
     if task.ctx.settings.is_private_file:

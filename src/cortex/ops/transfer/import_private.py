@@ -1,4 +1,4 @@
-"""Import of a file that may contain private facts: one pass for the shared facts, and a second for private ones."""
+"""Imports a file that may contain private facts. One pass takes the shared facts, and a second the private ones."""
 
 import asyncio
 from collections.abc import Iterable, Iterator
@@ -56,7 +56,7 @@ class _PartTask(_WholeTask):
 
 
 class FileRouter:
-    """The importer for the files of one request, which sends each fact to the shared or the private database."""
+    """Imports the files of one request, sending each fact to the shared or the private database."""
 
     def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
         self._ctx, self._project, self._request = ctx, project, request

@@ -1,4 +1,4 @@
-"""Import of review decisions. They are written after all facts, because one can refer to a fact in a later file."""
+"""Imports review decisions. They are written last, because a decision can refer to a fact in a later file."""
 
 from contextlib import suppress
 from functools import partial
@@ -30,7 +30,7 @@ _FACTS = (
 
 
 class _ArrivedFact(NamedTuple):
-    """An imported fact with decisions. `endings` are the endings of its id in the export and of its original id."""
+    """An imported fact with decisions. `endings` holds the suffixes of its exported id and its original id."""
 
     is_private: bool
     project: str
@@ -41,13 +41,13 @@ class _ArrivedFact(NamedTuple):
 
 
 class ImportedReviews:
-    """The decisions that the files of one import carry."""
+    """The review decisions found in the files of one import."""
 
     def __init__(self) -> None:
         self._arrived: list[_ArrivedFact] = []
 
     def collect(self, ctx: Context, item: Item, project: str) -> str | None:
-        """Collect the decisions of an item bound for the database of `ctx`. Return a notice if they must be dropped."""
+        """Collect the decisions of an item that goes to the database of `ctx`. Return a notice if they are dropped."""
         if isinstance(item, ExportedItem):
             fact_id, is_edited = item.id, compute_checksums(item) != item.checksums
         elif item.origin is not None and not item.origin.retracted:
@@ -90,7 +90,7 @@ class ImportedReviews:
 
 
 def _index_facts(tx: Tx, file: int, projects: set[str]) -> dict[tuple[str, str], PlacedFact]:
-    """Index facts by project and by the ending of their own id or their original id."""
+    """Index facts by project and by the suffix of their current or original id."""
     index = {}
     rows: Any = tx.execute(_FACTS, (msgspec.json.encode(projects).decode(),))
     for fact_id, project, origin_id in rows:

@@ -1,4 +1,4 @@
-"""The part of an import that runs on the machine with the files, for a local database or a remote server."""
+"""The part of an import that runs where the files are. The target is a local database or a remote server."""
 
 import asyncio
 import sys
@@ -26,7 +26,7 @@ class ImportTarget(Protocol):
         """Import plain files, and return a report for each in the same order."""
 
     async def find_names(self, names: Sequence[str]) -> set[str]:
-        """Return those names under which something has been imported."""
+        """Return the subset of `names` that earlier imports have used."""
 
     async def list_documents(self) -> Sequence[str]:
         """Return the names of all documents."""
@@ -65,7 +65,7 @@ async def import_sources(
 async def _import_readable(
     sources: Sequence[SourceFile], request: ImportFiles, target: ImportTarget
 ) -> Iterator[FileImported]:
-    """Import files and return their reports. A decision record that another file supersedes is ended instead."""
+    """Import files and return their reports. If another file supersedes a decision record, end that record instead."""
     notes = {source.name: Path(source.path) for source in sources if source.format in {None, *markdown.FORMATS}}
     superseded = await asyncio.to_thread(successors.find_superseded, notes, request.read_options())
     reports = await target.import_files([source for source in sources if source.name not in superseded])
@@ -103,7 +103,7 @@ def sum_reports(
 async def _keep_known_names(
     source_files: SourceFiles, target: ImportTarget
 ) -> tuple[list[SourceFile], dict[str, list[str]]]:
-    """Rename files to the names under which they were imported before. Also return any extra names they have."""
+    """Give files the names that earlier imports used for them. Also return any other names that they had."""
     sources: list[SourceFile] = []
     extra_names: dict[str, list[str]] = {}
     for start in range(0, len(source_files.files), limits.IMPORT_FILES_MAX):
@@ -125,8 +125,8 @@ def _find_deleted(folders: Sequence[SourceFile], documents: Sequence[str]) -> di
     for folder in folders:
         for name in documents:
             within = name.removeprefix(folder.name)
-            # Names in a repository's root have no prefix, so recognize documents from elsewhere by the form of their
-            # names.
+            # Files in a repository's root have no name prefix. Documents from elsewhere are recognized by their name
+            # format.
             elsewhere = not folder.name and (":" in name or name.startswith(("~/", "/")))
             if not name.startswith(folder.name) or elsewhere or ".zip/" in within.lower():
                 continue

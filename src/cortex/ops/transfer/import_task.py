@@ -61,7 +61,7 @@ class ImportTask:
         self._notices: dict[str, None] = {}
 
     def skip(self, where: str, reason: str, *, loss: bool = True) -> None:
-        """Count a skipped entry. Losses have their own quota in the report, so harmless skips cannot crowd them out."""
+        """Count a skipped entry. Losses have their own quota in the report, so harmless skips cannot hide them."""
         self._skipped_by_loss[loss] += 1
         if self._skipped_by_loss[loss] <= limits.IMPORT_SKIPS_SHOWN:
             self.skips.append(Skipped(where=where, reason=reason, loss=loss))
@@ -134,7 +134,7 @@ class ImportTask:
     def _decide(self, item: Item, now: str) -> RevisionContent:
         project = self.choose_project(item)
         if project == USER != self.project and not self.request.all_projects:
-            # Facts in `user` appear in every project, so a file alone may not put them there.
+            # Facts in `user` appear in every project, so a file cannot choose that project by itself.
             raise Invalid(
                 f"the entry is for the project {USER!r}: import it with --all-projects",
                 "or pass that project explicitly",
@@ -196,8 +196,8 @@ def _decide_history(
 ) -> RevisionContent:
     """Build the fact for an item, with its history if it comes from an export.
 
-    If `decide` rejects an earlier revision, for example because of a secret, that revision goes to `skip` and the fact
-    is still imported.
+    `decide` may reject an earlier revision, for example because of a secret. That revision is passed to `skip`, and the
+    fact is still imported.
     """
     last = decide(item)
     if item.origin is None:

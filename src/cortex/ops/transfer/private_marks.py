@@ -1,4 +1,4 @@
-"""The mark that private facts carry in an export, so that an import keeps them private."""
+"""The marker on private facts in an export. It makes an import keep them private."""
 
 import csv
 import io
@@ -41,7 +41,7 @@ def mark_csv_rows(path: Path) -> Iterator[bytes]:
 
 
 def _read_rows(path: Path) -> Iterator[list[str]]:
-    """Parse CSV in which every cell is quoted. The csv module rejects long cells, and its limit is global."""
+    """Parse CSV in which every cell is quoted. The csv module rejects long cells, and its limit is process-wide."""
     with path.open("rb") as lines:
         lines.readline()
         row = b""

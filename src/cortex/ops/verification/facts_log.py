@@ -178,7 +178,7 @@ def _check_order(tx: Tx, states: list[chain.LogState], checked: list[LogChecked]
 
 
 def _check_predecessor(tx: Tx, findings: Findings) -> None:
-    """In a merged database, check that the active log's predecessor is stored as named. It may have grown since.
+    """In a merged database, check that the active log's predecessor matches its record. It may have grown since.
 
     Other nodes' logs are not checked. They arrive in any order, and may continue a fork that was later abandoned.
     """

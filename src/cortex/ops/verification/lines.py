@@ -1,4 +1,4 @@
-"""The text of a verification report that the command line and MCP share.
+"""The text of a verification report, shared by the command line and MCP.
 
 `escape` makes text from the database or from a witness safe for the reader.
 """
@@ -9,7 +9,7 @@ from cortex.base.plurals import format_count
 from cortex.ledger.findings import Verification
 from cortex.ops.verification.run import VotesReport
 
-# The optional passes over the votes log, and what a report calls them.
+# The optional passes over the votes log, with their names in a report.
 _OPTIONAL_PASSES = {"signatures": "signatures", "policy": "weights", "text": "texts"}
 
 

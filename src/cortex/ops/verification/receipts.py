@@ -1,4 +1,4 @@
-"""Comparison of the votes log with receipt files, in chunks and optionally resuming from the last run."""
+"""Compares the votes log with receipt files. It reads them in chunks and can resume from the last run."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -60,8 +60,8 @@ class _UnreadError(Exception):
 async def run_blocking(task: VoteTask, run: Callable[[], T]) -> T:
     """Run a slow function without blocking a shared event loop.
 
-    A background task (`nice`) calls it directly. Such a task has its own loop in a daemon thread, whereas a pool thread
-    would delay the exit of the process.
+    A background task (`nice`) calls the function directly, because it has its own loop in a daemon thread. A pool
+    thread would delay the exit of the process.
     """
     return run() if task.nice else await asyncio.to_thread(run)
 
@@ -75,7 +75,7 @@ async def compare(
     *,
     wanted: bool,
 ) -> ReceiptsOutcome:
-    """Compare the log with the receipt files in `paths`, or else with the local ones, resuming from their marks.
+    """Compare the log with the receipt files in `paths`. By default, use the local files and resume from saved offsets.
 
     An unreadable local file is only reported, but an unreadable file in `paths` is an error. With `wanted`, the result
     includes the receipts that do not match the log.
@@ -145,7 +145,7 @@ class _ReceiptFile:
             self._outcome.resumed += reading.start > 0
             offsets = await self._find_suspect_offsets(reading)
             if await self._recheck(reading, offsets):
-                # A receipt for a future entry may turn out to be missing once the log has grown.
+                # The log has not reached this receipt's entry yet. Check it again once the log has grown.
                 self._recheck_offsets.append(offsets[0])
             if reading.odd:
                 raise _UnreadError(reading.odd[0].message)
@@ -198,7 +198,7 @@ class _ReceiptFile:
         return [False] * len(part)
 
     async def _recheck(self, reading: ReceiptsReading, offsets: list[int]) -> int:
-        """Compare all receipts of the suspect ballots. Return the number that are for future entries."""
+        """Compare all receipts of the suspect ballots. Return how many refer to entries beyond the end of the log."""
         before = self._outcome.checked.ahead
         suspects = SuspectReceipts(self._path)
         reading.reread_at(offsets)

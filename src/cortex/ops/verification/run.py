@@ -71,7 +71,7 @@ async def _run_task(
     if not would_delay_others or ctx.settings.edge_mode == "on":
         return await ctx.database.read(lambda tx: verify(tx, task, ctx.progress))
     background_task = structs.replace(task, nice=limits.WATCH_NICENESS)
-    # The module that defines a task runs it when it is started as a program.
+    # The module that defines the task is also the worker's main program.
     return await runner.run_in_worker(type(task).__module__, background_task, result_type, ctx.progress)
 
 
@@ -88,7 +88,7 @@ async def verify_transactions(ctx: Context, task: VerificationTask) -> Verificat
 
 
 async def _read_size_and_notes(ctx: Context, task: VerificationTask) -> tuple[int, WitnessNotes]:
-    """Return the number of entries to verify and the witnesses' notes, which must be read before the logs.
+    """Return the number of entries to verify, and the witnesses' notes. The notes must be read before the logs.
 
     Read as little as possible here. Only the passes can report damaged data properly.
     """
@@ -112,7 +112,7 @@ async def _read_size_and_notes(ctx: Context, task: VerificationTask) -> tuple[in
 def _read_size_and_origins(tx: Tx) -> tuple[int, list[str]]:
     """Return the total size that the transactions logs claim, and their origins, newest first."""
     size = query_integer(tx, "SELECT CAST(total(size) AS INTEGER) FROM ledger_log")
-    # Other nodes compare their logs with their own witnesses. An origin ends with 16 digits of incarnation.
+    # Skip other nodes' logs: they have their own witnesses. An origin ends with a random 16-digit suffix.
     rows = tx.execute(
         "SELECT CAST(origin AS BLOB) FROM ledger_log WHERE (SELECT seen FROM member) IS NULL OR origin GLOB"
         " (SELECT substr(origin, 1, length(origin) - 16) || '*' FROM ledger_log WHERE active = 1) ORDER BY id DESC"
@@ -213,7 +213,7 @@ async def _record_and_alert(
 
 
 async def record_unfinished(ctx: Context, log: str, why: str, *, incremental: bool) -> None:
-    """Record and report a verification that ended without a result, since tampering may have caused that."""
+    """Record and report a verification that ended without a result. Tampering may be the cause."""
     at, what = ctx.now(), runner.escape_surrogates(why)
     finding = Finding(code="UNFINISHED", origin=None, entry=None, what=what)
     run = VerificationRun(
@@ -232,9 +232,9 @@ async def _compare_with_evidence(
     *,
     set_aside: bool,
 ) -> tuple[VotesReport, ReceiptsOutcome]:
-    """Add the comparison with witnesses and receipts to the report, and return it with the receipts' outcome.
+    """Compare the log with witnesses and receipts. Return the updated report and the outcome for the receipts.
 
-    The evidence is read before the log is.
+    The witnesses and receipts are read before the log.
     """
     origin = report.origin
     assert origin is not None, "only a log with an origin can be compared"

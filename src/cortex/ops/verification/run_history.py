@@ -1,4 +1,4 @@
-"""The history of verification runs in the database, and the times of alarms, which are saved outside it.
+"""The history of verification runs. Runs are stored in the database, and alarm times outside it.
 
 Anyone who can write to the database can forge this history. It is therefore read as raw bytes, and never trusted by
 itself.
@@ -44,7 +44,7 @@ class VerificationRun(Struct, frozen=True, kw_only=True):
 
 
 def record_run(tx: Tx, run: VerificationRun) -> None:
-    # No real id is this large. A forged row would stay the newest forever, and could leave no id for new runs.
+    # Only a forged row has an id this large. It would stay the newest forever, and could use up the ids for new runs.
     tx.execute("DELETE FROM vote_integrity_checks WHERE id > ?", (limits.SEQ_MAX,))
     tx.execute(
         "INSERT INTO vote_integrity_checks (log, started_at, finished_at, ok, incremental, size, votes, passes,"
@@ -83,7 +83,7 @@ class LastRun(Struct, frozen=True, kw_only=True):
 
 
 class AlarmsGiven(Struct, frozen=True, kw_only=True):
-    """The local times at which the last run with findings, and the last full run with findings, ended."""
+    """When the last run with findings ended, and when the last full run with findings did, by the local clock."""
 
     some_at: str = ""
     whole_at: str = ""
@@ -103,12 +103,12 @@ def iter_complete_runs(tx: Tx, log: str, *, full: bool) -> Iterator[EndedRun]:
 
 
 def is_complete(log: str, passes: list[str]) -> bool:
-    """Check whether a run made every pass. A run that a schema finding stopped counts as complete."""
+    """Check whether a run included every pass. A run that stopped at a schema finding also counts as complete."""
     return set(passes) == {"schema"} or set(passes) >= PASSES[log]
 
 
 def list_last_runs(tx: Tx) -> list[LastRun]:
-    """Return the last run of each log by any process, plus the last forged run of an unknown log, if any."""
+    """Return each log's last run, by any process. Also return the last forged run (unknown log name), if any."""
     try:
         runs = [
             _decode_last_run(log, row)
@@ -119,7 +119,7 @@ def list_last_runs(tx: Tx) -> list[LastRun]:
             _decode_last_run(None, row) for row in tx.execute(f"{_RUNS} WHERE log NOT IN (?, ?) {_NEWEST}", (*PASSES,))
         ]
     except apsw.SQLError as error:
-        # The table was altered, which a verification reports.
+        # The table was altered. A verification will report that.
         return [_make_damaged_run(log, f"its table cannot be read: {error}") for log in PASSES]
     return runs + stray
 
@@ -175,7 +175,7 @@ def _decode_json(cell: Any, kind: Any) -> Any:
 
 
 def remember_alarm(home: Path, database: Path, run: VerificationRun) -> str | None:
-    """Save the time of a run with findings outside the database. Return the reason on failure, or None.
+    """Save the time of a run with findings outside the database. Return None, or the reason why saving failed.
 
     The scheduler does not trust the runs in the database, so without this it would repeat the alarm at every check.
     """

@@ -79,7 +79,7 @@ def check_structure(tx: Tx, tables: Iterable[str], findings: Findings) -> None:
 
 
 def find_own_vkey(key: NodeKey, origin: str) -> str | None:
-    """Return the node's key for a log, or None if it has no key or the origin is invalid (reported elsewhere)."""
+    """Return the node's key for a log, or None if it has none. An invalid origin (reported elsewhere) gives None."""
     try:
         return key.vkey(origin) if key.exists() else None
     except Invalid:
@@ -113,12 +113,12 @@ async def run_in_worker(module: str, task: LedgerTask, result: type[R], progress
         await process.wait()
 
 
-# These signals come from outside. The contents of a database cannot cause them.
+# Only another process sends these signals. The contents of a database cannot cause them.
 _EXTERNAL_SIGNALS = (signal.SIGINT, signal.SIGTERM, getattr(signal, "SIGHUP", signal.SIGTERM))
 
 
 class _WorkerError(Struct, frozen=True):
-    """An error in the form in which a worker sends it."""
+    """An error as the worker process serializes it."""
 
     kind: str
     message: str

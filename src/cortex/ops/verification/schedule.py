@@ -1,4 +1,4 @@
-"""Background verification in a long-running process, which also sends checkpoints to witnesses.
+"""Background verification in a long-running process. It also sends checkpoints to witnesses.
 
 Several processes may have the same database open. The first one verifies, and the others see its recorded run.
 """
@@ -210,7 +210,7 @@ def _describe_error(error: Exception) -> str:
 
 
 def _is_transient(error: Exception) -> bool:
-    """Check whether an error is worth a retry and implies no damage, such as a locked database."""
+    """Check whether an error is transient, such as a locked database, and so does not indicate damage."""
     return isinstance(error, Unavailable) and error.retry_after_ms is not None
 
 
@@ -230,12 +230,12 @@ def _find_due_for_log(
     try:
         return _schedule_by_interval(tx, ctx, verified, log)
     except UNFORESEEN:
-        # Cortex did not write data that fails here. Run a verification, which reports what is wrong.
+        # Data that fails here was not written by Cortex. Run a verification, which reports what is wrong.
         return _schedule_immediately(ctx, log)
 
 
 def _schedule_immediately(ctx: Context, log: LogName) -> list[DueVerification]:
-    """Return a full verification, unless scheduling is off or an alarm was raised within the last interval."""
+    """Schedule a full verification now, unless scheduling is off or an alarm was raised within the last interval."""
     intervals = [each for each in (ctx.settings.verify_every_seconds, ctx.settings.verify_full_seconds) if each]
     alarmed = _load_alarms(ctx, log).whole_at
     return (
@@ -258,7 +258,7 @@ def _schedule_by_interval(
     alarms, every, full = _load_alarms(ctx, log), settings.verify_every_seconds, settings.verify_full_seconds
     full_times = _RunTimes(good=min((each.whole_at for each in verified_logs), default=""), alarmed=alarms.whole_at)
     any_times = _RunTimes(good=min((each.verified_at for each in verified_logs), default=""), alarmed=alarms.some_at)
-    # Unreadable evidence is retried by the next incremental run if those are enabled, or else by a full run.
+    # The next incremental run retries unreadable evidence. If incremental runs are off, a full run does.
     if _is_due(tx, ctx, log, full, full_times, full=True, unread=bool(every)):
         return [DueVerification(log, incremental=False)]
     if _is_due(tx, ctx, log, every, any_times, full=False, unread=False):
@@ -279,7 +279,7 @@ class _RunTimes:
 
 
 def _is_due(tx: Tx, ctx: Context, log: LogName, seconds: int, marks: _RunTimes, *, full: bool, unread: bool) -> bool:
-    """Check whether the last run, or with `full` the last full run, is at least `seconds` old.
+    """Check whether the last run is at least `seconds` old. With `full`, consider only full runs.
 
     Runs that skipped passes do not count. Runs that could not read some evidence count only if `unread` is true.
     """
@@ -296,13 +296,13 @@ def _is_due(tx: Tx, ctx: Context, log: LogName, seconds: int, marks: _RunTimes, 
 
 
 def _has_elapsed(at: str, now: str, seconds: int) -> bool:
-    """Check whether `at` is at least `seconds` ago. An invalid time or a future one (clock set back) counts too."""
+    """Check whether `at` is at least `seconds` ago. Also true if it is invalid or in the future (clock set back)."""
     return not times.is_stored(at) or not 0 <= times.to_micros(now) - times.to_micros(at) < seconds * 1_000_000
 
 
 @contextmanager
 def claim(path: Path) -> Iterator[bool]:
-    """Try to lock `path` without waiting, and yield whether that worked. The lock ends with the block or process."""
+    """Try to lock `path` without waiting, and yield whether that worked. It unlocks when the block or process ends."""
     try:
         private_files.make_folder(path.parent)
         handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)

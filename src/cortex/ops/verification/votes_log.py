@@ -78,7 +78,7 @@ PASSES = frozenset({"schema", "integrity", "checkpoints", "signatures", "policy"
 
 
 class VotesExamined(Struct, frozen=True, kw_only=True):
-    """The report of the passes, and the state to save if witnesses and receipts agree too."""
+    """The report of the passes, and the state to save if the witness and receipt checks also pass."""
 
     report: VoteVerification
     remember: VerifiedVotesLog | None
@@ -119,7 +119,7 @@ def verify(tx: Tx, task: VoteTask, progress: Progress) -> VotesExamined:
 
 
 def save_verified(task: VoteTask, votes: VerifiedVotesLog) -> str | None:
-    """Save a valid result outside the database. Return the reason on failure, or None."""
+    """Save a valid result outside the database. Return None, or the reason why saving failed."""
 
     def merge_state(newer: verified_state.VerifiedState) -> verified_state.VerifiedState:
         # Another verification may have saved a longer log in the meantime, and the saved state must never shrink.
@@ -197,7 +197,7 @@ def _find_reusable(
 ) -> VerifiedVotesLog | None:
     if before is None or before.size > checked.size:
         return None
-    # Without findings, the integrity pass has hashed these entries to the remembered root.
+    # If the integrity pass found nothing, these entries still hash to the previously verified root.
     unchanged = task.reuse and before.signed_size >= REUSED_ENTRIES_MIN and not findings.list
     return before if task.incremental or unchanged else None
 
@@ -231,7 +231,7 @@ def _find_own_vkey(task: VoteTask, log: Log) -> str | None:
 
 
 def _check_missing_log(tx: Tx, log: Log | None, remembered: VerifiedVotesLog | None, findings: Findings) -> None:
-    """Report a verified log that no longer exists, and any rows that remain without a state row."""
+    """Report a previously verified log that is gone, and any leftover rows that have no state row."""
     if remembered is not None:
         message = (
             f"the votes log that had {format_count(remembered.size, 'entry', 'entries')} at {remembered.verified_at} "
@@ -255,7 +255,7 @@ def _check_events(
     passes: PassTimer,
     progress: Progress,
 ) -> tuple[int, str | None]:
-    """Check the signatures and replay the rules. Return the signature count and any error saving the replay copy."""
+    """Check the signatures and replay the rules. Return the signature count and any error from saving the copy."""
     origin, size = log.origin, checked.size
     start = 0 if reusable is None else min(reusable.signed_size, reusable.size)
     with replay_copy.open_copy(copy_file, tx, origin, size, checked.root, resume=reusable is not None) as copy:

@@ -175,7 +175,7 @@ def _prove_consistency(tx: Tx, stored: StoredCheckpoint, old: int) -> list[bytes
 
 
 def _add_lines(tx: Tx, stored: StoredCheckpoint, lines: tuple[str, ...]) -> None:
-    """Add cosignatures to the note as it is stored now, since other witnesses may have added theirs."""
+    """Add cosignatures to the currently stored note, since other witnesses may have added theirs meanwhile."""
     log = stored.open_log(tx)
     log.write_checkpoint_column(stored.size, "note", cosignature.add_lines(_read_note(log, stored.size), lines))
 
@@ -186,7 +186,7 @@ def _read_token(tx: Tx, stored: StoredCheckpoint) -> bytes | None:
 
 
 def _store_token(tx: Tx, stored: StoredCheckpoint, token: bytes) -> bytes:
-    """Store a token unless one exists, and return the stored one. An earlier time proves more."""
+    """Store a timestamp token unless one exists, and return the stored one. An earlier time is stronger evidence."""
     existing = _read_token(tx, stored)
     if existing is None:
         stored.open_log(tx).write_checkpoint_column(stored.size, "external_proof", token)

@@ -41,7 +41,7 @@ from cortex.votes.receipts.receipt import AgentReceipt
 
 _ASK_FOR_REASON = "why is it wrong? Vote -1 again with a reason: search and recall then show it on the fact's line"
 _OWN_FACT = "an author earns no reputation by voting on its own fact"
-# Notes that only help a caller who cast the vote by hand.
+# Notes that are useful only to a caller who voted manually.
 ADVICE = (_ASK_FOR_REASON, _OWN_FACT)
 
 
@@ -168,7 +168,7 @@ def find_hub_loop(ctx: Context) -> Syncing | None:
 
 
 async def cast_here_or_at_hub(ctx: Context, votes: list[NewVote], *, needs_trust: bool = False) -> list[CountedVote]:
-    """Cast votes for another operation, in one transaction.
+    """Cast votes on behalf of another operation, in one transaction.
 
     With `needs_trust`, make the calling person trusted, or fail if that is impossible.
     """
@@ -187,7 +187,7 @@ async def _cast(
         except NotFound:
             if await ctx.database.read(logs.read_state) is not None:
                 raise
-            ctx.keyring.forget()  # a backup from before the log existed was restored
+            ctx.keyring.forget()  # a restored backup predates the votes log
     async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
         counted, registered = await _append_votes(ctx, votes, key_file, needs_trust)
     return await _add_registration_notes(ctx, counted, registered, first_use_notes)
@@ -368,7 +368,7 @@ def _build_notes(event: Ballot, vote: DecidedVote, *, replaced: bool) -> list[st
 
 
 async def _add_promise(ctx: Context, counted: CountedVote, decided: DecidedVote, leaf: bytes) -> CountedVote:
-    """Add the log's promise to a vote that its agent signed, and save both in the agent's receipt file.
+    """Add the log's inclusion promise to an agent-signed vote, and save both in the agent's receipt file.
 
     A vote that the server signed gets no promise, because no other party would hold the receipt.
     """

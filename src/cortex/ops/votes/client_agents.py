@@ -1,4 +1,4 @@
-"""Trust for the agents of the clients that a person has connected with `cortex install`."""
+"""Grants trust to the agents of clients that a person set up with `cortex install`."""
 
 import asyncio
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ from cortex.votes import log as logs
 from cortex.votes.events import TrustSet
 from cortex.votes.keys.keyring import sign
 
-# The prefix of the reason of a vote that was cast automatically after a store.
+# The reason of an automatic vote starts with this prefix. Such votes are cast after a store.
 AUTOMATIC = "automatic: "
 
 _UNVOUCHED_CONFIRMATIONS = (
@@ -46,7 +46,7 @@ async def list_waiting_clients(ctx: Context) -> list[str]:
 
 
 async def vouch_for_clients(ctx: Context, names: Sequence[str]) -> list[str]:
-    """Raise untrusted agents to standard, unless the admin lowered them. Return the names that were raised.
+    """Raise untrusted agents to `standard`, unless the admin lowered their trust. Return the names that were raised.
 
     A vote keeps the weight that it was cast with, so their automatic votes are cast again. Raises Locked or Forbidden
     if the admin key is needed and cannot be used.

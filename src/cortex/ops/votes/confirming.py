@@ -1,4 +1,4 @@
-"""Automatic votes: an agent that stores a known fact without having been shown it confirms that fact.
+"""Automatic votes. If an agent stores a known fact that it was never shown, that counts as a confirmation.
 
 A wrong vote is worse than a missing one, so no vote is cast in case of doubt.
 """
@@ -65,7 +65,7 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
     target = max(same, key=lambda fact: fact.consensus_score)
     author, has_api_key = await ctx.database.read(lambda tx: _find_author(tx, target))
     is_by_agent = await _is_agent(ctx, author, target)
-    # A person's fact with a source may come from a file that the agent's client loads by itself.
+    # If a person's fact has a source file, the agent's client may have loaded that file and shown it to the agent.
     if identify_client(author) == identify_client(agent) or (target.source is not None and not is_by_agent):
         return stored
     decided = await _list_clients_that_voted(ctx, same, target)
@@ -73,7 +73,7 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
         return stored
     counted = await _vote(ctx, target, "stored the same fact without having been shown it")
     note = f"{CONFIRMS_NOTE} {'it' if target.id == stored.id else f'[{shorten_id(target.id)}]'} independently: +1."
-    # Only the first wording is certainly its author's own. A later one may merely repeat what its author read.
+    # Only the first wording is known to be original. A later author may just have repeated what they read.
     if is_by_agent and target is same[0] and identify_client(author) not in decided:
         try:
             if await _may_sign_for(ctx, author, has_api_key=has_api_key):
@@ -87,7 +87,7 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
 
 
 async def _find_unseen_wordings(ctx: Context, stored: StoredFact) -> list[Fact]:
-    """Return the earlier facts that say the same, oldest first, or none if the caller may have seen any of them."""
+    """Return the earlier facts with the same meaning, oldest first. Return none if the caller may have seen any."""
     same = await _select_same(ctx, stored, _list_candidates(stored))
     if stored.duplicate:
         same.append(stored)
@@ -125,7 +125,7 @@ def _is_statement(fact: Fact) -> bool:
 
 
 def _list_candidates(stored: StoredFact) -> list[str]:
-    """Return the ids of similar facts that may say the same. Most stores have none, and need no further reads."""
+    """Return the ids of similar facts that may mean the same. Most stores have none, and need no further reads."""
     new, has_cosines = Wording(stored.content), stored.compared_by == "meaning"
     different = set()
     for fact in stored.nearest:
@@ -183,7 +183,7 @@ def _read_comparable(tx: Tx, stored: StoredFact, fact_ids: Collection[str], now:
 
 
 async def _list_wordings(ctx: Context, stored: StoredFact, same: Sequence[Fact]) -> set[str] | None:
-    """Return the ids of all earlier wordings of a statement, including private ones, or None if there are too many."""
+    """Return the ids of all earlier wordings of a statement, even private ones. Return None if there are too many."""
     known = {stored.id, *(fact.id for fact in same)}
     wording_ids = await ctx.database.read(lambda tx: list_wording_ids(tx, known))
     if ctx.caller.grant.key is None and ctx.private.exists():
@@ -208,13 +208,13 @@ def _find_author(tx: Tx, fact: Fact) -> tuple[str, bool]:
 
 
 async def _is_persons_name(ctx: Context, name: str) -> bool:
-    """Check whether a person has voted under this name, or it is the login name that a person would vote under."""
+    """Check whether a name is a person's: a person has voted under it, or it is the user's login name."""
     is_login = name.lower() == machine.get_user_name().lower()
     return is_login or await ctx.database.read(lambda tx: persons.is_person_name(tx, name))
 
 
 async def _is_agent(ctx: Context, author: str, fact: Fact) -> bool:
-    """Check whether an author is an installed client, or used the fact through MCP. Any other may be a person."""
+    """Check whether an author is an installed client or used the fact through MCP. Other authors may be people."""
     if is_client_agent(author):
         return True
     if await _is_persons_name(ctx, author):

@@ -124,7 +124,7 @@ _DROP_EXPORT = "DELETE FROM vote_audit_exports WHERE id = ?"
 
 
 def _begin_export(tx: Tx, head: Checkpoint, about: tuple[str, str, str, str]) -> int:
-    """Record an export without its digest, and return its id. `about` is its time, actor, path and format."""
+    """Record an export, without its digest yet, and return its id. `about` is (time, actor, path, format)."""
     tx.execute(
         "INSERT INTO vote_audit_exports (created_at, actor, path, format, size, root_hash, digest)"
         " VALUES (?, ?, ?, ?, ?, ?, x'')",

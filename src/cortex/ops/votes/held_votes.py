@@ -1,4 +1,4 @@
-"""A lookup of the existing votes on a fact, so that an operation does not overwrite one."""
+"""Looks up the existing votes on a fact, so that an operation does not overwrite one."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ _CURRENT_VOTES = "SELECT agent, vote FROM vote_current WHERE fact = ? AND digest
 
 
 async def read_held_votes(ctx: Context, fact_id: str) -> dict[str, int]:
-    """Return the votes on a fact's newest revision by agent, with 0 for a withdrawn one.
+    """Return each agent's vote on a fact's newest revision. A withdrawn vote is 0.
 
     A device asks its hub, and raises Unavailable if the hub is unreachable.
     """

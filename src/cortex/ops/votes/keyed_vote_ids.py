@@ -18,7 +18,7 @@ _EXPIRED = "SELECT 1 FROM vote_ledger WHERE event_id = ? AND timestamp <= ?"
 
 
 async def add_vote_ids(database: Database, request: Request[Any], key: str, expired_at: str) -> Request[Any]:
-    """Return the request with an id for each vote that has none. A key last used before `expired_at` gets new ids."""
+    """Assign an id to each vote that has none. If the key was last used before `expired_at`, the ids are new."""
     if isinstance(request, CastVote):
         return await database.read(lambda tx: _add_id(tx, request, key, expired_at))
     if isinstance(request, CastVotes):

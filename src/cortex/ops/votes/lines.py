@@ -1,9 +1,9 @@
-"""The text about votes that the command line and MCP share. Each of them adds its own layout and escaping."""
+"""Text about votes, shared by the command line and MCP. Each adds its own layout and escaping."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:  # `cortex show` prints votes, and starts faster without these operations
+if TYPE_CHECKING:  # `cortex show` uses this module, and starts faster without these imports
     from cortex.ops.votes.ballots import CountedVote
     from cortex.ops.votes.fact_votes import FactVotes, ShownVote
     from cortex.ops.votes.tally import Tally
@@ -16,7 +16,7 @@ def describe_vote(vote: int | None) -> str:
 
 
 def describe_custody(custody: str | None, separator: str = ", ") -> str:
-    """Note that the server holds an agent's signing key. Return nothing for an agent with its own key."""
+    """Return a note if the server holds the agent's signing key. An agent with its own key gets none."""
     return separator + _CUSTODY[custody] if custody in _CUSTODY else ""
 
 
@@ -36,7 +36,7 @@ def describe_verdict(tally: "Tally") -> str:
 
 
 def list_pending(missing: list[str], due: str | None = None) -> Iterator[str]:
-    """Yield the unmet conditions of a verdict, and the time when it will affect its voters' reputation."""
+    """Yield what is still missing for a verdict, and when the verdict will affect the voters' reputation."""
     if missing:
         yield f"still missing: {'; '.join(missing)}"
     if due is not None:

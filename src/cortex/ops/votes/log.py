@@ -89,7 +89,7 @@ async def init(ctx: Context, request: InitVoteLog) -> VoteLogHead:
 async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
     """Resume a log that was restored, or that another node's key signed.
 
-    Return whether that was necessary, and a description of the admin key if it was an old one.
+    Return whether that was necessary. If an old admin key was used, also return its description.
     """
     if not await ctx.database.read(lambda tx: _needs_resuming(tx, ctx)):
         return False, None
@@ -98,7 +98,7 @@ async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[bool]:
-        if not _needs_resuming(tx, ctx):  # another process was first
+        if not _needs_resuming(tx, ctx):  # another process already resumed the log
             return Proposal(EventsOrdered(at=at, events=()), _report_unchanged)
         log = logs.require_log(tx)
         if not confirmed:
@@ -111,7 +111,7 @@ async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
 
 
 def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
-    """Mark the votes log of a restored database, and resume it at once if the admin key is usable.
+    """Mark the votes log as restored. Resume it at once if the admin key is usable.
 
     The mark prevents two copies from assigning the same index to different votes. Return a message about the outcome,
     or None if there is no log.

@@ -22,11 +22,11 @@ __all__ = ["cast_person_votes", "check_passphrase", "is_person", "restore_person
 async def cast_person_votes(
     ctx: Context, votes: Mapping[str, int], *, notes: list[str] | None = None
 ) -> dict[str, int]:
-    """Cast 1, -1 or 0 on each fact as the person, and return their previous vote on each (0 for none).
+    """Cast the person's vote (1, -1 or 0) on each fact. Return their previous votes (0 for none).
 
-    The person becomes trusted in the same transaction, and their clients become standard. Messages about that are
-    appended to `notes`. Raises Locked or Forbidden, and casts nothing, if the person is not trusted yet and the admin
-    key cannot be used.
+    In the same transaction, the person becomes `trusted` and their clients `standard`. Messages about that are appended
+    to `notes`. If the person is not trusted yet and the admin key is unusable, this casts nothing and raises Locked or
+    Forbidden.
     """
     if not is_person(ctx):
         raise Forbidden("only a person can cast this vote", "use the command line, `cortex ui` or an admin API key")
@@ -34,8 +34,8 @@ async def cast_person_votes(
         raise Invalid(f"invalid vote {wrong[0]!r}", "pass 1, -1 or 0")
     await confirm_evident_time(ctx)
     previous = await _read_previous(ctx, votes)
-    # Cast a repeated vote again, since the earlier one may have had no weight. Skip withdrawing a vote that does not
-    # exist, except on a device: there the vote may still be queued, or the hub may have it under another name.
+    # Recast a repeated vote, since the earlier one may have had no weight. Do not withdraw a vote that does not exist,
+    # except on a device. There it may still be queued, or the hub may have it under another name.
     is_device = ballots.find_hub_loop(ctx) is not None
     changes: dict[str, Any] = {fact: vote for fact, vote in votes.items() if vote or is_device or previous[fact]}
     waiting = (NewVote(id=fact, vote=vote) for fact, vote in changes.items())
@@ -51,7 +51,7 @@ async def cast_person_votes(
 
 
 async def restore_person_vote(ctx: Context, fact_id: str, earlier: int) -> None:
-    """Replace the person's +1 by their earlier vote. Raises Conflict if they have changed the vote since."""
+    """Replace the person's +1 with their earlier vote. Raises Conflict if they have changed the vote since."""
     current = (await _read_previous(ctx, [fact_id])).get(fact_id, 0)
     if current == -1 or (current == 0 and ballots.find_hub_loop(ctx) is None):
         raise Conflict(f"cannot undo: your vote on fact {shorten_id(fact_id)} changed since", "`cortex votes` shows it")
@@ -80,7 +80,7 @@ async def _read_previous(ctx: Context, facts: Iterable[str]) -> dict[str, int]:
 
 
 async def _vouch_for_clients(ctx: Context) -> list[str]:
-    """Vouch for the installed clients and return notes. The votes are already cast, so a failure is only a note."""
+    """Vouch for the installed clients and return notes. A failure only adds a note: the votes are cast."""
     try:
         vouched = await client_agents.vouch_for_clients(ctx, await client_agents.list_waiting_clients(ctx))
     except CortexError as error:

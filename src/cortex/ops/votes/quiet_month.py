@@ -1,7 +1,7 @@
 """Automatic confirmation of the clock, so that a person can vote after a month without votes.
 
 The votes log rejects an event that is more than 30 days after the last one, since the clock may be wrong. A wrong clock
-would leave the same gap in the ledger of facts. If that ledger has no such gap, the time really passed.
+would leave the same gap in the facts ledger. If that ledger has no such gap, the time really passed.
 """
 
 from contextlib import suppress
@@ -20,7 +20,7 @@ _DAYS = "SELECT DISTINCT substr(ts, 1, 10) AS day FROM transactions WHERE ts > ?
 
 
 async def confirm_evident_time(ctx: Context) -> None:
-    """Confirm the clock with the admin key if the votes log has a long gap but the ledger of facts has none."""
+    """Confirm the clock with the admin key if the votes log has a long gap but the facts ledger has none."""
     if not ctx.reach.limited and await ctx.database.read(partial(_has_evidently_passed, now=ctx.now())):
         with suppress(Conflict):  # another process has just confirmed it
             await policies.confirm_clock.run(ctx, policies.ConfirmClock())

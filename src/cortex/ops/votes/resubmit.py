@@ -115,7 +115,7 @@ class ResubmitTally:
             self.without_reason += without_reason
 
     def add_skipped(self, receipt: AgentReceipt, error: CortexError, *, replaced: bool = False) -> None:
-        """Record a ballot that was not added. `replaced` means that the agent cast another vote under its id."""
+        """Record a ballot that was not added. `replaced` means that the agent reused its id for another vote."""
         # Each list has its own limit, so that many outdated ballots cannot hide a refused one.
         outdated = replaced or isinstance(error, RevisionConflict | Retracted | Forgotten)
         skipped = self.outdated if outdated else self.refused
@@ -149,7 +149,7 @@ def list_ballots_in_order(paths: list[Path]) -> list[HeldReceipt]:
 
 
 def _select_missing(tx: Tx, origin: str, receipts: list[HeldReceipt]) -> list[HeldReceipt]:
-    """Return the receipts whose entry is not at the index that they state.
+    """Return the receipts whose vote is not at the stated index in the log.
 
     Some may be at another index, if an earlier run resubmitted them and stopped before saving the new receipt.
     """
@@ -181,7 +181,7 @@ async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTal
             sig=stored.receipt.sig,
             reason=reason,
             salt=salt,
-            allow_secret=True,  # the reason was accepted before
+            allow_secret=True,  # the reason text was already accepted once
         )
         request.check()
         counted = await ballots.cast.run(ctx, request)
@@ -207,7 +207,7 @@ async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTal
 
 
 def _is_replaced(tx: Tx, receipt: AgentReceipt) -> bool:
-    """Check whether the agent cast another vote on the same fact under this ballot's id, as a retry does."""
+    """Check whether the agent reused this ballot's id for another vote on the same fact, as a retry does."""
     ballot = receipt.ballot
     bindings = (receipt.id, ballot.get("agent"), ballot.get("fact"))
     where = "event_id = ? AND kind = 'vote' AND agent_id = ? AND fact_id = ?"

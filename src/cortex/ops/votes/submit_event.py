@@ -80,7 +80,7 @@ async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
     signed = _decode_and_verify(request)
     event = signed.event
     by = event.agent if isinstance(event, AgentRegistered | KeyChanged) else "the admin"
-    # An agent that registers itself signs with a new key, which does not prove that it may use the name.
+    # An agent that registers itself signs with a new key. That does not prove that it may use the name.
     proven = not isinstance(event, AgentRegistered) or event.admin is not None or ctx.caller.grant.allows("admin")
     ctx.caller.grant.check_agent(by, signed=proven)
     at = ctx.now()
@@ -121,7 +121,7 @@ def _check_reason(request: SubmitEvent, event: FactResolved) -> None:
 
 
 def _check_external_event(tx: Tx, log: Log, signed: Signed, at: str) -> None:
-    """Run the node's own checks on an event that it did not create. Applying the event checks the rest."""
+    """Run the node's own checks on an externally signed event. The other checks run when it is applied."""
     event = signed.event
     clock_check.check_ahead(event.at, at, "event")
     if isinstance(event, AgentRegistered | KeyChanged) and event.custody == "server":

@@ -1,4 +1,4 @@
-"""Checks on votes inside a transaction: which revision they apply to, which key signs, and whether both are allowed."""
+"""Checks on votes inside a transaction: the target revision, the signing key, and permissions."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -71,7 +71,7 @@ class NewVote(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             )
 
 
-class name_item_in_errors:  # noqa: N801 - a context manager reads as a function
+class name_item_in_errors:  # noqa: N801  # named like a function, as context managers usually are
     """A context manager that prefixes errors with the index of the vote in a batch."""
 
     def __init__(self, number: int, total: int) -> None:
@@ -100,7 +100,7 @@ class DecidedVote:
 
 @dataclass(frozen=True, slots=True)
 class SigningKey:
-    """A local signing key of an agent. For a new agent, `register` is the id of its registration event."""
+    """An agent's local signing key. For a new agent, `register` is the id of its registration event."""
 
     signer: EventSigner
     register: str | None
@@ -129,7 +129,7 @@ def decode_ballot(vote: NewVote) -> Signed | None:
 
 
 class VoteChecker:
-    """A node's checks on the votes of one transaction: their target revision, their signing key, and permissions."""
+    """Checks the votes of one transaction: their target revision, their signing key, and permissions."""
 
     def __init__(self, tx: Tx, log: Log, at: str, signing_keys: Mapping[str, SigningKey], reach: ProjectAccess) -> None:
         self._tx, self._log, self._at, self._signing_keys, self._reach = tx, log, at, signing_keys, reach
@@ -224,7 +224,7 @@ class VoteChecker:
         return DecidedVote(target, Signed(event, (signature,)), self._read_custody(event.key), None, None, own)
 
     def _get_signer(self, name: str) -> EventSigner:
-        """Return the key to sign with. An agent's first vote also registers the agent, as untrusted."""
+        """Return the key to sign with. An agent's first vote also registers the agent as untrusted."""
         key = self._signing_keys.get(name)
         if key is None:
             raise Forbidden(
@@ -247,7 +247,7 @@ class VoteChecker:
             "SELECT projects, ended FROM vote_key WHERE public = ?", (bytes.fromhex(public),)
         ).fetchone()
         if row is None or row[0] is None or row[1] is not None:
-            return  # Applying the event handles a new key, the admin key, and a key that has ended.
+            return  # New keys, the admin key and ended keys are checked when the event is applied.
         globs = row[0].split("\n")
         if not match_globs(globs, target.project):
             raise Forbidden(
@@ -276,7 +276,7 @@ def check_ballot_order(tx: Tx, ballot: Ballot) -> None:
 
 
 def _is_same_reason(reason: str | None, stored: str | None, *, recorded: bool) -> bool:
-    """Check whether a reason matches the original. If the original's text is not stored here, assume that it does."""
+    """Check whether a reason matches the original. Assume so if the original text is not stored here."""
     if reason is None or not recorded:
         return (reason is not None) == recorded
     return stored in {None, reason}
@@ -355,7 +355,7 @@ async def _select_registered(ctx: Context, names: list[str]) -> set[str]:
         return {name for name in names if _is_agent(tx, name)}
 
     registered = await ctx.database.read(select)
-    # Another member may have registered one of them a moment ago.
+    # Another member may have just registered one of these agents.
     if len(registered) < len(names) and await consistency.refresh_view(ctx):
         return await ctx.database.read(select)
     return registered

@@ -102,7 +102,7 @@ class AdminKeyFile:
             private_files.replace(self.path, self._encode(self.open(passphrase).seed, None))
 
     def prepare_next(self, passphrase: str | None = None) -> AgentKey:
-        """Return the next key for a rotation: that of an earlier attempt, or a new one, locked if this one is."""
+        """Return the next key for a rotation, reusing an earlier attempt's. A new key is locked if this one is."""
         with self._lock_for_rotation():
             self.open(passphrase)
             next_path = private_files.locate_next_key(self.path)
@@ -123,12 +123,12 @@ class AdminKeyFile:
             private_files.take_next(self.path, keep_old=keep_old)
 
     def find_old_key(self, public: bytes, passphrase: str | None = None) -> tuple[Path, AgentKey] | None:
-        """Return the path and key of the rotated-out key with this public key, or None if none can be opened."""
+        """Find the rotated-out key with this public key. Return its path and key, or None if it cannot be opened."""
         for path in private_files.list_old_keys(self.path):
             try:
                 key = self._open_file(path, passphrase)
             except CortexError:
-                continue  # another passphrase, damaged, or of another log
+                continue  # it has another passphrase, is damaged, or belongs to another log
             if key.public == public:
                 return path, key
         return None
@@ -139,7 +139,7 @@ class AdminKeyFile:
             return private_files.put_back(self.path, old_path)
 
     def was_changed(self) -> bool:
-        """Check whether the key was ever locked or rotated, which implies that its log was created."""
+        """Check whether the key was ever locked or rotated. If so, its log must have been created."""
         others = (private_files.locate_next_key(self.path), *private_files.list_old_keys(self.path))
         return self.state == "locked" or any(files.stat_or_none(path) is not None for path in others)
 
@@ -152,7 +152,7 @@ class AdminKeyFile:
 
     @contextmanager
     def _lock_for_change(self) -> Iterator[None]:
-        """Lock the file. Refuse during a rotation, whose next key would undo a change of the passphrase."""
+        """Take the file lock. Refuse during a rotation, because the next key would undo a passphrase change."""
         with self._lock_for_rotation():
             next_path = private_files.locate_next_key(self.path)
             if files.stat_or_none(next_path) is not None:

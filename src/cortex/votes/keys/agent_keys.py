@@ -59,7 +59,7 @@ class AgentKey:
 
 @dataclass(frozen=True, slots=True)
 class FoundKey:
-    """A key on this machine, and its custody."""
+    """A key found on this machine. `custody` says who holds it."""
 
     key: AgentKey
     custody: Custody
@@ -99,7 +99,7 @@ def get_admin_path(home: Path, origin: str) -> Path:
 
 
 def make(path: Path, name: str, origin: str, new: AgentKey | None = None) -> AgentKey:
-    """Load the key file, first creating it from `new` or a random key. Racing processes end up with the same key."""
+    """Load the key file. If it is missing, create it from `new` or a random key. Racing processes get one key."""
     check_name(name)
     get_log_folder(origin)
     try:
@@ -110,7 +110,7 @@ def make(path: Path, name: str, origin: str, new: AgentKey | None = None) -> Age
 
 
 def install(path: Path, key: AgentKey, origin: str) -> None:
-    """Store `key` in the file. A different key that is already there is kept next to it, as in a rotation."""
+    """Store `key` in the file. If the file holds a different key, keep that one beside it, as a rotation does."""
     if make(path, key.name, origin, key) == key:
         return
     with _lock_for_rotation(path) as (current, _):
@@ -163,7 +163,7 @@ def take_next(path: Path, *, keep_old: bool = False) -> AgentKey:
 
 
 def iter_old_keys(path: Path, name: str, origin: str) -> Iterator[tuple[Path, AgentKey]]:
-    """Yield the agent's rotated-out keys next to `path`, newest first, skipping files that are not its keys."""
+    """Yield the agent's rotated-out keys next to `path`, newest first. Skip files that are not its keys."""
     for old in private_files.list_old_keys(path):
         try:
             key = load(old, name, origin)

@@ -31,7 +31,7 @@ class Keyring:
     def __init__(self, home: Path, cluster_secret: SeedFile | None = None) -> None:
         self._cluster_secret = cluster_secret
         self.home = home
-        # The log's origin and the registered names seen so far. They can be cached because only a restore undoes them.
+        # The log's origin and the agent names known to be registered. Only a restore can invalidate them.
         self.origin: str | None = None
         self.registered: set[str] = set()
         self._signers: dict[tuple[str, str], EventSigner] = {}
@@ -57,7 +57,7 @@ class Keyring:
         return key
 
     def derive_key(self, origin: str, name: str, previous: bytes = b"") -> AgentKey | None:
-        """Derive an agent's first key, or the successor of the public key `previous`, from the cluster's secret.
+        """Derive an agent's key from the cluster's secret: its first key, or the successor of `previous`.
 
         Every member derives the same key. Return None outside a cluster.
         """

@@ -24,10 +24,10 @@ from cortex.votes.log import Log
 from cortex.votes.receipts import promise, receipt_file
 from cortex.votes.receipts.receipt import AgentReceipt
 
-# Receipt files, including those set aside or copied. Hidden copies are skipped, since other programs create them, but
-# an agent's own name may start with a dot.
+# Matches receipt files, including copies and those set aside. Hidden copies are skipped, because other programs create
+# them. An agent's own name may still start with a dot.
 _RECEIPT_FILE = re.compile(r".+\.receipts(?:\.before-[0-9]+)?|[^.].*\.receipts.*")
-# A temporary file that is being written to replace a receipt file, as `files` names it.
+# Matches the temporary file that `files` writes while it replaces a receipt file.
 _UNFINISHED_FILE = re.compile(rf"\.((.+\.receipts)(?:\.before-[0-9]+)?){re.escape(files.UNFINISHED)}[a-z0-9_]{{8}}")
 
 
@@ -49,7 +49,7 @@ class ReceiptPlace(NamedTuple):
 
 @dataclass(slots=True)
 class ReceiptClaim:
-    """The combined claim of the receipts for one position: the vote's id, and whether the log signed for it."""
+    """What the receipts claim for one position: the vote's id, and whether the log proved or promised it."""
 
     vote: str
     proved: bool = False
@@ -58,7 +58,7 @@ class ReceiptClaim:
 
 @dataclass(slots=True)
 class SuspectReceipts:
-    """The receipts of one file that may not match the log. `last` has each ballot's last receipt, by its key."""
+    """The receipts in one file that may not match the log. `last` maps each ballot key to its last receipt."""
 
     path: Path
     claims: dict[ReceiptPlace, ReceiptClaim] = field(default_factory=dict)
@@ -67,7 +67,7 @@ class SuspectReceipts:
 
 @dataclass(slots=True)
 class ReceiptsChecked:
-    """Counts of the receipts that were compared, that belong to `others` logs, and that are `ahead` of the log.
+    """Receipt counts: those `compared`, those of other logs (`others`), and those `ahead` of this log.
 
     If `wanted` is true, `unfit` collects the receipts that do not match the log, by file and ballot key.
     """
@@ -82,7 +82,7 @@ class ReceiptsChecked:
 def list_local_files(home: Path, origin: str) -> list[Path]:
     """Return this log's receipt files on this machine.
 
-    Raises Unavailable if their folder cannot be read, where a glob would silently return nothing.
+    Raises Unavailable if their folder cannot be read. A glob would silently return nothing in that case.
     """
     try:
         return [path for path in _list_agent_folder(home, origin) if path.name.endswith(".receipts")]
@@ -105,8 +105,8 @@ def drop_reasons(home: Path, origin: str, *facts: str) -> list[str]:
     failures: list[str] = []
     done: set[Path] = set()
     try:
-        # Repeat to catch receipts that were set aside meanwhile. New temporary files can be ignored, because they hold
-        # no more than the cleaned files that they replace.
+        # Repeat to catch receipts that were set aside meanwhile. New temporary files are safe to ignore, because they
+        # are written from files that are already cleaned.
         while new := [
             path
             for path in _list_agent_folder(home, origin)
@@ -142,26 +142,26 @@ def read_latest_receipts(paths: Iterable[Path]) -> list[HeldReceipt]:
 
 
 class OutsideEvidence:
-    """A comparison of the log with receipts and witnesses' notes, which reports mismatches as findings.
+    """Compares the log with receipts and witnesses' notes, and reports mismatches as findings.
 
-    `own` are the local receipt files. In those, a promise beyond the end of the log means that an entry was lost,
-    because this node has the complete log and promises only entries that exist.
+    `own` lists the local receipt files. In those, a promise beyond the end of the log means that an entry was lost.
+    This node has the complete log and promises only entries that exist.
     """
 
     def __init__(self, findings: Findings, own: set[Path], checked: ReceiptsChecked) -> None:
         self._findings, self._own, self._checked = findings, own, checked
 
     def compare_notes(self, tx: Tx, log: Log, notes: Iterable[WitnessNote]) -> None:
-        """Compare notes with the log. The snapshot of `tx` must be later than the notes."""
+        """Compare notes with the log. Read the notes before opening `tx`."""
         comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
         for note in notes:
             compare_note(logs.open_log(tx), log.size, note, self._findings, comparison.explain_loss)
 
     def flag_suspects(self, tx: Tx, log: Log, receipts: Iterable[AgentReceipt]) -> list[bool]:
-        """Return, for each receipt, whether it belongs to this log but its entry is missing.
+        """Flag each receipt that belongs to this log but whose entry is missing.
 
-        That is not yet a finding. A later receipt may give the ballot another index, or the log may never have signed
-        for this one.
+        That is not yet a finding. A later receipt may give the ballot another index, or the log may never have promised
+        this entry.
         """
         comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
         return [comparison.is_suspect(receipt) for receipt in receipts]
@@ -176,7 +176,7 @@ class OutsideEvidence:
                 suspects.last[receipt.key] = receipt
 
     def compare_claims(self, tx: Tx, log: Log, suspects: SuspectReceipts, places: Iterable[ReceiptPlace]) -> None:
-        """Compare the claims for `places` with the log. The snapshot of `tx` must be later than the receipts."""
+        """Compare the claims for `places` with the log. Read the receipts before opening `tx`."""
         comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
         for place in places:
             with report_unexpected_errors(self._findings, "the receipts", origin=log.origin):
@@ -255,7 +255,7 @@ class _SnapshotComparison:
         self._fail(code, f"{subject}: {problem}{self.explain_loss(place.idx)}", place.idx)
 
     def explain_loss(self, entry: int) -> str:
-        """Return a message suffix if a restore that the log records explains a lost entry."""
+        """Return a message suffix if a recorded restore explains the lost entry."""
         if self._restore_points is None:
             self._restore_points = list_restore_points(self._tx, self._log)
         description = next((point.told for point in reversed(self._restore_points) if point.entry <= entry), None)
@@ -271,7 +271,7 @@ class _SnapshotComparison:
 
 @dataclass(frozen=True, slots=True)
 class RestorePoint:
-    """An entry at which the log was resumed after a restore or a change of node key, with a description."""
+    """An entry at which the log resumed after a restore or a node key change. `told` describes it."""
 
     entry: int
     told: str

@@ -1,4 +1,4 @@
-"""The log's signed promise that a leaf will be at an index in every later checkpoint, issued before any covers it."""
+"""Inclusion promises. Before a checkpoint covers a leaf, the log signs a promise to keep it at its index."""
 
 import re
 from collections.abc import Iterable
@@ -42,7 +42,7 @@ def parse(note: str) -> Promise:
 
 
 def verify(note: str, vkeys: Iterable[str], origin: str | None = None) -> Promise:
-    """Return the promise if one of `vkeys` signed it and it belongs to `origin`, if set. Raises Corrupt."""
+    """Return the promise. Raises Corrupt unless one of `vkeys` signed it and it matches `origin`, if given."""
     promise = _parse_body(notes.verify_text(note, vkeys))
     if origin is not None and promise.origin != origin:
         raise Corrupt(f"the promise belongs to {promise.origin}, not to {origin}", "pass a promise of this log")

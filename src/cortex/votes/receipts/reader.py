@@ -1,4 +1,4 @@
-"""A reader of receipt files that works in chunks, and can resume from an earlier run or reread single lines."""
+"""Reads receipt files in chunks. It can resume from an earlier run, or reread single lines."""
 
 import hashlib
 from collections.abc import Iterable, Iterator
@@ -17,7 +17,7 @@ from cortex.votes.receipts.receipt_file import ReceiptsFile
 # The amount of a receipt file that is held in memory at a time.
 RECEIPTS_PART_BYTES = 4 << 20
 
-# The bytes compared at the start of a file and before a mark. They change only if the file was replaced.
+# The number of bytes compared at the start of a file and before a saved offset, to detect a replaced file.
 _COMPARED_BYTES = 4 << 10
 
 

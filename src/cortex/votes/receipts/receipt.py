@@ -50,7 +50,7 @@ class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def key(self) -> str:
-        """A hash that identifies the ballot. Its id does not, since a vote may be recast after a restore."""
+        """A hash that identifies the ballot. The id is not enough, since a vote may be recast after a restore."""
         return hashlib.sha256(msgspec.json.encode(self.ballot, order="sorted")).hexdigest()
 
     @property

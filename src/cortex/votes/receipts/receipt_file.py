@@ -186,9 +186,9 @@ def drop_reasons(path: Path, *facts: str) -> bool:
 
 
 def remove_leftover(leftover: Path, owners: Iterable[Path]) -> None:
-    """Delete a temporary file that a killed process was writing to replace one of `owners`.
+    """Delete a temporary file that a killed process left while replacing one of the files in `owners`.
 
-    The first existing owner is locked meanwhile, which waits for any process that is still writing.
+    This locks the first of those files that exists, and so waits for any process that is still writing.
     """
     with ExitStack() as stack:
         for owner in owners:
@@ -281,7 +281,7 @@ def _append(handle: int, path: Path, line: bytes) -> None:
 
 @contextmanager
 def _ignore_os_error() -> Iterator[None]:
-    """Ignore a failure to truncate after a failed write. The next append removes the partial line."""
+    """Ignore an error while truncating after a failed write. The next append removes the partial line."""
     try:
         yield
     except OSError:
@@ -299,7 +299,7 @@ def _find_end_of_lines(handle: int, path: Path, size: int) -> int:
             break
         end = start
     tail = _read_at(handle, min(size - end, limits.RECEIPT_LINE_BYTES_MAX + 1), end)
-    # After a crash, a file system may have extended the file without its content, leaving NUL bytes.
+    # After a crash, the file may have its new size but not its new content, which leaves NUL bytes.
     prefix = tail.partition(b"\0")[0]
     if size - end > limits.RECEIPT_LINE_BYTES_MAX or not (
         prefix.startswith(_BEGINNING) or _BEGINNING.startswith(prefix)
@@ -318,7 +318,7 @@ def _find_end_leniently(handle: int, path: Path, size: int, odd: list[Corrupt]) 
 
 
 def _read_at(handle: int, count: int, offset: int) -> bytes:
-    """Read up to `count` bytes. Windows has no pread, and appends ignore the file position anyway."""
+    """Read up to `count` bytes. Windows has no pread, so seek. That is safe: appends ignore the position."""
     os.lseek(handle, offset, os.SEEK_SET)
     parts: list[bytes] = []
     while count > 0 and (part := os.read(handle, count)):

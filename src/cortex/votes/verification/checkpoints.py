@@ -1,4 +1,4 @@
-"""Checks of the votes log's checkpoints, made as the integrity pass reaches the size of each one."""
+"""Checks the votes log's checkpoints. Each is checked when the integrity pass reaches its size."""
 
 from collections.abc import Callable
 from typing import Any
@@ -12,10 +12,10 @@ _Row = tuple[Any, ...]
 
 
 class CheckpointChecker:
-    """A checker of the checkpoints beyond `start` leaves, and of other expected roots.
+    """Checks the checkpoints beyond `start` leaves, and any other expected roots.
 
-    The pass stops at the size that `get_next_size` returns and calls `check_size`. `vkey_at` returns the signing key at
-    a size that the pass has reached.
+    The pass stops at the size that `get_next_size` returns and calls `check_size`. `vkey_at` returns the signing key
+    for any size that the pass has reached.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class CheckpointChecker:
             self._row = self._read_next_row()
 
     def end(self, size: int) -> None:
-        """Report the checkpoints beyond the end of a log of `size` leaves, and compare with the node's state row."""
+        """Report any checkpoints beyond the log's `size` leaves. Then check the node's checkpoint state row."""
         while self._row is not None:
             number, covers = self._row[:2]
             self._verify_row(self._row)

@@ -56,7 +56,7 @@ class VotesChecked:
 
 
 class _Walk(LogWalk):
-    """A pass over the votes log, which also has batches of votes and keys that change."""
+    """A pass over the votes log. It also tracks vote batches and key changes."""
 
     def __init__(self, tx: Tx, log: Log, findings: Findings, resume: VerifiedVotesLog | None) -> None:
         super().__init__(logs.open_log(tx), log.origin, findings, resume)
@@ -221,7 +221,7 @@ def _find_row_faults(row: Row) -> Iterator[tuple[str, str]]:
 
 
 def _check_event(walk: _Walk, row: Row) -> None:
-    """Check a leaf whose event is stored as JSON, and apply it to the walk's keys and policy."""
+    """Check a leaf whose event is stored as JSON. Update the walk's keys and policy from it."""
     number, kind, event_id, event_json, mirror = row[0], row[1], row[6], row[12], row[18]
     if event_json is None:
         return  # already reported as a row that cannot be encoded
@@ -278,7 +278,7 @@ def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes]) ->
 
 
 def _add_to_tree(walk: _Walk, rows: list[Row], hashes: list[bytes], checker: checkpoints.CheckpointChecker) -> None:
-    """Add a chunk's leaves to the tree, stopping to check each size at which a root is expected."""
+    """Add a chunk's leaves to the tree. At each size with an expected root, compare the roots."""
     at = 0
     while at < len(hashes):
         stop = checker.get_next_size()

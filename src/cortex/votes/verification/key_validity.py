@@ -1,4 +1,4 @@
-"""The validity of keys at each point in the votes log, replayed from its leaves rather than read from `vote_key`."""
+"""Tracks which keys are valid at each point in the votes log. It replays the leaves and ignores `vote_key`."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -23,7 +23,7 @@ from cortex.votes.events import (
 
 @dataclass(slots=True)
 class KeyHistory:
-    """The keys seen so far, with the agent of each (None for an admin key) and those that have ended."""
+    """The keys seen so far. `owner` maps each to its agent (None for an admin key). `ended` ones are invalid."""
 
     admin: bytes = b""
     owner: dict[bytes, str | None] = field(default_factory=dict)
@@ -89,7 +89,7 @@ def _load(copy: Tx, keys: KeyHistory, size: int) -> None:
 
 
 def find_key_fault(keys: KeyHistory, event: Event) -> str | None:
-    """Return the reason why an event's keys may not sign it or be added at this point, or None."""
+    """Return why an event's keys may not sign it, or may not be added, at this point. Return None if they may."""
     return _RULES[type(event)](keys, event)
 
 

@@ -1,4 +1,4 @@
-"""The validly signed events, other than votes, that another database's copy of a votes log has beyond this one."""
+"""Finds the validly signed non-vote events that another database's copy of the votes log has and this one lacks."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

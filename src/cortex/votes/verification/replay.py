@@ -144,7 +144,7 @@ def _replay(
             idx, ts = row[0] - 1, _read_time(row, origin, findings)
             event = None if idx in void or ts is None else _read_event(row, origin, findings)
             if log is not None:
-                # A `restored` event is compared with the root at its index.
+                # A `restored` event is checked against the root at its index.
                 log.size = idx
                 log.range = b"".join(range_) if isinstance(event, LogRestored) else b""
             if event is not None:
@@ -167,7 +167,7 @@ def _read_time(row: _Row, origin: str, findings: Findings) -> str | None:
 
 
 def _read_event(row: _Row, origin: str, findings: Findings) -> Event | None:
-    """Return a leaf's event, or None if it is malformed or of another log.
+    """Return a leaf's event, or None if it is malformed or belongs to another log.
 
     Only malformed votes are reported here. The integrity pass reports the other kinds.
     """
@@ -208,7 +208,7 @@ def _apply_event(copy: Tx, log: Log | None, event: Event, row: _Row, findings: F
 
 
 def _count_leaf(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> Appended:
-    """Stand in for `logs.append` without storing the leaf, which the verified log already has."""
+    """Replace `logs.append` during a replay. The leaf is not stored, because the log already has it."""
     log.size += 1
     log.ts = ts
     log.votes += isinstance(signed.event, Ballot)

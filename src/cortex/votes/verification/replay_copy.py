@@ -22,7 +22,7 @@ from cortex.votes import log as logs
 def open_blank(name: str) -> Tx:
     """Open a database with Cortex's tables and no rows. Writes to it are not durable."""
     connection = apsw.Connection(name)
-    # Some journal is needed, so that an event that the rules reject can be rolled back.
+    # SQLite needs a journal to roll back an event that the rules reject.
     connection.execute("PRAGMA journal_mode = MEMORY; PRAGMA synchronous = OFF; PRAGMA temp_store = MEMORY").fetchall()
     migrate.create_tables(connection)
     # The lock tells other processes that the copy is in use.
@@ -157,6 +157,6 @@ def _is_in_use(file: Path) -> bool:
 def _replace(new: Path, file: Path) -> None:
     if file.is_file() and _is_in_use(file):
         raise BlockingIOError(errno.EBUSY, "another verification is using it")
-    # The journal of a run that crashed would be played back into the new file.
+    # Delete a crashed run's journal. SQLite would otherwise replay it into the new file.
     file.with_name(f"{file.name}-journal").unlink(missing_ok=True)
     new.replace(file)

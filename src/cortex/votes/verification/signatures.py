@@ -1,4 +1,4 @@
-"""The signature pass over the votes log, which checks every signature and that its key was valid at the time.
+"""The signature pass over the votes log. It checks every signature, and that each key was valid when used.
 
 It uses one thread, because several threads were measured to be no faster.
 """
@@ -27,7 +27,7 @@ _Row = tuple[Any, ...]
 
 @dataclass(slots=True)
 class SignaturesChecked:
-    """The number of signatures checked, and the indexes of invalid leaves, which must have no effect (`void`)."""
+    """The number of signatures checked. `void` has the indexes of invalid leaves, which must have no effect."""
 
     count: int = 0
     void: set[int] = field(default_factory=set)
@@ -116,8 +116,8 @@ def _appears_before(tx: Tx, event_id: str, start: int) -> bool:
 
 
 def _find_duplicate_ids(tx: Tx, ids: "array[int]", numbers: "array[int]") -> Iterator[tuple[int, str]]:
-    """Yield the rows whose id appears in an earlier row. A tampered index could hide rows, so none is used."""
-    # Sort in parts, since one sort would be the peak memory use of the whole verification.
+    """Yield the rows whose id appears in an earlier row. Use no index, since a tampered one could hide rows."""
+    # Sort in parts. A single sort would use more memory than any other step of the verification.
     parts = 1 + len(ids) // EVENT_IDS_SORTED
     for part in range(parts):
         order = sorted((at for at in range(len(ids)) if ids[at] % parts == part), key=ids.__getitem__)
