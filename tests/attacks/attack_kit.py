@@ -202,7 +202,7 @@ class Attacked:
     def resign(self, key: Path | None = None) -> None:
         """Every checkpoint anew, with the log's key unless another one is given; those beyond the log are gone."""
         origin, size = self.sql.execute("SELECT origin, size FROM ledger_log").fetchone()
-        signer = NodeKey(key or Path(f"{self.path}.key")).signer(origin)
+        signer = NodeKey(key or Path(f"{self.path}.key")).load_signer(origin)
         sizes = [min(row[0], size) for row in self.sql.execute("SELECT tree_size FROM ledger_checkpoint ORDER BY seq")]
         self.sql.execute("DELETE FROM ledger_checkpoint")
         sizes = sorted({*sizes, size})

@@ -104,7 +104,7 @@ def test_rewrite_with_the_key_is_undetectable_without_saved_state(built: Path, t
 
     assert (True, ["none"], set()) == (told.ok, [log.memory for log in told.logs], codes(told))
     report = attacked.checked(attacked.exported())
-    assert "--  outside memory: 0 checkpoints" in report.notes
+    assert "--  outside evidence: 0 checkpoints" in report.notes
     assert 0 == report.exit_code
 
 

@@ -373,7 +373,7 @@ def test_a_proof_under_a_checkpoint_of_another_key_is_found(built: Path, tmp_pat
     told = json.loads(proof.read_text())
     head, _, note = told["proof"].partition("\n\n")
     origin, size, root = note.split("\n")[:3]
-    signer = NodeKey(tmp_path / "mine.key").signer(origin)
+    signer = NodeKey(tmp_path / "mine.key").load_signer(origin)
     forged = sign(Checkpoint(origin, int(size), base64.b64decode(root)), signer)
     proof.write_text(json.dumps({**told, "proof": f"{head}\n\n{forged}"}))
 

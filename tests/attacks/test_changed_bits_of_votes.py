@@ -153,7 +153,7 @@ def test_unchanged_ledger_has_no_findings(small: Attacker, large: Attacker) -> N
 def test_emptied_column_is_found(small: Attacker, large: Attacker, place: tuple[str, str]) -> None:
     table, column = place
     at = large if place in LARGE else small
-    if at.value(f"SELECT 1 FROM {table} WHERE {column} IS NOT NULL") is None:
+    if at.read_value(f"SELECT 1 FROM {table} WHERE {column} IS NOT NULL") is None:
         return
     at.sql.execute("SAVEPOINT changed")
     try:

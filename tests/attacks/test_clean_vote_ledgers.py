@@ -153,7 +153,7 @@ def test_every_kind_of_event_leaves_a_clean_bundle(
     )
 
     told_alike(scripted, report)
-    assert "ok  outside memory: 1 checkpoint, 28 receipts" in report.notes
+    assert "ok  outside evidence: 1 checkpoint, 28 receipts" in report.notes
 
 
 def test_cosigned_checkpoints_satisfy_a_trust_policy(scripted: Memory, voted: BuiltLedger, tmp_path: Path) -> None:

@@ -146,7 +146,7 @@ def test_threshold_counts_distinct_keys() -> None:
 
 
 def test_checkpoint_with_an_unexpected_origin_is_refused() -> None:
-    with pytest.raises(Corrupt, match="not of"):
+    with pytest.raises(Corrupt, match="not to cortex/transactions/other"):
         checkpoint.verify(SIGNED, [SIGNER.vkey], origin="cortex/transactions/other")
 
 

@@ -67,7 +67,7 @@ def test_out_of_range_time_is_not_signed(at: int) -> None:
 def test_time_above_the_maximum_is_corrupt() -> None:
     raw = WITNESS.key.key_id + b"\xff" * 8 + b"\0" * 64
 
-    with pytest.raises(Corrupt, match="second"):
+    with pytest.raises(Corrupt, match="has an invalid time"):
         cosignature.find_cosignature_time(f"{NOTE}— {WITNESS.name} {base64.b64encode(raw).decode()}\n", WITNESS.vkey)
 
 
@@ -136,7 +136,7 @@ def test_signature_lines_per_note_are_limited() -> None:
     ]
 
     assert limits.NOTE_SIGNATURES_MAX == len(checkpoint.parse(cosignature.add_lines(NOTE, lines[:-1]))[1])
-    with pytest.raises(Corrupt, match="65 signatures"):
+    with pytest.raises(Corrupt, match="too many signatures: 65"):
         cosignature.add_lines(NOTE, lines)
 
 

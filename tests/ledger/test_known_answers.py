@@ -230,7 +230,7 @@ def test_both_verifiers_agree_on_any_proof_path(index: int, size: int, path: lis
         merkle.verify_inclusion(leaf, index, size, path, found)
     else:
         for expected in [leaf, *path, b"\0" * 32]:
-            with pytest.raises(Corrupt, match=r"too (long|short)|in a tree"):
+            with pytest.raises(Corrupt, match=r"too (long|short)|outside a tree"):
                 merkle.verify_inclusion(leaf, index, size, path, expected)
 
 

@@ -218,7 +218,10 @@ def test_junk_token_is_refused(authority: Authority, junk: bytes) -> None:
 
 
 def test_token_size_is_limited(authority: Authority) -> None:
-    for size, told in [(timestamp.TIMESTAMP_BYTES_MAX, "no timestamp"), (timestamp.TIMESTAMP_BYTES_MAX + 1, "at most")]:
+    for size, told in [
+        (timestamp.TIMESTAMP_BYTES_MAX, "malformed timestamp"),
+        (timestamp.TIMESTAMP_BYTES_MAX + 1, "too large"),
+    ]:
         with pytest.raises(Corrupt, match=told):
             timestamp.check(b"0" * size, NOTE, authority.root())
 
@@ -284,13 +287,13 @@ def test_root_certificates_size_is_limited(authority: Authority) -> None:
 @pytest.mark.parametrize(
     ("answer", "told"),
     [
-        (answering(b"<html>moved</html>", header="Content-Type: text/html"), "no timestamp"),
-        (answering(b""), "no timestamp"),
+        (answering(b"<html>moved</html>", header="Content-Type: text/html"), "malformed timestamp"),
+        (answering(b""), "malformed timestamp"),
         (answering(b"0" * (timestamp.TIMESTAMP_BYTES_MAX + 1)), f"more than {timestamp.TIMESTAMP_BYTES_MAX} bytes"),
         (answering(b"0", header="Content-Length: 5000000"), "IncompleteRead"),
-        (answering(b"", 302, "Location: http://127.0.0.1:1/"), "answers 302"),
-        (answering(b"", 429, "Retry-After: 1"), "answers 429"),
-        (answering(b"", 500, "A: b"), "answers 500"),
+        (answering(b"", 302, "Location: http://127.0.0.1:1/"), "returned status 302"),
+        (answering(b"", 429, "Retry-After: 1"), "returned status 429"),
+        (answering(b"", 500, "A: b"), "returned status 500"),
     ],
     ids=range(7),
 )
@@ -353,7 +356,7 @@ def test_missing_extra_gives_an_install_hint() -> None:
         "import sys; sys.modules['rfc3161_client'] = None\n"
         "from cortex.errors import Unavailable\n"
         "from cortex.ledger.witnesses import timestamp\n"
-        "for call in (lambda: timestamp.request(b'n'), lambda: timestamp.check(b't', b'n', b'r')):\n"
+        "for call in (lambda: timestamp.build_request(b'n'), lambda: timestamp.check(b't', b'n', b'r')):\n"
         "    try:\n"
         "        call()\n"
         "    except Unavailable as error:\n"

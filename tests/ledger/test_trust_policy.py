@@ -45,11 +45,11 @@ def test_blank_lines_and_comments_are_allowed() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("log", "0 words"),
-        (f"{LOG_LINE} u v", "3 words"),
+        ("log", "got 0"),
+        (f"{LOG_LINE} u v", "got 3"),
         (f"quorum none\nlog {WITNESS}", "line 2: the key of X1.example is not an Ed25519 log key"),
         (f"log {LOG.vkey[:-1]}", "invalid verifier key"),
-        ("Log x", "line 1: 'Log' begins no line"),
+        ("Log x", "line 1: unknown keyword 'Log'"),
         ("quorum\u00a0none", "unknown keyword"),
         ("quorum none\r\n", "U+000D"),
         ("quorum\x0bnone", "U+000B"),

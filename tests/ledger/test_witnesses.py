@@ -199,14 +199,14 @@ except Unavailable as error:
     )
 
     assert b"" == done.stderr
-    assert done.stdout.startswith(b"said the witness's file")
+    assert done.stdout.startswith(b"said cannot use the witness file")
     assert before == notes.read_bytes()
 
 
 def test_file_over_the_size_limit_refuses_notes(notes: Path) -> None:
     os.truncate(notes, file_witness.WITNESS_FILE_BYTES_MAX + 1)
 
-    with pytest.raises(Unavailable, match="more than"):
+    with pytest.raises(Unavailable, match="is too large"):
         file_witness.read_last_note(notes, ORIGIN)
 
 
@@ -387,8 +387,8 @@ NAMED_ALIKE = WitnessSigner(WITNESS.name, b"\x08" * 32)
     [
         (200, line(LOG.note(8)), Corrupt, "invalid signature"),
         (200, line(LOG.note(9), NAMED_ALIKE), Corrupt, "has no signature by witness.example"),
-        (200, b"", Corrupt, "no lines"),
-        (200, line(LOG.note(9))[:-1], Corrupt, "no lines"),
+        (200, b"", Corrupt, "does not end in a newline"),
+        (200, line(LOG.note(9))[:-1], Corrupt, "does not end in a newline"),
         (200, b"\n" + line(LOG.note(9)), Corrupt, "malformed signature line"),
         (200, b"<html>\n", Corrupt, "malformed signature line"),
         (200, b"\xff\n", Corrupt, "no text"),

@@ -140,11 +140,11 @@ class Life:
         """Ask twice, so that an answer is kept, and compare with a search that keeps none."""
         for memory in self.writers:
             while True:
-                before = memory.app.context.answers.versions(None)
+                before = memory.app.context.answers.read_versions(None)
                 answers = [self._answered(memory, request), memory.call(request)]
                 right = self.fresh.call(request)
                 # What follows a commit in a thread may come in between.
-                if before is not None and before == memory.app.context.answers.versions(None):
+                if before is not None and before == memory.app.context.answers.read_versions(None):
                     break
             self.kept = sum(each.app.context.answers.given for each in self.writers)
             for answer in answers:
@@ -152,7 +152,7 @@ class Life:
 
     def _answered(self, memory: Memory, request: Any) -> Any:
         kept = memory.app.context.answers
-        given, versions, asked = kept.given, kept.versions(self.projects), (id(memory), repr(request))
+        given, versions, asked = kept.given, kept.read_versions(self.projects), (id(memory), repr(request))
         answer = memory.call(request)
         self.renewed += kept.given > given and self._seen.get(asked, versions) != versions
         self._seen[asked] = versions

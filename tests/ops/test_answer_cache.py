@@ -126,10 +126,10 @@ def test_forgetting_clears_the_cache_and_changes_its_key(memory: Memory, tmp_pat
     other = memory.reopen()
     with other:
         other.call(SearchFacts(query="red car"))
-        before = memory.app.context.answers.versions(())
+        before = memory.app.context.answers.read_versions(())
 
         forget(memory, fact.id)
-        after = memory.app.context.answers.versions(())
+        after = memory.app.context.answers.read_versions(())
         other.call(SearchFacts(query="nothing of it"))
 
         assert before is not None

@@ -127,7 +127,7 @@ def test_last_use_is_recorded(memory: Memory) -> None:
     async def used() -> None:
         admission = ApiKeyCache(memory.app.context.database)
         admission.admit(key.secret)
-        await admission.settle()
+        await admission.flush_usage()
 
     asyncio.run(used())
 

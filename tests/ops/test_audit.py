@@ -252,7 +252,7 @@ def test_audit_reports_its_range_and_continues_with_older_facts(
     second = memory.call(AuditFacts(before=first.next))
 
     screen = Screen(width=None, color=False, now=parse(memory.clock()))
-    assert "looked at 4 of 7 facts; nothing was changed" in renderers.render_result(first, screen)
+    assert "checked 4 of 7 facts; nothing was changed" in renderers.render_result(first, screen)
     assert "looked at 3 of 7 facts; nothing was changed" in renderers.render_result(second, screen)
     assert (4, 7, 4, 3) == (first.looked_at, first.facts, first.projects[0].junk, len(first.findings))
     assert (3, None) == (second.looked_at, second.next)

@@ -98,8 +98,8 @@ def test_unknown_entity_error_suggests_similar_names(memory: Memory) -> None:
     with pytest.raises(NotFound, match="cortex entities"):
         memory.call(ShowGraph(entity="entirely else"))
 
-    assert "there is 'Postgres'" == raised.value.hint
-    assert "there is 'Postgres'" == begun.value.hint
+    assert "similar names: 'Postgres'" == raised.value.hint
+    assert "similar names: 'Postgres'" == begun.value.hint
 
 
 def test_a_path_leads_over_facts(memory: Memory) -> None:

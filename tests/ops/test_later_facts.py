@@ -221,9 +221,9 @@ def test_read_on_a_server_triggers_deferred_linking(memory: Memory, monkeypatch:
     store_all(memory, OLD, MIDDLE)
     run_round = index.linker.run_round
 
-    async def wake_during_round(*, large: bool, most: int) -> bool:
+    async def wake_during_round(*, large: bool, limit: int) -> bool:
         index.linking.wake()
-        return await run_round(large=large, limit=most)
+        return await run_round(large=large, limit=limit)
 
     monkeypatch.setattr(index.linker, "run_round", wake_during_round)
     index.linking.wake()  # as the deriving thread does, at a time of its own

@@ -27,7 +27,7 @@ def hold(memory: Memory, place: Path, size: int, root: bytes = bytes(32)) -> Non
     """Let a file witness hold a checkpoint that the log's own key signed."""
     with memory.sql() as connection:
         (origin,) = connection.execute("SELECT origin FROM ledger_log WHERE active").fetchone()
-    note = checkpoint.sign(Checkpoint(origin, size, root), memory.app.context.node_key.signer(origin))
+    note = checkpoint.sign(Checkpoint(origin, size, root), memory.app.context.node_key.load_signer(origin))
     with place.open("a") as file:
         file.write(json.dumps({"note": note}) + "\n")
 
@@ -90,7 +90,7 @@ def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, 
     report = witnessed.call(VerifyLedger())
 
     assert (True, 3, 1) == (report.ok, report.exit_code, len(report.unchecked))
-    assert "cannot read" in report.unchecked[0]
+    assert "cannot be read" in report.unchecked[0]
     assert report.unchecked[0] in report.outside
 
 

@@ -138,7 +138,7 @@ def test_fact_resolved_as_false_is_hidden_until_reopened(memory: Memory, fact: s
     memory.call(ResolveFact(id=fact, truth="false"))
 
     assert not any(CLAIM in answer for answer in read_answers(memory))
-    assert all("no results" in answer for answer in read_answers(memory)[1:])
+    assert all("nothing close" in answer for answer in read_answers(memory)[1:])
     assert "resolved this as false" in text.render(memory.call(ShowFact(id=fact)), NOW)
     assert "resolved it as false" in text.render(memory.store(CLAIM), NOW)
     for request in (ListFacts(), SearchFacts(query="invoices", known_at=START)):

@@ -139,7 +139,7 @@ def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
         (first.id, Conflict, "already replaced"),
         (retracted, Conflict, "retracted"),
         (forgotten, NotFound, "forgotten"),
-        ("0123456789", NotFound, "no fact"),
+        ("0123456789", NotFound, "no such fact"),
         (elsewhere, Invalid, "in the project 'other'"),
     ]
 

@@ -8,7 +8,7 @@ import pytest
 from cortex.app import App
 from cortex.errors import Unavailable
 from cortex.memory.runtime import resource_guard
-from cortex.memory.runtime.resource_guard import ResourceGuard, resident_mb
+from cortex.memory.runtime.resource_guard import ResourceGuard, measure_resident_mb
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.search.search import SearchFacts
 from opened import Memory
@@ -47,7 +47,7 @@ def test_heavy_work_resumes_when_memory_is_available(tmp_path: Path) -> None:
     room = machine.room(tmp_path)
     machine.used = 300
     for _ in range(3):
-        room.look()
+        room.measure()
     assert room.tight
 
     machine.used = 150
@@ -81,6 +81,6 @@ def test_nearly_full_disk_refuses_stores_but_allows_forgetting(memory: Memory, m
 
 
 def test_the_memory_of_this_process_is_known_on_linux() -> None:
-    used = resident_mb()
+    used = measure_resident_mb()
 
     assert used is None or 10 < used < 100_000

@@ -111,7 +111,9 @@ def test_long_fact_is_scanned_off_the_event_loop(
 
 
 def test_batch_error_names_the_offending_fact(memory: Memory) -> None:
-    with pytest.raises(Sensitive, match=r"facts\[1\]: the content holds .* password at character 28"):
+    with pytest.raises(
+        Sensitive, match=r"facts\[1\]: the content appears to contain a secret: password at character 28"
+    ):
         memory.call(StoreFacts(facts=[NewFact(content="fine"), NewFact(content=TOLD)]))
 
 

@@ -68,7 +68,7 @@ def test_semantic_comparison_needs_a_loaded_model_for_the_language(opening: Open
     memory.hold_background()
     first = memory.store("Logs are kept for 30 days")
     assert ("words", False) == (first.compared_by, index.embedder.loaded)
-    index.embedder.vectors(["load the model"])
+    index.embedder.embed_texts(["load the model"])
 
     second = memory.store("Log retention is one year")
     foreign = [memory.store(later).compared_by for _, later in PAIRS[-4:]]

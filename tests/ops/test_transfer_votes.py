@@ -186,7 +186,7 @@ def test_last_vote_wins_when_source_facts_are_deduplicated(memory: Memory, tmp_p
     trust = trust_of(imported(memory, path))
 
     assert (1, 1) == (trust.votes, trust.skipped)
-    assert "again, later" in trust.skips[0].reason
+    assert "again later" in trust.skips[0].reason
     assert {"ann": -1} == held(memory, "the sky is blue")
 
 
@@ -205,7 +205,7 @@ def test_import_never_votes_as_an_existing_agent(memory: Memory, tmp_path: Path)
     assert {"ann-3": 1, "bob-2": -1} == held(memory, "the sky is blue")
     assert {"ann": 1} == held(memory, "mine")
     assert 3 == len(trust.notes)
-    assert "the agent 'ann' is called 'ann-3' here" in trust.notes[0]
+    assert "the agent 'ann' was imported as 'ann-3'" in trust.notes[0]
     assert (0, 0, 4, 3, 0) == came(memory, path)
 
 

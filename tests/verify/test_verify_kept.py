@@ -41,7 +41,7 @@ def test_checkpoint_newer_than_the_export_is_explained(tmp_path: Path, trust: Pa
 
     report = verify.verify_path(path, trust, [tmp_path / "kept"])
 
-    told = "the remembered checkpoint covers 7 leaves, but the export ends at 5: it is older, or truncated"
+    told = "the saved checkpoint covers 7 leaves, but the export ends at 5: it is older, or truncated"
     assert [("ROLLBACK", "7", told)] == [(one["code"], one["id"], one["what"]) for one in report.findings]
 
 
@@ -53,7 +53,7 @@ def test_witness_file_is_accepted_as_checkpoints(tmp_path: Path, trust: Path) ->
 
     report = verify.verify_path(path, trust, [seen])
 
-    assert (0, True) == (report.exit_code, "ok  outside memory: 2 checkpoints" in str(report))
+    assert (0, True) == (report.exit_code, "ok  outside evidence: 2 checkpoints" in str(report))
     assert ["ROLLBACK"] == [one["code"] for one in verify.verify_path(path, trust, [longer]).findings]
 
 
@@ -114,7 +114,7 @@ def test_torn_last_line_of_a_witness_file_is_ignored(tmp_path: Path) -> None:
 
     report = verify.verify_path(log.seal().directory(tmp_path / "bundle"), None, [seen])
 
-    assert (0, True) == (report.exit_code, "ok  outside memory: 1 checkpoint" in str(report))
+    assert (0, True) == (report.exit_code, "ok  outside evidence: 1 checkpoint" in str(report))
 
 
 def test_receipts_with_reason_and_salt_are_accepted(tmp_path: Path) -> None:

@@ -817,7 +817,7 @@ def test_receipts_of_included_votes_verify(tmp_path: Path, trust: Path) -> None:
 
     report = check(tmp_path, log, trust, receipts=receipts(tmp_path / "kept", *lines))
 
-    assert ([], True) == (report.findings, "ok  outside memory: 0 checkpoints, 3 receipts" in str(report))
+    assert ([], True) == (report.findings, "ok  outside evidence: 0 checkpoints, 3 receipts" in str(report))
 
 
 @pytest.mark.parametrize("trusting", [True, False])

@@ -99,8 +99,8 @@ def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
     found = begun.call(ShowAdmin())
 
     assert (False, True) == (found.in_force, found.public != found.admin)
-    refused(begun, RotateAdmin(), KeyNotValid, "not the admin key of this log")
-    refused(begun, SetPolicy(rule="linear"), KeyNotValid, "not the admin key of this log")
+    refused(begun, RotateAdmin(), KeyNotValid, r"neither .* is this log's admin key")
+    refused(begun, SetPolicy(rule="linear"), KeyNotValid, r"neither .* is this log's admin key")
     assert not private_files.locate_next_key(file.path).exists()
 
 
@@ -191,7 +191,12 @@ def test_an_old_admin_key_is_refused(begun: Memory, opening: Opening, tmp_path: 
     old.chmod(0o600)
     begun.call(RotateAdmin())
 
-    refused(opening(admin_key=old), TrustAgent(name="bob", level="trusted"), KeyNotValid, "not the admin key")
+    refused(
+        opening(admin_key=old),
+        TrustAgent(name="bob", level="trusted"),
+        KeyNotValid,
+        r"neither .* is this log's admin key",
+    )
 
 
 def test_next_signing_operation_completes_an_interrupted_rotation(begun: Memory) -> None:

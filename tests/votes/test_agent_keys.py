@@ -41,7 +41,7 @@ path, made = Path(sys.argv[1]), []
 print("ready", flush=True)
 sys.stdin.readline()
 for _ in range(20):
-    with private_files.exclusive(path.with_name(f"{path.name}.rotation")):
+    with private_files.lock_exclusively(path.with_name(f"{path.name}.rotation")):
         agent_keys.prepare_next(path)
         made.append(agent_keys.take_next(path, keep_old=True).public.hex())
 print(" ".join(made), flush=True)
@@ -321,7 +321,7 @@ def test_folder_pipe_and_symlink_loop_are_reported_without_blocking(tmp_path: Pa
     os.mkfifo(pipe, 0o600)
     loop.symlink_to(loop)
 
-    for path, told in ((folder, "regular file"), (pipe, "regular file"), (loop, "cannot be read")):
+    for path, told in ((folder, "regular file"), (pipe, "regular file"), (loop, "cannot read")):
         with pytest.raises(Unavailable, match=told):
             agent_keys.load(path)
     with pytest.raises(NotFound):

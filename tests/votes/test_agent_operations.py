@@ -140,14 +140,14 @@ def test_outdated_admin_key_grants_no_trust(memory: Memory) -> None:
     AdminKeyFile(path, origin).make()
 
     assert "untrusted" == memory.call(AddAgent(name="bob")).level
-    refused(memory, AddAgent(name="cem", trust="trusted"), KeyNotValid, "not the admin key of this log")
+    refused(memory, AddAgent(name="cem", trust="trusted"), KeyNotValid, r"neither .* is this log's admin key")
 
 
 def test_taken_name_is_refused_before_a_key_is_created(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="bob"))
 
-    refused(memory, AddAgent(name="bob"), Conflict, "an agent bob already")
-    refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "new.key")), Conflict, "an agent bob already")
+    refused(memory, AddAgent(name="bob"), Conflict, "agent bob already exists")
+    refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "new.key")), Conflict, "agent bob already exists")
 
     assert not (tmp_path / "new.key").exists()
 
@@ -292,7 +292,7 @@ def test_project_limited_key_votes_only_in_its_projects(memory: Memory) -> None:
 
     memory.call(CastVote(id=here.id, vote=1, agent="bob"))
 
-    refused(memory, CastVote(id=there.id, vote=1, agent="bob"), Forbidden, "votes in bill\\*")
+    refused(memory, CastVote(id=there.id, vote=1, agent="bob"), Forbidden, "may vote only in bill\\*")
 
 
 def test_one_concurrent_request_registers_a_name(memory: Memory) -> None:
@@ -323,7 +323,7 @@ def test_no_agents_without_a_log(memory: Memory) -> None:
     found = memory.call(ListAgents())
 
     assert (None, [], None) == (found.origin, found.agents, found.next)
-    with pytest.raises(NotFound, match="no agent bob"):
+    with pytest.raises(NotFound, match="unknown agent bob"):
         memory.call(ShowAgent(name="bob"))
 
 
@@ -423,7 +423,7 @@ def test_trust_is_raised_and_lowered_by_the_admin_key(memory: Memory) -> None:
 def test_trust_needs_the_admin_key_a_known_agent_and_a_change(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
 
-    refused(memory, TrustAgent(name="eve", level="standard"), NotFound, "no agent eve")
+    refused(memory, TrustAgent(name="eve", level="standard"), NotFound, "unknown agent eve")
     refused(memory, TrustAgent(name="bob", level="standard"), Conflict, "is standard already")
     without_admin(memory)
     refused(memory, TrustAgent(name="bob", level="trusted"), Forbidden, "is not on this machine")
@@ -451,7 +451,7 @@ def test_revoked_agent_cannot_vote_and_its_votes_have_no_weight(memory: Memory, 
     assert ("revoked", "revoked", []) == (revoked.change, revoked.level, revoked.notes)
     assert 0.0 == memory.call(ReadVotes(id=fact.id)).sigma
     refused(memory, CastVote(id=fact.id, vote=1, agent="bob"), KeyNotValid, "was revoked")
-    refused(memory, RevokeAgent(name="bob"), Conflict, "is revoked already")
+    refused(memory, RevokeAgent(name="bob"), Conflict, "is already revoked")
     refused(memory, RotateAgentKey(name="bob"), KeyNotValid, "was revoked")
     refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "x.key")), Conflict, "was revoked")
     assert not (tmp_path / "x.key").exists()
@@ -489,7 +489,7 @@ def test_single_key_is_revoked_by_prefix(memory: Memory, tmp_path: Path) -> None
     )
     refused(memory, RevokeAgent(name="bob", public=device.public), KeyNotValid, "was revoked")
     refused(memory, RevokeAgent(name="bob", public="0" * 64), KeyNotValid, "has no key")
-    refused(memory, RevokeAgent(name="eve", public=device.public), NotFound, "no agent eve")
+    refused(memory, RevokeAgent(name="eve", public=device.public), NotFound, "unknown agent eve")
     assert 1 == memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote
 
 
@@ -668,7 +668,7 @@ def test_a_key_behind_a_link_is_not_rotated(memory: Memory, tmp_path: Path) -> N
     link = tmp_path / "link.key"
     link.symlink_to(path)
 
-    refused(memory, RotateAgentKey(name="ann", key=str(link)), Conflict, "is a link")
+    refused(memory, RotateAgentKey(name="ann", key=str(link)), Conflict, "is a symbolic link")
 
 
 def test_concurrent_rotations_are_serialized(memory: Memory) -> None:

@@ -269,7 +269,7 @@ def test_overlong_line_is_not_read_as_a_receipt(tmp_path: Path) -> None:
     reading = ReceiptsReading(path, lenient=True)
     reading.open()
 
-    found = [placed.receipt.id for part in iter(reading.part, []) for placed in part]
+    found = [placed.receipt.id for part in iter(reading.read_chunk, []) for placed in part]
     reading.close()
 
     assert (["b"], 1) == (found, len(reading.odd))
@@ -327,8 +327,8 @@ def test_unexpected_error_in_one_receipt_becomes_a_finding(begun: Memory) -> Non
 
         tx = again.sql()
         log = comparison.logs.require_log(tx)
-        side.weigh(tx, log, [strange, last], doubtful)
-        side.receipts(tx, log, doubtful, list(doubtful.claims))
+        side.collect_claims(tx, log, [strange, last], doubtful)
+        side.compare_claims(tx, log, doubtful, list(doubtful.claims))
 
     assert ["LEAF_FORM", "PROMISE_BROKEN"] == [finding.code for finding in findings.list]
 
@@ -376,17 +376,17 @@ def test_receipt_is_reread_at_its_offset_after_a_mark_and_an_append(tmp_path: Pa
         receipt_file.append(path, one(name))
     begun = ReceiptsReading(path)
     begun.open()
-    places = [placed.place for part in iter(begun.part, []) for placed in part]
-    mark = begun.mark(places[1])
+    places = [placed.place for part in iter(begun.read_chunk, []) for placed in part]
+    mark = begun.make_mark(places[1])
     begun.close()
     assert isinstance(mark, ReceiptsMark)
     reading = ReceiptsReading(path, mark)
 
     reading.open()
     receipt_file.append(path, one("later"))
-    seen = [placed for part in iter(reading.part, []) for placed in part]
+    seen = [placed for part in iter(reading.read_chunk, []) for placed in part]
     reading.reread_at(places[1:])
-    again = [placed for part in iter(reading.part, []) for placed in part]
+    again = [placed for part in iter(reading.read_chunk, []) for placed in part]
     reading.close()
 
     assert (places[1], ["b", "c"]) == (reading.start, [placed.receipt.id for placed in seen])
@@ -415,7 +415,7 @@ def test_temporary_file_of_another_process_is_not_read_as_receipts(
 ) -> None:
     path = folder / "ann.receipts"
     for number in range(3):
-        receipt_file.append(path, one(f"{number}", fact="f").explained("because", b"s" * 16))
+        receipt_file.append(path, one(f"{number}", fact="f").with_reason("because", b"s" * 16))
     whole = path.read_bytes()
     monkeypatch.setattr(file_lock, "LOCK_SECONDS", 0)
 
@@ -437,7 +437,7 @@ def test_temporary_file_of_another_process_is_not_read_as_receipts(
     "name", [f".{name}.cortex-a1_b2c3d" for name in ("ann.receipts", "ann.receipts.before-20261121", "gone.receipts")]
 )
 def test_forgetting_removes_leftovers_of_a_killed_process(tmp_path: Path, folder: Path, name: str) -> None:
-    receipt_file.append(folder / "ann.receipts", one(fact="g").explained("because", b"s" * 16))
+    receipt_file.append(folder / "ann.receipts", one(fact="g").with_reason("because", b"s" * 16))
     left = folder / name
     left.write_bytes((folder / "ann.receipts").read_bytes())
 
@@ -451,7 +451,7 @@ def test_dot_named_agent_has_receipts_and_other_hidden_files_are_left(tmp_path: 
     kept = [".ann.receipts", ".ann.receipts.before-1", ".ann.receipts.receipts", "ann.receipts", "ann.receipts.bak"]
     others = [".ann.receipts.swp", ".ann.receipts.a1_b2c3d", "ann.key.cortex-a1_b2c3d", ".ann.receipts.key"]
     for name in kept + others:
-        receipt_file.append(folder / name, one(fact="f").explained("because", b"s" * 16))
+        receipt_file.append(folder / name, one(fact="f").with_reason("because", b"s" * 16))
 
     told = comparison.drop_reasons(tmp_path, ORIGIN, "f")
 
@@ -463,7 +463,9 @@ def test_dot_named_agent_has_receipts_and_other_hidden_files_are_left(tmp_path: 
 def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) -> None:
     path, facts = folder / "ann.receipts", [f"f{number}" for number in range(8)]
     for number in range(400):
-        receipt_file.append(path, one(f"{number}", fact=facts[number % 8], promise="x" * 500).explained("y", b"s" * 16))
+        receipt_file.append(
+            path, one(f"{number}", fact=facts[number % 8], promise="x" * 500).with_reason("y", b"s" * 16)
+        )
     told: list[str] = []
 
     def forget(some: list[str]) -> None:
@@ -479,7 +481,7 @@ def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) ->
     found = list(receipt_file.read(path))
     assert ([], [path]) == (told, list(folder.iterdir()))
     assert [f"{number}" for number in range(400)] == [each.id for each in found]
-    assert not any(each.explains(fact) for each in found for fact in facts)
+    assert not any(each.has_reason_for(fact) for each in found for fact in facts)
 
 
 def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_path: Path, clock: Clock) -> None:
@@ -523,5 +525,5 @@ def test_file_truncated_during_a_read_is_reported(tmp_path: Path, lenient: bool)
     path.write_bytes(b"")
 
     with pytest.raises(Corrupt):
-        reading.part()
+        reading.read_chunk()
     reading.close()

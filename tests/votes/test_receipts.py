@@ -361,8 +361,8 @@ def read_on(path: Path, mark: ReceiptsMark | None = None) -> tuple[list[str], Re
     reading = ReceiptsReading(path, mark)
     try:
         reading.open()
-        parts = list(iter(reading.part, []))
-        return [placed.receipt.id for part in parts for placed in part], reading.mark()
+        parts = list(iter(reading.read_chunk, []))
+        return [placed.receipt.id for part in parts for placed in part], reading.make_mark()
     finally:
         reading.close()
 
@@ -406,11 +406,11 @@ def test_reading_yields_bounded_chunks(path: Path, monkeypatch: pytest.MonkeyPat
     reading = ReceiptsReading(path)
     reading.open()
 
-    by_count = [len(part) for part in iter(reading.part, [])]
+    by_count = [len(part) for part in iter(reading.read_chunk, [])]
     reading.close()
     monkeypatch.setattr(reader, "RECEIPTS_PART_BYTES", 1)
     reading.open()
-    by_bytes = [len(part) for part in iter(reading.part, [])]
+    by_bytes = [len(part) for part in iter(reading.read_chunk, [])]
     reading.close()
 
     assert [3, 3, 1] == by_count
@@ -519,20 +519,20 @@ def test_concurrently_resubmitted_ballot_is_not_set_aside(path: Path) -> None:
 
 
 def test_ballots_reason_is_taken_from_any_of_its_lines(path: Path) -> None:
-    told = receipt("a").explained("because", b"s" * 16)
+    told = receipt("a").with_reason("because", b"s" * 16)
     for one in (told, receipt("a", proof="q"), receipt("a", idx=9)):
         receipt_file.append(path, one)
 
     known = receipt_file.read_latest(path)["a"]
 
     assert ("because", "73" * 16, 9) == (known.reason, known.salt, known.idx)
-    assert receipt("a") == receipt("a").explained(None, b"")
+    assert receipt("a") == receipt("a").with_reason(None, b"")
 
 
 def test_reasons_of_a_fact_are_dropped_even_through_a_symlink(path: Path) -> None:
     votes = [AgentReceipt({"id": name, "fact": name[0]}, "ab" * 64, 0, "") for name in ("a1", "b1", "a2")]
     for vote in votes:
-        receipt_file.append(path, vote.explained(f"for {vote.id}", b"s" * 16))
+        receipt_file.append(path, vote.with_reason(f"for {vote.id}", b"s" * 16))
     link = path.with_name("link.receipts")
     link.symlink_to(path)
 
@@ -540,7 +540,7 @@ def test_reasons_of_a_fact_are_dropped_even_through_a_symlink(path: Path) -> Non
 
     assert [True, False, False] == done
     assert link.is_symlink()
-    assert [votes[0], votes[1].explained("for b1", b"s" * 16), votes[2]] == list(receipt_file.read(path))
+    assert [votes[0], votes[1].with_reason("for b1", b"s" * 16), votes[2]] == list(receipt_file.read(path))
 
 
 def test_setting_aside_loses_no_concurrent_appends(path: Path) -> None:

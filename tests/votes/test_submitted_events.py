@@ -231,7 +231,7 @@ def test_resolution_needs_the_newest_revision_of_an_existing_fact(remote: Remote
     remote.memory.call(RetractFact(id=retracted.id))
     remote.memory.call(ForgetFact(id=forgotten.id))
 
-    remote.refused(requests[0], RevisionConflict, "another text")
+    remote.refused(requests[0], RevisionConflict, "does not match revision 2")
     remote.refused(requests[1], Retracted, "was retracted")
     remote.refused(requests[2], Forgotten, "was forgotten")
     nobodys = "00000000-0000-7000-8000-000000000000"
@@ -245,7 +245,7 @@ def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory
     other_log = "cortex/votes/0123456789abcdef/fedcba9876543210"
 
     remote.refused(remote.agent(ANN, log=other_log), WrongLog, "the event is for the log")
-    remote.refused(remote.agent(ANN, at=late), ClockAhead, "the event is of")
+    remote.refused(remote.agent(ANN, at=late), ClockAhead, "dated in the future")
     remote.refused(remote.agent(ANN, agent="bob"), Conflict, "an agent bob already")
     remote.refused(remote.agent(ANN, agent=".."), Invalid, "invalid agent name")
     remote.refused(remote.agent(ANN, custody="server"), Invalid, "cannot have custody server")
@@ -295,7 +295,11 @@ def test_signatures_by_others_or_for_another_kind_are_refused(remote: Remote) ->
     trust = remote.by_admin("trust", agent="bob", trust="trusted")
 
     remote.refused(foreign, BadSignature, "invalid signature by")
-    remote.refused(SubmitEvent(kind="agent", event=fits.event | {"agent": "ana"}, sigs=fits.sigs), BadSignature, "fit")
+    remote.refused(
+        SubmitEvent(kind="agent", event=fits.event | {"agent": "ana"}, sigs=fits.sigs),
+        BadSignature,
+        "invalid signature by",
+    )
     remote.refused(
         SubmitEvent(kind="agent", event=trust.event, sigs=trust.sigs), Invalid, "malformed event of kind agent"
     )
@@ -317,7 +321,9 @@ def test_reason_requires_a_resolution_and_a_salt(remote: Remote) -> None:
 
     remote.refused(given(agent, reason="x", salt="00" * 16), Invalid, "of kind resolve")
     remote.refused(given(signed, reason="x"), Invalid, "must be passed together")
-    remote.refused(given(signed, reason="x", salt="00" * 16), Invalid, "not the one")
+    remote.refused(
+        given(signed, reason="x", salt="00" * 16), Invalid, "does not match the event's signed reason_digest"
+    )
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ def test_unreadable_receipts_are_recorded_with_the_run_and_shown(voted: Memory) 
     run = last(voted)
     assert (True, [], report.unchecked, None) == (run.ok, run.codes, run.unchecked, run.damaged)
     (line,) = [line for line in shown(voted) if line.startswith("votes log verified")]
-    assert "could not read everything" in line
+    assert "not everything could be read" in line
     assert "ann.receipts" in line
     assert ", valid" not in line
 
@@ -153,7 +153,7 @@ def test_run_of_an_unknown_log_is_damaged_and_does_not_count(voted: Memory) -> N
     lines = shown(voted)
 
     assert any("never" in line for line in lines if line.startswith("votes log verified"))
-    assert any("damaged" in line for line in lines if "runs" in line)
+    assert any("damaged" in line for line in lines if "verification records" in line)
 
 
 def test_missing_runs_table_does_not_break_status(voted: Memory) -> None:

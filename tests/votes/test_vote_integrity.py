@@ -240,7 +240,7 @@ def test_checkpoints_count_by_the_key_in_force_at_their_size(log: VoteLog) -> No
     size = log.value("SELECT size FROM vote_log")
     root = log.value("SELECT tree_root FROM vote_checkpoints WHERE tree_size = ?", (size,))
     first = NodeKey(log.node_key.path.with_name("node.key"))
-    note = checkpoint.sign(checkpoint.Checkpoint(log.origin, size, root), first.signer(log.origin))
+    note = checkpoint.sign(checkpoint.Checkpoint(log.origin, size, root), first.load_signer(log.origin))
 
     log.edit("UPDATE vote_checkpoints SET note = ? WHERE tree_size = ?", (note, size))
 

@@ -198,7 +198,7 @@ def test_a_finding_is_sent_to_the_webhook_without_contents(opening: Opening) -> 
         alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
 
         alerts.report_findings("verification", "votes", "cortex/votes/a/b", ["LEAF_HASH", "LEAF_HASH", "GAP"])
-        alerts.settle(10)
+        alerts.flush(10)
 
     ((path, kind, body),) = got
     assert ("/hook?key=s3cret", "application/json") == (path, kind)
@@ -212,7 +212,7 @@ def test_temporarily_failing_webhook_is_retried(opening: Opening, monkeypatch: p
         alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
 
         alerts.report_findings("verification", "votes", None, ["GAP"])
-        alerts.settle(10)
+        alerts.flush(10)
 
     assert 2 == len(got)
 
@@ -224,7 +224,7 @@ def test_refusing_webhook_is_not_retried_and_its_url_is_not_logged(
         alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
 
         alerts.report_findings("verification", "votes", None, ["GAP"])
-        alerts.settle(10)
+        alerts.flush(10)
 
     assert 1 == len(got)
     assert "the webhook returned HTTP 404" in caplog.text
@@ -241,7 +241,7 @@ def test_reporting_does_not_wait_for_the_webhook(opening: Opening) -> None:
         assert asked.wait(60)
         assert [] == got
         answer.set()
-        alerts.settle(60)
+        alerts.flush(60)
 
     assert 1 == len(got)  # a caller that had waited would have timed out and tried again
 
@@ -254,7 +254,7 @@ def test_an_unreachable_webhook_is_logged_once(
         alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
 
     alerts.report_findings("verification", "votes", None, ["GAP"])
-    alerts.settle(60)
+    alerts.flush(60)
 
     assert 1 == caplog.text.count("(unreachable)")
 
@@ -272,7 +272,7 @@ def test_alerts_beyond_the_queue_limit_are_dropped_and_logged(
         for _ in range(2):
             alerts.report_findings("verification", "votes", None, ["GAP"])
         answer.set()
-        alerts.settle(10)
+        alerts.flush(10)
 
     assert 2 == len(got)
     assert "the webhook queue is full" in caplog.text
@@ -315,7 +315,7 @@ def test_a_witness_that_has_seen_another_history_raises_an_alarm(
     memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     origin = memory.call(InitVoteLog()).origin
-    forged = checkpoint.sign(Checkpoint(origin, 1, bytes(32)), memory.app.context.node_key.signer(origin))
+    forged = checkpoint.sign(Checkpoint(origin, 1, bytes(32)), memory.app.context.node_key.load_signer(origin))
     (tmp_path / "witness").write_text(json.dumps({"note": forged}) + "\n")
     memory.call(CastVote(id=fact.id, vote=-1))
     memory.call(MakeVoteCheckpoint(witness=False))
@@ -346,9 +346,9 @@ def test_process_can_exit_during_a_verification(tmp_path: Path) -> None:
     code = (
         "import sys, threading\nfrom pathlib import Path\nimport cortex\n"
         "from cortex.ops.verification import runner, schedule\nschedule.WATCH_LOOK_SECONDS = 0.01\n"
-        "begun, real = threading.Event(), runner.in_worker\n"
+        "begun, real = threading.Event(), runner.run_in_worker\n"
         "async def in_worker(*given):\n    begun.set()\n    return await real(*given)\n"
-        "runner.in_worker = in_worker\n"
+        "runner.run_in_worker = in_worker\n"
         "schedule.VerificationScheduler.__init__.__defaults__ = (0.01,)\n"
         "with cortex.open(sys.argv[1]) as memory:\n    memory.store('one'); assert begun.wait(60)\n"
         "print('ended')\n"

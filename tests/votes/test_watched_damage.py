@@ -237,7 +237,7 @@ def test_witness_note_beyond_the_log_raises_a_rollback_alert(
     memory.store("one")
     with memory.sql() as connection:
         (origin,) = connection.execute("SELECT origin FROM ledger_log").fetchone()
-    forged = checkpoint.sign(Checkpoint(origin, 1_000, bytes(32)), memory.app.context.node_key.signer(origin))
+    forged = checkpoint.sign(Checkpoint(origin, 1_000, bytes(32)), memory.app.context.node_key.load_signer(origin))
     (tmp_path / "witness").write_text(json.dumps({"note": forged}) + "\n")
 
     look(memory)

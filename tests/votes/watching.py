@@ -54,7 +54,7 @@ def _verify(module: str, task: Any, progress: Progress) -> Any:
             connection.execute("BEGIN")
             return sys.modules[module].verify(connection, task, progress)
     except (CortexError, apsw.Error, UnicodeError) as error:
-        raise runner.caller_error(error, task.database) from error
+        raise runner.to_caller_error(error, task.database) from error
 
 
 def runs(memory: Memory) -> list[tuple[Any, ...]]:
