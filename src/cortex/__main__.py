@@ -4,13 +4,13 @@ import gc
 import os
 import sys
 
-TYPE_CHECKING = False  # only modules that Python has loaded by itself are imported before the command is known
+TYPE_CHECKING = False  # until the command is known, import only modules that Python has already loaded
 if TYPE_CHECKING:
     from typing import NoReturn
 
 # The memory that a command needs once Python has started, including its libraries.
 COMMAND_MEMORY_MB = 38
-# More objects than the modules of an everyday command create. It also limits the garbage of a long import.
+# Higher than the number of objects that a typical command imports, but low enough to limit garbage.
 COLLECTED_AFTER_OBJECTS = 100_000
 # Long-running commands, which keep Python's default garbage collector settings.
 LONG_RUNNING = ("benchmark", "mcp start", "mirror follow", "review", "serve", "ui", "vfs watch", "witness serve")
@@ -23,7 +23,7 @@ HELP_COLUMNS = 80
 def main() -> int:
     try:
         if sys.argv[1:] == ["--version"]:
-            # Answered before anything is imported: scripts and editors ask this often.
+            # Handle this before any other import, because scripts and editors call it often.
             from cortex.base.version import __version__
 
             print(f"cortex {__version__}", flush=True)
@@ -49,7 +49,7 @@ def main() -> int:
 
 
 def _try_resident(arguments: list[str]) -> None:
-    """Exit if the resident process runs the command. Otherwise note that it was missed, so that it is started."""
+    """Forward the command to the resident process and exit. If none is running, request that one be started."""
     from cortex.cli import thin_client
 
     if thin_client.is_forwardable(arguments) and "_CORTEX_COMPLETE" not in os.environ:
@@ -60,7 +60,7 @@ def _try_resident(arguments: list[str]) -> None:
 
 
 def _print_generated_help() -> bool:
-    """Print the help without importing any command. Returns False if click has to answer instead."""
+    """Print the help without importing any command. Return False if click must print it instead."""
     if "_CORTEX_COMPLETE" in os.environ or sys.stdout is None or _count_columns() < HELP_COLUMNS:
         return False
     path = os.path.join(os.path.dirname(__file__), "cli", "help.txt")  # noqa: PTH118, PTH120 - pathlib is slow to import
@@ -119,7 +119,7 @@ def _collect_rarely() -> None:
 
 
 def _require_memory() -> None:
-    """Exit as `unavailable` if loading the command line would starve the server in the same container of memory."""
+    """Exit with `unavailable` if loading the CLI would leave too little memory for the server in this container."""
     from cortex.base.system.process_memory import measure_container_free_mb  # only edge mode needs it
 
     room = measure_container_free_mb()
@@ -134,10 +134,10 @@ def _run_hook(words: list[str]) -> "NoReturn":
     from types import SimpleNamespace
 
     gc.disable()
-    # msgspec would import this, and with it `inspect`, which is a tenth of a hook's time. msgspec works without it.
+    # Block this optional msgspec import. It loads `inspect`, which takes a tenth of a hook's time.
     sys.modules["typing_extensions"] = None  # type: ignore[assignment]
     if sys.platform == "linux":
-        # msgspec imports `uuid`, which imports the slow `platform` only to ask for this name.
+        # msgspec imports `uuid`, which imports the slow `platform` module only to call `system()`.
         sys.modules["platform"] = SimpleNamespace(system=lambda: "Linux")  # type: ignore[assignment]
     import msgspec  # noqa: F401
 

@@ -146,8 +146,8 @@ def create_app(
         answers.clear()
         handle.forget_queries()
 
-    # A command exits soon, so it needs no memory limit. Only a server watches the disk, because many clients depend on
-    # it: it refuses writes before the disk is full. Other callers get SQLite's error.
+    # Commands exit soon, so they need no memory limit. A server has many clients, so it refuses writes before the disk
+    # is full. Other callers get SQLite's error.
     resource_guard = ResourceGuard(
         settings.db.parent if caller.face == "node" else None,
         0 if caller.alone else settings.max_memory_mb,
@@ -186,7 +186,7 @@ def create_app(
 
 
 def _start_background_work(context: Context) -> None:
-    from cortex.ops.verification.schedule import VerificationScheduler  # a command never imports it
+    from cortex.ops.verification.schedule import VerificationScheduler  # short-lived commands never import it
 
     watch = VerificationScheduler(context)
     watch.start()

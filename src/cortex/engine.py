@@ -49,8 +49,7 @@ class EngineRecord(dict[str, Any]):
 class _CallStyle:
     """A flag for whether the last blocking call was run as a coroutine.
 
-    `None` cannot act as a coroutine, so a call without a result returns a stand-in only if the previous call was
-    awaited.
+    `None` cannot act as a coroutine. So a call without a result returns a placeholder if the previous call was awaited.
     """
 
     awaited = False
@@ -290,5 +289,5 @@ def _format_fact_reference(fact_id: int | str) -> str:
 
 
 def _read_time(time: str | datetime | None) -> Any:
-    """Parse a time, as UTC if it has no offset, like CORTEX 4. Pass invalid values on for the operation to reject."""
+    """Parse a time. Assume UTC if it has no offset, as CORTEX 4 did. The operation rejects invalid values."""
     return cortex4_facts.parse_time(time.isoformat() if isinstance(time, datetime) else time) or time

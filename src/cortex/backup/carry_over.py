@@ -1,4 +1,4 @@
-"""The restore step that reapplies to a backup the revocations, retractions and erasures made after it was taken.
+"""The restore step that reapplies the revocations, retractions and erasures made since the backup.
 
 The backup is the schema `main`, and the database that it replaces is attached as `replaced`. Each step succeeds or
 fails independently, so that the readable parts of a damaged database are still used.
@@ -59,7 +59,7 @@ class Dropped(Struct, frozen=True, kw_only=True):
 
 
 class CarryOver:
-    """The step that applies the replaced database's changes to a copy of the backup, and its report."""
+    """Applies the replaced database's changes to a copy of the backup, and records them for the report."""
 
     def __init__(self, settings: Settings, *, restore_forgotten: bool, shared: Path | None = None) -> None:
         """When restoring a private database, pass the shared database of the same backup as `shared`."""
@@ -67,7 +67,7 @@ class CarryOver:
         self._settings, self.restore_forgotten = settings, restore_forgotten
         self.changes: list[CarriedChange] = []
         self.dropped: Dropped | None = Dropped()
-        # Each warning explains why revoked or forgotten data is, or may be, back.
+        # Each warning explains why the restore has, or may have, brought back revoked or forgotten data.
         self.warnings: list[str] = []
         self.problems: list[str] = []
         self.votes_origin: str | None = None

@@ -14,7 +14,7 @@ from cortex.base.progress import Progress
 from cortex.errors import Invalid, Unavailable
 from cortex.settings import Settings
 
-# An archive holds one of the two files or, for Markdown, the files of the folder.
+# An archive holds one JSONL file, one CSV file or a folder of Markdown files.
 EXPORT_NAMES = {"jsonl": "export.jsonl", "csv": "export.csv", "markdown": "export"}
 _ENTRY = re.compile(r"export(\.jsonl|\.csv|/[^/\\:\0]+\.md)")
 

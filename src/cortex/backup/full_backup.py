@@ -37,7 +37,7 @@ CARRIED_SETTINGS = tuple(one.name for one in PATH_SETTINGS if one.name not in _L
 
 
 class BackupContent:
-    """The entries of one backup. Reading them sets `files` (a count that excludes the database) and `missing`."""
+    """The entries of one backup. Reading them sets `missing` and `files`, the count of non-database files."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings

@@ -68,9 +68,9 @@ def restore_all(
 
 
 def _was_hub_unset(settings: Settings, staged: dict[str, Path]) -> bool:
-    """Check whether the backup has a hub that this database has since disconnected from.
+    """Check whether the backup names a hub that this database has since disconnected from.
 
-    The hub's folder shows that there was one, because `hub unset` leaves it in place.
+    `hub unset` leaves the hub's folder in place, so that folder is evidence of an earlier connection.
     """
     if f"{_HUB}hub.json" not in staged or settings.hub_file.exists():
         return False

@@ -124,7 +124,7 @@ def _restore(settings: Settings, source: Path, progress: Progress, carry: CarryO
     except apsw.Error as error:
         raise translate(error, str(settings.db)) from error
     _refuse_tampered(report, settings.db)
-    # The owner chose this rollback, so reset the saved verification state to the restored database.
+    # The owner chose this rollback, so make the saved verification state match the restored database.
     save_error = verified_state.update(settings.home, settings.db, lambda _: new_state, replace_damaged=True)
     diff = _compare_with_replaced(settings, saved_copy, was_intact=was_intact)
     if is_member:  # The cluster still has all changes to agents, keys and rules, so none of them is undone.
@@ -204,7 +204,7 @@ def _restore_private_file(
 def _unpack_work_files(
     settings: Settings, copy: Path, progress: Progress, *, restore_forgotten: bool
 ) -> list[Callable[[], _Installed]]:
-    """Extract and check the workspace databases in the copy, and return a function that installs each one."""
+    """Extract and check the backup's workspace databases. Return an installer function for each one."""
     with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         if not tx.table_exists("main", "packed_work_file"):
             return []

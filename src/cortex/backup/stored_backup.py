@@ -26,7 +26,7 @@ from cortex.settings import Settings
 class FullBackup(Struct, frozen=True, kw_only=True):
     """The result of an encrypted backup.
 
-    `files` counts its key and settings files. `missing` lists files that the settings point to but that do not exist.
+    `files` counts its key and settings files. `missing` lists files that are named in the settings but do not exist.
     `deleted` lists the older backups that were removed because of `backup.keep`.
     """
 

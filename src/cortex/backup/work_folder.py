@@ -1,4 +1,4 @@
-"""Private temporary folders next to the database. Creating one also removes any that a killed process left."""
+"""Private temporary folders next to the database. Creating one removes those left by killed processes."""
 
 import shutil
 import tempfile

@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
     from types import ModuleType
 
-# Old module -> the modules that hold its contents now, separated by spaces. All names are below `cortex`.
-# A row for a package covers its submodules. If the old module still exists, it regains the classes that left it.
+# Maps each old module to its new modules, separated by spaces. All names are relative to `cortex`. A row for a package
+# covers its submodules. An old module that still exists re-exports the moved classes.
 ALIASES = {
     "_version": "base.version",
     "activity": "memory.activity",
@@ -213,7 +213,7 @@ ALIASES = {
     "witness_server": "ledger.witness_server",
     "witness_server.http": "server.witness",
 }
-# Old module -> the classes that had another name there.
+# Maps each old module to its renamed classes.
 RENAMED_CLASSES = {
     "ops.audit": {"ToSettle": "AuditSuggestion"},
     "ops.settled": {"PersonsWord": "AdminResolution"},
@@ -244,7 +244,7 @@ class AliasFinder:
             if find_spec(targets[0]) is None:
                 return None
         existing = PathFinder.find_spec(name, path) if current_parent == parent else None
-        # A folder without `__init__.py` has no origin: it is the bytecode that an old checkout left behind.
+        # A folder without `__init__.py` has no origin. It holds only stale bytecode from an old checkout.
         spec = existing if existing and existing.origin else ModuleSpec(name, None, is_package=True)
         spec.loader = _AliasLoader(spec, targets)  # type: ignore[assignment]
         return spec
@@ -268,7 +268,7 @@ class _AliasLoader:
         vars(module)["__getattr__"] = self._find_class
 
     def _find_class(self, name: str) -> object:
-        # Python also asks a package for its submodules before it loads them. Their names are lowercase.
+        # Python also looks up submodules as package attributes before loading them. Their names are lowercase.
         if name[:1].isupper():
             name = self._renamed.get(name, name)
             for module in map(_import_module, self._targets):
@@ -285,6 +285,6 @@ def _import_module(name: str) -> "ModuleType":
 def install_finder() -> None:
     """Make the old paths importable.
 
-    The finder comes first, since the usual one would load a moved package's files again under their old names.
+    This finder goes first. The default finder would load a moved package's files again under their old names.
     """
     sys.meta_path.insert(0, AliasFinder)

@@ -11,7 +11,7 @@ _ADDRESS_CHARS_MAX = 200
 
 AnchorState: TypeAlias = Literal["fresh", "stale", "moved", "gone", "unchecked"]
 
-# Records also arrive by import and sync, and parts of them are passed to git.
+# Validated strictly, because records can come from an import or sync and some fields are passed to git.
 _ObjectId = Annotated[str, Meta(pattern=r"\A([0-9a-f]{40}|[0-9a-f]{64})\Z")]
 _Text = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=4096)]
 
@@ -28,7 +28,7 @@ class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     commit: _ObjectId | None = None
     # True if the anchor was inferred from the fact's text.
     inferred: bool = False
-    # Unlike `body_hash`, it ignores comments and formatting. Older records and files that are not parsed have none.
+    # Like `body_hash`, but ignores comments and formatting. None for older records and unparsed files.
     code_hash: _Text | None = None
 
     @property
@@ -37,7 +37,7 @@ class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Anchor(Struct, frozen=True, kw_only=True):
-    """A symbol that a fact cites, as it is in `tree` now."""
+    """The current state, in `tree`, of a symbol that a fact cites."""
 
     path: str
     name: str

@@ -1,7 +1,7 @@
 """The client's end of a connection to a background process.
 
-The thin client imports this module, so it uses only what Python has loaded at its start. `socket`, `pathlib` and
-`multiprocessing` would each cost as much as that start.
+The thin client imports this module, so it uses only modules that Python loads at start-up. Importing `socket`,
+`pathlib` or `multiprocessing` would each double the start-up time.
 """
 
 import _socket
@@ -24,7 +24,7 @@ _HEADER_BYTES = 4
 
 
 class SocketChannel:
-    """Messages over a Unix socket, framed as `multiprocessing.connection` frames them."""
+    """Messages over a Unix socket, with the same framing as `multiprocessing.connection`."""
 
     def __init__(self, address: str) -> None:
         self._socket = _socket.socket(_socket.AF_UNIX)
@@ -60,7 +60,7 @@ class SocketChannel:
         self._socket.close()
 
     def _fill(self, seconds: float | None) -> int | None:
-        """Read until the next message is complete, and return its end offset, or None if the connection closes."""
+        """Read until the next message is complete. Return its end offset, or None if the connection closes."""
         self._socket.settimeout(seconds)
         while len(self._received) < (end := _HEADER_BYTES + int.from_bytes(self._received[:_HEADER_BYTES])):
             if not (data := self._socket.recv(_READ_BYTES)):
@@ -106,7 +106,7 @@ def connect(address_file: "str | os.PathLike[str]") -> "Channel | None":
             from multiprocessing.connection import Client  # slow to import, and needed only for named pipes
 
             return Client(address)
-        # Another user may have taken the name of a temporary folder that was deleted.
+        # If the temporary folder was deleted, another user may have created one with the same name.
         return SocketChannel(address) if os.lstat(address).st_uid == os.geteuid() else None
     except (FileNotFoundError, ConnectionError):
         return None

@@ -4,7 +4,7 @@ A limit that only one module uses is defined in that module. The `#:` comments a
 docs/reference/limits.md: run `make lists` after editing them. Sizes are in bytes of UTF-8.
 """
 
-# Defaults of settings.
+# Default values for settings.
 BATCH_OPS_MAX = 100
 BUSY_TIMEOUT_MS = 30_000
 READERS_MAX = 4
@@ -97,9 +97,9 @@ SESSION_SECONDS = 12 * 3_600  #: Time until a dashboard sign-in expires.
 
 # The remaining limits are internal.
 SEQ_MAX = (1 << 53) - 1
-# The most text that is scanned for secrets while other work waits. It takes a few milliseconds at worst.
+# The most text that is scanned for secrets while blocking other work. That takes a few milliseconds at worst.
 SCREENED_AT_ONCE_BYTES = 8 << 10
-# The cache size for project and agent names that passed their checks. The same few come with every fact.
+# The cache size for validated project and agent names. Most facts repeat the same few names.
 CLEAN_NAMES_MAX = 256
 
 # Requests.
@@ -131,19 +131,19 @@ LIKENESS_CANDIDATES = 12
 # In the entity graph, entities at most this many positions apart in a fact count as mentioned together.
 LINK_PLACES = 8
 
-# The most events that are searched to find the changes that a restore undid.
+# The maximum number of events to search for changes that a restore undid.
 RESTORE_EVENTS_MAX = 100_000
 
 # Import and export.
 IMPORT_BATCH_FACTS = 200
-# The most skipped records that are reported when importing a database of an earlier Cortex.
+# The maximum number of skipped records to report when importing a database from an earlier Cortex.
 IMPORT_OLD_SKIPS_MAX = 1_000
 
 # The ledger.
 VERIFY_CHUNK_LEAVES = 1 << 11
 TEXT_CHUNK_LEAVES = 1 << 10
 VERIFY_INLINE_LEAVES = 5_000
-# The characters of an unexpected error that a finding shows.
+# The maximum length of an unexpected error's message in a finding.
 FINDING_SAID_CHARS = 200
 LEDGER_BATCH_MAX = 10_000
 NODE_LEVEL_MIN = 8
@@ -151,7 +151,7 @@ NODE_LEVEL_MIN = 8
 NOTE_BYTES_MAX = 128 << 10
 PROOF_HASHES_MAX = 53
 TIMESTAMP_ROOTS_BYTES_MAX = 1 << 20
-# The size of the file in the Cortex home that remembers the state of a database's logs.
+# The maximum size of the file in the Cortex home that saves the verified state of a database's logs.
 REMEMBERED_FILE_BYTES_MAX = 16 << 20
 
 # Witnesses.
@@ -161,19 +161,19 @@ WITNESS_PROOF_LINES_MAX = 63
 # The niceness of background verification.
 WATCH_NICENESS = 10
 
-# Votes. Roots are over complete batches of votes.
+# Votes. Merkle roots are computed over complete batches of votes.
 VOTE_BATCH_LEAVES = 1_000
 EVENT_TEXT_CHARS_MAX = 256
 
 # Agents' vote receipts. A receipt's line holds its leaf twice (as ballot and as text), a promise and a proof.
 RECEIPT_LINE_BYTES_MAX = 1 << 20
-# The receipts that are held in memory at a time while they are compared with the log.
+# The number of receipts held in memory at a time while comparing them with the log.
 RECEIPTS_PART = 1 << 10
 
 # If the wall clock is behind the database's last entry by at most this much, that entry still counts as current.
 CLOCK_STEP_SECONDS = 600
 
-# The most edits to one client configuration. Each takes a pass through the file, which may have come with a clone.
+# The maximum edits to one client configuration. Each edit rescans the file, which may come from a clone.
 HOST_PLACES_MAX = 50
 
 # The MCP server.
@@ -183,7 +183,7 @@ MCP_EXIT_MS = 1_800
 # The HTTP server.
 HOSTS_MAX = 64
 HTTP_BLOCK_BYTES = 256 << 10
-# A client must send this much of a body every HTTP_CLIENT_SECONDS.
+# A client must send at least this many bytes of a request body every HTTP_CLIENT_SECONDS.
 HTTP_PACE_BYTES = 64 << 10
 HTTP_BACKLOG = 1_024
 
@@ -198,7 +198,7 @@ BENCH_FACTS_MAX = 1_000_000
 BENCH_PROBE_SECONDS = 900
 BENCH_DATA_BYTES_MAX = 256 << 20
 BENCH_FACT_BYTES = 4 << 10
-# The time that a measured process has to exit by itself.
+# How long to wait for a benchmarked process to exit by itself.
 BENCH_STOP_SECONDS = 30
 
 assert QUEUE_OPS_MAX >= BATCH_OPS_MAX, "the queue must hold at least one full batch"
@@ -210,5 +210,5 @@ assert RECEIPT_LINE_BYTES_MAX > 4 * (BUNDLE_LINE_BYTES_MAX + NOTE_BYTES_MAX), "a
 assert 1 << PROOF_HASHES_MAX > SEQ_MAX, "a proof reaches every leaf that can be counted"
 assert MCP_DRAIN_MS < MCP_EXIT_MS, "running calls are answered before the process exits"
 
-# From this many items on, `status` and the start hook mention the review queue.
+# `status` and the start hook mention the review queue once it has this many items.
 REVIEW_MENTION_ITEMS = 5

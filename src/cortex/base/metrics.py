@@ -1,7 +1,7 @@
 """All metrics of a process, declared in one place and counted as plain numbers.
 
-prometheus-client only formats them when a server is scraped. It does not count them, because importing it takes longer
-than most commands, and a number behind a lock is cheaper on each request.
+prometheus-client is used only to format them when a server is scraped. Importing it takes longer than most commands,
+and incrementing a number under a lock is cheaper than using its counters.
 """
 
 import threading

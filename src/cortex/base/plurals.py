@@ -1,4 +1,4 @@
-"""Counts with their noun: `1 finding`, `1,204 findings`."""
+"""Formatting of a count with its noun: `1 finding`, `1,204 findings`."""
 
 
 def format_count(count: int, singular: str, plural: str | None = None) -> str:

@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 
 
 def to_glob(pattern: str) -> str:
-    """Convert an API key's pattern to a glob, which means the same to `match_globs` and to SQLite's GLOB."""
+    """Convert an API key's pattern to a glob that works with both `match_globs` and SQLite's GLOB."""
     return pattern.replace("[", "[[]").replace("?", "[?]")
 
 

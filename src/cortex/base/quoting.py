@@ -13,7 +13,7 @@ _TAG_START = (
     r"[<\uff1c\ufe64](?=\W{0,8}?/|\W*(?:system|assistant|human)|[!?|]|\s*[^\W\d_]+[-_:][\w:-]+(?:\s[^<>]{0,200})?>)"
     r"|(?<!\w)[<\uff1c\ufe64](?=[^\W\d]|\s+[^\W\d][\w:-]*\s*>)|[<\uff1c\ufe64](?=\s*/)"
 )
-# The most characters by which a cut moves back to avoid splitting a word.
+# Truncation may drop up to this many extra characters to avoid splitting a word.
 _WORD_CHARS_MAX = 16
 
 

@@ -30,9 +30,9 @@ class Request(Struct, Generic[R], frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class Instant(str):
-    """A time in a request. A date means its start, and a duration counts back from now.
+    """A time in a request. A date means the start of that day, and a duration counts back from now.
 
-    Decoding turns any of `times.ACCEPTED_FORMS` into the stored form, by this process's clock and time zone.
+    Decoding converts any of `times.ACCEPTED_FORMS` to the stored form, using this process's clock and time zone.
     """
 
     __slots__ = ("relative",)
@@ -46,7 +46,7 @@ class Instant(str):
 
 
 class LastInstant(Instant):
-    """The inclusive end of a range. A date means its last microsecond."""
+    """The inclusive end of a time range. A date means the last microsecond of that day."""
 
     __slots__ = ()
 

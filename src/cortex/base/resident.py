@@ -1,4 +1,4 @@
-"""Functions with which other processes find, start and stop the resident process, and decide whether to use it."""
+"""Client-side functions that find, start and stop the resident process, and decide whether to use it."""
 
 import os
 import sys
@@ -40,7 +40,7 @@ def is_enabled(settings: "Settings") -> bool:
 
 
 def admit(settings: "Settings") -> None:
-    """In the resident process, accept the current command if its settings can be served, or raise RunLocally."""
+    """In the resident process, accept the current command. Raise RunLocally if its settings are unsupported."""
     current = invocation.CURRENT.get()
     if current.is_forwarded:
         if not (paths := _list_served_files(settings)):
@@ -49,15 +49,15 @@ def admit(settings: "Settings") -> None:
 
 
 def start_if_wanted(settings: "Settings") -> None:
-    """After a command that found no resident process, start one for the next. Does not wait for it."""
+    """Start a resident process for later commands if this command found none. Do not wait for it."""
     if invocation.CURRENT.get().wants_resident and _list_served_files(settings):
         start(settings)
 
 
 def start(settings: "Settings", *, may_spawn: bool = True) -> bool:
-    """Start the process unless it runs or `may_spawn` is false. Return at once, False if none runs or starts."""
+    """Start the process if needed and `may_spawn` is set. Do not wait. Return whether one is running or starting."""
     files = locate_files(settings.home)
-    with suppress(OSError, Unavailable):  # as in a sandbox; everything works without the process
+    with suppress(OSError, Unavailable):  # can happen in a sandbox; commands also work without the resident process
         if os.name == "posix" and (status := stat_or_none(settings.home)) and status.st_uid != os.geteuid():
             return False  # Under sudo, the new files would be unusable for the owner of the Cortex home.
         with files.open_file(files.starting_lock) as handle, file_lock.try_lock(handle) as is_ours:
@@ -87,7 +87,7 @@ def stop(home: Path, seconds: float = STOP_SECONDS) -> list[int]:
 
 
 def await_start(home: Path) -> None:
-    """Wait until a process that is starting can be reached, so that it can be stopped."""
+    """Wait until a starting process accepts connections, so that it can be stopped."""
     files, deadline = locate_files(home), time.monotonic() + STARTING_SECONDS
     with suppress(OSError):  # no process was ever started
         while time.monotonic() < deadline and (_is_starting(files, _list_starts(files)) or files.is_running()):
@@ -105,14 +105,14 @@ def dismiss(home: Path) -> None:
 
 
 def _list_served_files(settings: "Settings") -> list[Path]:
-    """Return the files that a client must be able to write, or [] if these settings cannot be served.
+    """Return the files that a client must be able to write, or [] if these settings are unsupported.
 
     The resident process never calls other machines, because that would need each client's proxies and certificates.
     """
     if not is_enabled(settings) or settings.url is not None or stat_or_none(settings.roster_path) is not None:
         return []
     if settings.code_worker == "off" and stat_or_none(settings.code_folder) is not None:
-        return []  # A store or a hook might need a code query after it is too late to hand the command back.
+        return []  # A store or hook might need a code query when it is too late to return the command to the client.
     databases = [path for path in (settings.db, settings.private_db) if stat_or_none(path) is not None]
     return databases or list(settings.code_folder.glob("[!.]*/work.db"))[:1]
 
@@ -129,7 +129,7 @@ def _is_limited() -> bool:
 
 
 def _list_starts(files: DaemonFiles) -> list[float]:
-    """Return the times of the recent starts. The starting lock file lists them in milliseconds."""
+    """Return the times of recent starts, which the start-up lock file lists in milliseconds."""
     listed = [int(word) / 1000 for word in files.starting_lock.read_bytes().split() if word.isdigit()]
     return [at for at in listed if abs(time.time() - at) < STARTS_WINDOW_SECONDS]
 

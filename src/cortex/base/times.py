@@ -141,7 +141,7 @@ def to_micros(stored: str) -> int:
     return _to_seconds(stored[:19]) * 1_000_000 + int(stored[20:26])
 
 
-@lru_cache(16)  # times in one batch share a few seconds
+@lru_cache(16)  # the times in one batch span only a few distinct seconds
 def _to_seconds(text: str) -> int:
     delta = datetime.fromisoformat(f"{text}Z") - datetime(1970, 1, 1, tzinfo=UTC)
     return delta.days * 86_400 + delta.seconds

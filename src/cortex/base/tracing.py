@@ -18,7 +18,7 @@ class Spans(Protocol):
         """Return the current task's span, to pass to `record_span`, or None."""
 
     def record(self, name: str, since_ns: int, within: Sequence[Any], attributes: dict[str, Any]) -> None:
-        """Record a span that ends now and belongs to all the spans in `within`."""
+        """Record a span that ends now and is attached to every span in `within`."""
 
 
 _spans: Spans | None = None
@@ -39,6 +39,6 @@ def get_current_span() -> Any:
 
 
 def record_span(name: str, since_ns: int, within: Sequence[Any], **attributes: Any) -> None:
-    """Record work that began at `since_ns` (from `time.time_ns`), ends now, and served all the spans in `within`."""
+    """Record work shared by all the spans in `within`. It began at `since_ns` (`time.time_ns`) and ends now."""
     if _spans is not None and (parents := [span for span in within if span is not None]):
         _spans.record(name, since_ns, parents, attributes)

@@ -1,3 +1,3 @@
-"""The version, alone in a file so that `cortex --version` and the build read it without importing the rest."""
+"""The version. It has its own file, so that `cortex --version` and the build need no other imports."""
 
 __version__ = "0.1.0"

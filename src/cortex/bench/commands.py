@@ -117,9 +117,9 @@ def probe(task: Task) -> list[Figure]:
 
 
 def _fill_memory(user: _User, size: int) -> str | None:
-    """Store and embed facts, a tenth of them in the repository's project.
+    """Store and embed facts, with a tenth of them in the repository's project.
 
-    Return the reason why the embedding model is unavailable, or None if it is available.
+    Return None, or the reason why the embedding model is unavailable.
     """
     user.run([*CORTEX, "init"])
     status = user.read_json("status")
@@ -246,12 +246,12 @@ def _require_hybrid_search(user: _User, no_model: str | None) -> None:
 
 
 def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int | None) -> list[Figure]:
-    """Alternate the command with a bare Python start. An untimed run before and after checks that it works."""
+    """Time the command, alternating with a bare Python start. Untimed runs before and after check that it works."""
     if row.expected not in _run_checked(user, row, 0, resident):
         raise Unavailable(f"the output lacks {row.expected.decode()!r}")
 
     def read_background_ms() -> float:
-        if row.targets is None:  # git and the bare start are not charged for Cortex's processes
+        if row.targets is None:  # background CPU time does not count against git or the bare Python start
             return 0.0
         return process_tree.wait_until_idle(_IDLE_SECONDS_QUICK if rounds == _ROUNDS_QUICK else _IDLE_SECONDS)
 

@@ -15,7 +15,7 @@ VOCABULARY_WORDS = 4_000
 _FACT_WORDS = (8, 30)
 _QUERY_WORDS = (3, 8)
 _NOISE = 0.2
-# The ranks after the usual stop words, down to words that appear in one fact in fifty.
+# Word frequency ranks, from just after the stop words down to words that appear in one fact in fifty.
 _FREQUENT = slice(20, 160)
 # This offset matches English text, in which about half of all words are function words.
 _MANDELBROT = 2.7
@@ -100,7 +100,7 @@ def _generate_query(source: random.Random, content: str, words: tuple[str, ...],
     opening = source.choice(_OPENINGS).split()[: size - 2] if source.random() < 0.5 else []
     fact_words = list(dict.fromkeys(content.rstrip(".").lower().split()))
     content_words = [word for word in fact_words if word not in _FUNCTION_WORDS]
-    # People mostly search with content words, so only a third of the words are chosen from the rest.
+    # People mostly search with content words, so two thirds of the words are drawn from those.
     wanted = size - len(opening)
     taken = source.sample(content_words, min(wanted - wanted // 3, len(content_words)))
     rest = [word for word in fact_words if word not in taken]

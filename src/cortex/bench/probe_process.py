@@ -28,7 +28,7 @@ _ETCD = "CORTEX_ETCD_BIN"
 def measure(task: Task) -> Answer:
     """Run a probe until it finishes or times out. Its process has exited when this function returns or raises."""
     stderr_path = task.path / "complaints"
-    # Nothing is written to this pipe. The worker exits when it closes.
+    # Nothing is written to this pipe. Closing it makes the worker exit.
     reading, holding = os.pipe()
     try:
         with stderr_path.open("wb") as errors:

@@ -17,7 +17,7 @@ _BUSY_SECONDS_MAX = 60
 
 
 def adopt_orphans() -> None:
-    """Become the parent of descendants that detach, so that they are still counted. This lasts until exit."""
+    """Adopt detached descendants for the rest of this process's life, so that their CPU time is still counted."""
     arguments = map(ctypes.c_ulong, (1, 0, 0, 0))
     if sys.platform != "linux" or ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, *arguments):
         raise Unavailable("the CPU time of background processes can be measured only on Linux")

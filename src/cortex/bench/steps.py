@@ -79,7 +79,7 @@ def make_temporary_folder(needed: int) -> Iterator[Path]:
     try:
         yield folder
     finally:
-        # A killed process may take a moment to exit and can leave files until then.
+        # A killed process may take a moment to exit, and can create files until then.
         ends = time.monotonic() + limits.BENCH_STOP_SECONDS
         shutil.rmtree(folder, ignore_errors=True)
         while folder.exists() and time.monotonic() < ends:

@@ -45,7 +45,7 @@ _FILES, _FILES_QUICK = (1_500, 15_000), (60,)
 _FACTS_OF = MappingProxyType({"commands": (5_000,), "edge": (10_000,)})
 _ENTRIES, _ENTRIES_QUICK = (10_000, 100_000), (200,)
 _ENTRIES_OF = MappingProxyType({"ledger": (10_000, 1_000_000), "edge": (1_000_000,)})
-# Appending is measured at these log sizes, as well as the verified sizes, to check that it does not slow down.
+# Appends are timed at these log sizes and at the verified sizes, to check that they do not slow down.
 _APPENDED, _APPENDED_QUICK = (1, 1_000, 100_000), (1,)
 _PEERS = MappingProxyType({"memory": peers.PEERS, "vectors": peers.VECTOR_PEERS})
 # The options that each suite accepts. All suites accept `suite` and `quick`.
@@ -174,7 +174,7 @@ def _estimate_disk_bytes(options: Options) -> int:
         return BENCH_CLUSTER_BYTES
     if options.suite == "code":
         return BENCH_CODE_FILE_BYTES * sum(options.files)
-    if options.suite == "commands":  # Three copies of the database. The repository fits in the spare space.
+    if options.suite == "commands":  # Three copies of the database. The repository fits in the margin.
         return 3 * (limits.BENCH_FACT_BYTES + BENCH_VECTOR_BYTES) * sum(options.facts)
     if options.suite == "ledger":
         return BENCH_VOTE_BYTES * sum(_list_votes_log_sizes(options))

@@ -76,7 +76,7 @@ def _format_figures(result: Benchmark) -> Iterator[str]:
 
 
 def _format_attacks(rows: Sequence[AttackRow]) -> Iterator[str]:
-    """Format one row per attack and level, plus one for each kind of evidence that changes the findings."""
+    """Format one row per attack and level. Add a row for each kind of evidence that changes the findings."""
     if not rows:
         return
     yield ""

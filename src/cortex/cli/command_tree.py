@@ -17,7 +17,7 @@ from cortex.errors import Invalid
 if TYPE_CHECKING:
     from cortex.ops.operation import Cli, Operation
 
-# Command names from other tools, and the Cortex commands to suggest instead if the current group has them.
+# Maps other tools' command names to Cortex commands. One is suggested only if the current group has it.
 SYNONYMS = {
     "add create insert new put remember save write": ("store", "add", "create"),
     "cat get read view": ("show",),
@@ -158,7 +158,7 @@ def _make_operation_spec(words: tuple[str, ...], module: str) -> CommandSpec:
         from cortex.cli.operation_command import OperationCommand
 
         operation, line = _load_operation(words, module)
-        # These commands add steps that must run on the user's machine, while the operation may run on a server.
+        # These commands have steps that must run on the user's machine, even if the operation runs on a server.
         if operation.name == "transfer.import":
             from cortex.cli.commands.import_files import ImportCommand
 

@@ -55,7 +55,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
 
 
 def match_extra_command(argv: list[str]) -> tuple[ExtraCommand, list[str]] | None:
-    """Return the extra command that `argv` starts with and the remaining arguments, without importing operations."""
+    """Return the extra command at the start of `argv`, and the remaining arguments. Import no operations."""
     for extra in EXTRAS:
         words = extra.words.split()
         if argv[: len(words)] == words:

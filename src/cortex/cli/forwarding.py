@@ -1,4 +1,4 @@
-"""Admission and interruption of the commands that the resident process runs."""
+"""Checks and interrupt handling for commands that are forwarded to the resident process."""
 
 import asyncio
 import os
@@ -13,7 +13,7 @@ from cortex.settings import Settings
 
 T = TypeVar("T")
 
-# A store without these fields is recognized as a duplicate when it is repeated.
+# A store without these fields is safe to repeat, because the second one is detected as a duplicate.
 _UNREPEATABLE_FIELDS = ("key", "replaces", "valid_from", "valid_until", "at")
 
 

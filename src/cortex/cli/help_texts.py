@@ -19,7 +19,7 @@ FOOTER = (
     " `cortex help --all` for the complete list."
 )
 
-# `cortex --help` has room for one line per everyday command and per area, and no more than 40 lines in all.
+# `cortex --help` shows one line per everyday command and per area. It must fit in 40 lines.
 EVERYDAY = {
     "quickstart": "See how Cortex works, on a throwaway database",
     "install": "Connect Cortex to your AI tools",
@@ -35,7 +35,7 @@ EVERYDAY = {
     "ui": "Open the dashboard in a browser",
 }
 
-# Every command belongs to exactly one area. An area may share its name only with a group that is its sole member.
+# Every command belongs to exactly one area. An area named after a command group must contain only that group.
 AREAS = {
     "facts": Area(
         "Retract, erase, pin, export and organize facts",
@@ -61,7 +61,7 @@ AREAS = {
     ),
 }
 
-# The purpose of each word that has subcommands.
+# A one-line description of each command group.
 GROUPS = {
     "document": "Manage imported documents. Cortex tracks which facts came from each document.",
     "project": "Rename or delete a project. To list the projects, run `cortex projects`.",
@@ -90,7 +90,7 @@ GROUPS = {
     "model": "Download and check the local models that semantic search uses.",
 }
 
-# These commands work, but lists and shell completion omit them. The help of the visible command names each one.
+# These commands work, but lists and shell completion omit them. A visible command's help mentions each one.
 HIDDEN = {
     "retract-many": "retract",
     "forget-many": "forget",

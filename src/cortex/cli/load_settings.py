@@ -1,4 +1,4 @@
-"""Loading of a command's settings, in a module that does not import the operations."""
+"""Loading of a command's settings. This is a separate module so that it need not import the operations."""
 
 from collections.abc import Mapping
 from types import MappingProxyType

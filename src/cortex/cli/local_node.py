@@ -1,4 +1,4 @@
-"""Forwarding of commands to a local server on the same database, so that they need not load the embedding model."""
+"""Forwarding of commands to a local server for the same database, which already has the embedding model loaded."""
 
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, cast
@@ -25,7 +25,7 @@ _STORING = ("fact.store", "fact.store_batch")
 
 
 def find_node_settings(settings: Settings) -> Settings | None:
-    """Return settings for calling the database's local server, or None if no server with equivalent settings runs."""
+    """Return settings to call this database's local server. Return None if none runs with equivalent settings."""
     node = node_file.find_node(settings.db)
     if node is None or node.behaviour != node_file.digest_behaviour(settings):
         return None
@@ -52,7 +52,7 @@ def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Requ
     """
     name = BY_REQUEST[type(request)].name
     if name in _STORING and _may_be_private(settings, cast("StoreFact | StoreFacts", request)):
-        return None  # the server would save the response in the shared database, in case of a retry
+        return None  # the server would cache the private response in the shared database for retries
     if name == "memory.recall":
         return structs.replace(request, max_tokens=cast("Recall", request).max_tokens or settings.recall_tokens)
     if name == "fact.store" and cast("StoreFact", request).detect_preference is None:

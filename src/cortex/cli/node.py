@@ -184,13 +184,13 @@ async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
 
 
 async def _is_member(app: App) -> bool:
-    """Check whether the database or the roster file names a cluster. If only one does, the member will not start."""
+    """Check whether the database or the roster file names a cluster. A member needs both in order to start."""
     cluster = await app.context.database.read(lambda tx: query_value(tx, "SELECT cluster FROM member"))
     return cluster is not None or app.context.settings.roster_path.exists()
 
 
 class _MembershipWatch:
-    """A poller that stops the server when its database joins or leaves a cluster, and keeps the port open."""
+    """A poller that stops the server when its database joins or leaves a cluster. The port stays open."""
 
     def __init__(self, settings: Settings, listening: socket.socket) -> None:
         self.left: asyncio.Event | None = None

@@ -132,7 +132,7 @@ class OperationCommand(CommandLine):
     def _build_arguments(self) -> list[click.Parameter]:
         if not self.usage.positionals:
             return []
-        # A single click argument collects all values. Their count then determines which optional ones were omitted.
+        # One click argument collects all values. Their count determines which optional arguments were omitted.
         return [click.Argument([_VALUES], nargs=-1, required=False, metavar=self.usage.places, type=click.UNPROCESSED)]
 
     def _build_options(self) -> list[click.Parameter]:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from rich.progress import Progress as Bars
     from rich.progress import TaskID
 
-# A line is logged for each tenth of the work, but at most every LOG_STEPS_MIN steps.
+# A line is logged for each tenth of the work, but at most once every LOG_STEPS_MIN steps.
 LOG_STEPS_MIN = 50
 LOG_STEPS_WITHOUT_TOTAL = 5_000
 

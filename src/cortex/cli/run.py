@@ -89,7 +89,7 @@ def call_operation(settings: Settings, request: Request[R]) -> R:
 
 
 def follow_project(settings: Settings) -> str:
-    """Return the working directory's project. If its name has changed, move its facts or say where they are."""
+    """Return the working directory's project. If it was renamed, move its facts or report where they are."""
     location = locate_project(settings, get_current_folder())
     if location.rename_to is not None:
         require_own_process()
@@ -163,7 +163,7 @@ def _import_with_local_server(
 def _note_searched_project(
     settings: Settings, operation: Operation, request: Request[Any], result: Struct
 ) -> list[str]:
-    """Name the project after an empty result. Facts seem lost if the user is in another project's folder."""
+    """Print the project's name if the result is empty. The user may be in another project's folder."""
     list_field = {"memory.search": "hits", "fact.list": "facts"}.get(operation.name)
     is_empty = list_field is not None and not getattr(result, list_field)
     if not is_empty or getattr(request, "all_projects", True):
@@ -173,7 +173,7 @@ def _note_searched_project(
 
 
 def _note_new_project(options: Globals, request: Request[Any], result: Struct) -> list[str]:
-    """Warn if a store created the project that it named. The name may be a typo, or the first word of unquoted text."""
+    """Warn if a store created a new project. Its name may be a typo, or the first word of unquoted text."""
     if not isinstance(result, StoredFact) or not result.new_project or getattr(request, "project", None) is None:
         return []
     hint = (
@@ -233,7 +233,7 @@ def _open_context(use: FileUse, settings: Settings) -> Iterator[Context]:
             for end in context.ending:
                 end()
         return
-    # Only some commands create the database. For the others, a new empty one would hide a mistyped --db.
+    # Only some commands create the database. For the others, creating it would hide a mistyped --db.
     app = open_app(settings, face="cli", create=use == "made" or has_only_code(settings))
     try:
         yield app.context

@@ -51,7 +51,7 @@ def is_interactive() -> bool:
 
 
 def confirm(question: str) -> bool:
-    """Ask a yes-or-no question on standard error. Any other reply than yes, or end of input, means no."""
+    """Ask a yes-or-no question on standard error. Anything but yes, including end of input, means no."""
     invocation.require_own_process()
     _write(sys.stderr, f"{question} [y/N] ", "standard error")
     return sys.stdin.buffer.readline().strip().lower() in (b"y", b"yes")

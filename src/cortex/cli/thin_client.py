@@ -35,7 +35,7 @@ FORWARDED = {
 }
 # How long to wait for a message. The resident process sends a heartbeat every second while it works.
 SILENCE_SECONDS = 5.0
-# The shorter timeouts before the command is accepted, while it is still safe to give up.
+# Shorter timeouts apply until the command is accepted, because giving up is still safe then.
 ACCEPT_SECONDS = 2.0
 HOOK_ACCEPT_SECONDS = 0.5
 
@@ -67,7 +67,7 @@ def read_niceness() -> int:
 
 
 def identify_path(path: str) -> tuple[int, int]:
-    """Return the device and inode of a path, to detect that two processes see different files under one name."""
+    """Return a path's device and inode. They reveal whether two processes see different files at that path."""
     status = os.stat(path)
     return status.st_dev, status.st_ino
 
@@ -111,7 +111,7 @@ class _Exchange:
         if (home := _find_home(self._argv)) is None:
             return None
         address_file = f"{channel.build_path_stem(*channel.locate_resident(home))}.address"
-        os.close(os.open(address_file, os.O_RDWR))  # fails in a sandbox that may not write to the home
+        os.close(os.open(address_file, os.O_RDWR))  # fails if a sandbox forbids writing to the Cortex home
         connection = self._connection = channel.connect(address_file)
         if connection is None:
             return None
@@ -158,7 +158,7 @@ class _Exchange:
 
 
 class _PendingInput(io.RawIOBase):
-    """Standard input, buffered by a thread so that the command can read it again if it has to run locally."""
+    """Standard input, buffered by a thread. The command can then reread it if it falls back to running locally."""
 
     def __init__(self, bytes_max: int) -> None:
         self._data = bytearray()

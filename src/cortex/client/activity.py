@@ -1,4 +1,4 @@
-"""Activity for a server's client. Hooks are recorded on this machine, and tool calls on the server."""
+"""The activity record when using a server. Hooks are recorded on this machine, and tool calls on the server."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -30,7 +30,7 @@ Call: TypeAlias = Callable[[Any], Awaitable[Any]]
 
 
 async def call_with_record(settings: Settings, call: Call, request: Any) -> Any:
-    """Run an activity, status or forget request on the server with `call`, then do this machine's part of it."""
+    """Run an activity, status or forget request on the server with `call`, then apply it to the local record."""
     if isinstance(request, ListActivity):
         return await _merge_activity(settings, call, request)
     response = await call(request)
@@ -44,7 +44,7 @@ async def _merge_activity(settings: Settings, call: Call, request: ListActivity)
     joined = await sessions.read_sessions(record, EVERYWHERE)
     await _remove_forgotten(record, joined, call)
     is_named = request.session not in (None, sessions.LAST)
-    # The server's part of a session has its own id. For an old session, that part is not among the latest ones.
+    # The server records a session under a different id. If the session is old, it is not among the latest ones.
     wide = ListActivity(client=request.client, limit=SESSIONS_MAX if is_named else request.limit, full=True)
     on_node: Activity = await call(wide)
     merged = _merge_sessions(await sessions.describe_sessions(joined, wide, call), on_node.sessions)
@@ -80,7 +80,7 @@ async def _clear_forgotten(settings: Settings, call: Call, receipt: Any) -> Any:
 
 
 async def _remove_forgotten(record: ActivityRecord, joined: list[JoinedSession], call: Call) -> None:
-    """Ask the server which recorded facts still exist, and remove the others. It does not list erased facts."""
+    """Remove recorded facts that no longer exist on the server. The server does not list erased facts, so ask it."""
     named = (ref.id for session in joined for event in session.events for ref in (*event.shown, *event.changed))
     # No revision has this number, so the server sends no text.
     facts = await sessions.look_up_all((ToldRevision(id=one, revision=1 << 30) for one in named), call)
@@ -93,7 +93,7 @@ async def _remove_forgotten(record: ActivityRecord, joined: list[JoinedSession],
 
 
 def _merge_sessions(local: list[AgentSession], on_node: list[AgentSession]) -> list[AgentSession]:
-    """Move each tool call into the session of the same agent and project that was last active before it."""
+    """Assign each tool call to the most recently active earlier session of the same agent and project."""
     events = {session.id: list(session.events) for session in local}
     others = []
     for session in on_node:
@@ -122,7 +122,7 @@ def _replace_events(session: AgentSession, events: list[ActivityEvent]) -> Agent
 
 
 def _merge_clients(local: list[ClientActivity], on_node: list[ClientActivity]) -> list[ClientActivity]:
-    """Merge the local clients with those that the server has seen. It lists API key callers by agent name."""
+    """Merge the local clients with those that the server has seen. The server lists API callers by agent name."""
     merged = {client.name: client for client in local}
     own_agents = {build_local_agent_name(client.name): client.name for client in local}
     for client in on_node:

@@ -25,7 +25,7 @@ from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 
 
 async def add(local_signer: LocalSigner, request: AddAgent) -> AgentChange:
-    """Register an agent with a key on this machine. The server grants its trust, if the server has the admin key."""
+    """Register an agent whose key is on this machine. The server grants trust to it if it has the admin key."""
     log_notes: list[str] = []
     origin = await local_signer.fetch_origin()
     if origin is None:
@@ -65,7 +65,7 @@ async def _register(local_signer: LocalSigner, request: AddAgent, origin: str, k
 
 
 async def _grant_trust(local_signer: LocalSigner, request: AddAgent, result: AgentChange) -> AgentChange:
-    """Give the agent the requested trust level, or `standard` if none was requested and the server allows it."""
+    """Give the agent the requested trust level. The default is `standard`, if the server allows it."""
     if request.trust == "untrusted":
         return result
     try:

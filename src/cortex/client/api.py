@@ -26,13 +26,13 @@ if TYPE_CHECKING:
     from cortex.client.client import Client
     from cortex.retrieval.embed.embedder import Embedder
 
-# The characters of an unknown method name that are compared to suggest a similar one.
+# The number of characters of an unknown method name that are used to find a suggestion.
 METHOD_NAME_CHARS = 60
 
 R = TypeVar("R", bound=Struct)
 
 _URL = re.compile("https?://", re.IGNORECASE)
-# The name of each setting in error messages, when it was passed as an argument of `Cortex`.
+# Maps each setting to the `Cortex` argument that sets it, for use in error messages.
 _ARGUMENT_LABELS = {
     name: f"argument {'path' if name == 'db' else name}" for name in settings_module.Settings.__struct_fields__
 }

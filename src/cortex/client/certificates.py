@@ -1,4 +1,4 @@
-"""The certificates that a server's client trusts."""
+"""The TLS certificates that the REST client trusts."""
 
 import ssl
 from pathlib import Path

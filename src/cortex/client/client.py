@@ -177,7 +177,7 @@ class Client:
                     open_private_app, self._settings, face=self._face, cwd=self._cwd
                 )
         context = self._private_app.context
-        # `open_private_app` names the project in the settings, which would turn the detection of preferences off.
+        # `open_private_app` sets the project explicitly, which would turn off preference detection.
         return replace(context, settings=structs.replace(context.settings, project=self._settings.project))
 
     async def _call_node(self, checked: Request[R], *, progress: Progress, emit: Emit | None) -> R:
@@ -253,7 +253,7 @@ class Client:
         return error
 
     async def _send_with_retries(self, operation: Operation, http_call: HttpCall) -> _StatusAndBody:
-        """Return the status and body. If the connection breaks, retry reads, and writes with an idempotency key."""
+        """Return the status and body. After a broken connection, retry reads and requests with an idempotency key."""
         headers = {}
         if operation.effect == "write" and http_call.method == "POST":
             headers["idempotency-key"] = secrets.token_hex(16)

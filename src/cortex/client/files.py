@@ -42,7 +42,7 @@ class RequestFiles:
         ]
 
     async def stream_body(self, multipart: MultipartWriter, progress: Progress) -> AsyncIterator[bytes]:
-        """Yield the request and its files. A missing file is sent without a file name, and with its name as content."""
+        """Yield the request and its files as a multipart body. A missing file's part holds only its name."""
         naming = await asyncio.to_thread(
             document_naming.build_naming_context, get_current_folder(), self._project, shared=True
         )

@@ -1,4 +1,4 @@
-"""A server and the local private database as one application, so that an MCP server keeps private facts local."""
+"""An app that combines a remote server with the local private database, so that MCP keeps private facts local."""
 
 from typing import TypeVar
 

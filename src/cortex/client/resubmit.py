@@ -1,4 +1,4 @@
-"""Resubmitting votes to a server from the receipts on this machine, which are updated afterwards."""
+"""Resubmission of votes to a server from local receipts. The receipts are updated afterwards."""
 
 import asyncio
 from typing import Any
@@ -17,7 +17,7 @@ from cortex.votes.receipts.receipt import AgentReceipt
 
 
 async def resubmit(local_signer: LocalSigner, request: ResubmitVotes) -> Resubmitted | None:
-    """Submit the votes that the server's log lacks. Return None without receipts: the server then uses its own."""
+    """Submit the votes that the server's log lacks. Return None if there are no local receipts to submit from."""
     if not request.receipts:
         return None
     paths = [fields.parse_path(name) for name in request.receipts]
@@ -50,7 +50,7 @@ async def _resubmit_ballot(local_signer: LocalSigner, stored: HeldReceipt, tally
             sig=stored.receipt.sig,
             reason=reason,
             salt=salt,
-            allow_secret=True,  # the reason was accepted before
+            allow_secret=True,  # the vote's reason already passed the secret check
         )
         counted: CountedVote = await local_signer.call(ballot)
     except (Unavailable, Corrupt, Internal):

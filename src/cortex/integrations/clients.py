@@ -1,7 +1,7 @@
 """The supported clients, by their `--client` names. Hooks import this module, so it imports nothing heavy.
 
-DESIGN.md records how each client behaves. `config_paths.py` expands `{…}` in a path, and a path without it is relative
-to the project. If several files are listed, each one whose folder exists is written, or else the first.
+DESIGN.md records how each client behaves. `config_paths.py` expands `{…}` in a path. Other paths are relative to the
+project. If several files are listed, Cortex writes each one whose folder exists, or the first if none does.
 """
 
 from collections.abc import Mapping
@@ -25,9 +25,9 @@ Form: TypeAlias = Literal["json", "comments", "commas", "toml"]
 class Servers(NamedTuple):
     """The location and format of a client's MCP server entries. `typed` entries need `"type": "stdio"`.
 
-    The client rewrites `locked` files constantly, under a lock: a folder with the file's name plus `.lock`. `visible`
-    are the fields of an entry that keep its tools out of the client's deferred tool search. `wait_key` is the top-level
-    setting for how many milliseconds the client waits for servers before its first request.
+    The client rewrites `locked` files constantly, using a folder named `<file>.lock` as a lock. `visible` lists the
+    entry fields that make the client load the tools up front instead of deferring them to tool search. `wait_key` is
+    the top-level setting for how many milliseconds the client waits for servers before its first request.
     """
 
     files: Files
@@ -155,7 +155,7 @@ HOSTS: tuple[ClientProgram, ...] = (
         skills=Files(("{home}/.cursor/skills/cortex/SKILL.md",), (".cursor/skills/cortex/SKILL.md",)),
         todo="check that the server is enabled under Customize > MCPs",
         edit_hook=ToolHook("postToolUse", "Write|Delete|Shell"),
-        # No shell hook: every event before a command must answer with a permission decision.
+        # No shell hook, because this client requires a permission decision from every pre-command hook.
     ),
     ClientProgram(
         "vscode",

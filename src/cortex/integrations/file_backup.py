@@ -13,7 +13,7 @@ from cortex.memory.activity.installed import INSTALL_RECORDS_FOLDER as _FOLDER
 
 
 class GrantRecord(Struct, frozen=True):
-    """The tools that Cortex allowed in a file, and whether it has hooks there too. Other permissions are the user's."""
+    """The tools that Cortex allowed in a file, and whether it added hooks there. Other permissions are the user's."""
 
     tools: tuple[str, ...] = ()
     has_hooks: bool = False
@@ -101,7 +101,7 @@ def delete(home: Path, target: Path) -> None:
 
 
 def _pass_on_folder(home: Path, folder: str) -> None:
-    """Record a folder that Cortex created in the backups of its other files, so that the last one removes it."""
+    """Add a folder that Cortex created to the backups of other files in it. Restoring the last one removes it."""
     for record in map(_read, (home / _FOLDER).glob("*.json")):
         if record is not None and Path(record.path).is_relative_to(folder) and folder not in record.folders:
             deepest_first = sorted([*record.folders, folder], key=len, reverse=True)
@@ -117,7 +117,7 @@ def _load_record(home: Path, target: Path) -> _Record | None:
 
 
 def _read(record: Path) -> _Record | None:
-    """Decode a record. Return None if the file is missing or is not a record, such as the copy of a JSON file."""
+    """Decode a record. Return None if the file is missing or is something else, such as a backed-up JSON file."""
     try:
         return msgspec.json.decode(record.read_bytes(), type=_Record)
     except (OSError, msgspec.DecodeError):

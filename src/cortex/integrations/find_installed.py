@@ -28,7 +28,7 @@ from cortex.settings import project_detection
 
 _PYTHON = re.compile(r"(?:python|pypy)[\d.]*[tw]?(?:\.exe)?", re.IGNORECASE)
 _CORTEX = re.compile(r"cortex(?:-memory)?(?:\.exe)?", re.IGNORECASE)
-# The variables that all clients pass from their own environment to an MCP server. Some pass no others.
+# The environment variables that every client passes on to an MCP server. Some clients pass only these.
 _INHERITED_VARIABLES = re.compile(
     "HOME|LOGNAME|PATH|SHELL|TERM|USER|APPDATA|HOMEDRIVE|HOMEPATH|LOCALAPPDATA|PATHEXT|PROCESSOR_ARCHITECTURE"
     "|SYSTEMDRIVE|SYSTEMROOT|TEMP|USERNAME|USERPROFILE"
@@ -36,7 +36,7 @@ _INHERITED_VARIABLES = re.compile(
 
 
 class AccessReport(NamedTuple):
-    """Findings, and the commands that fix them. A deliberate choice by the user is a finding but not a failure."""
+    """Findings, and the commands that fix them. A user's deliberate choice is reported but is not a failure."""
 
     ok: bool
     findings: list[str]
@@ -228,7 +228,7 @@ def _read_hooks(link: InstalledEntry, text: str, machine: MachinePaths) -> Testa
     missing = [
         event for event in hooks_entry.list_wanted_events(link.host, keep=link.keeps, code=code) if event not in lines
     ]
-    # Earlier versions installed no prompt hook, no shell hook, and with --no-keep none for compactions.
+    # Earlier versions installed no prompt hook or shell hook. With --no-keep, they also omitted the compaction hook.
     newer = {"prompt", "shell"} if link.keeps else {"prompt", "shell", "compact"}
     if any(events.get_action(event) not in newer for event in missing):
         raise _make_missing_error(link, f"the Cortex hook is missing for {', '.join(missing)}")

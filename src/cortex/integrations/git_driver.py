@@ -21,7 +21,7 @@ from cortex.errors import Conflict, NotFound, Unavailable
 
 _Scope = Literal["user", "project"]
 
-# Not 1, because Python also exits with 1 if Cortex is uninstalled. Git would then report a conflict in a file without
+# Python exits with 1 if Cortex is uninstalled. If 1 meant conflicts, git would then report one in a file without
 # markers.
 EXIT_CONFLICTS = 100
 EXIT_LEFT_TO_GIT = 101
@@ -30,7 +30,7 @@ _DRIVER = "cortex"
 _SECTION = f"merge.{_DRIVER}"
 _CREATED_FILE = f"{_SECTION}.createdFile"
 _GIT_SECONDS_MAX = 60
-# A folder in the Cortex home with one file per configuration that has the driver, so that `uninstall` finds them all.
+# A folder in the Cortex home with one record per git configuration that has the driver. `uninstall` reads them.
 _RECORDS_FOLDER = "git-merge"
 
 
@@ -84,14 +84,14 @@ def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list
             _remove_settings(config)
         for config in filter(None, configs):
             _locate_record(config, home).unlink(missing_ok=True)
-        with suppress(OSError):  # Other records remain, or the home holds more than these.
+        with suppress(OSError):  # The folder still holds other records, or the home holds other files.
             (home / _RECORDS_FOLDER).rmdir()
             home.rmdir()
     return installed
 
 
 def find_outdated_scopes() -> list[_Scope]:
-    """Return the scopes whose driver another Cortex version wrote. It still works, and `install` updates it."""
+    """Return the scopes whose driver is from another Cortex version. It still works, and `install` updates it."""
     scopes: list[_Scope] = ["user", "project"] if shutil.which("git") else []
     drivers = {scope: _read_driver(config) for scope in scopes if (config := _locate_config(scope))}
     return [scope for scope, driver in drivers.items() if driver and not driver.startswith(_build_git_first_script())]

@@ -34,7 +34,7 @@ def build_hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> 
     def put(text: str) -> str:
         if hooks.version is not None and json_edit.get_value(json_edit.parse(text), ("version",)) is None:
             text = json_edit.set_value(text, ("version",), hooks.version)
-        text = _remove_unwanted_hooks(text, top, entries)  # such as the saving hooks after a switch to --no-keep
+        text = _remove_unwanted_hooks(text, top, entries)  # for example, --no-keep drops the save hooks
         for event, entry in entries.items():
             matcher = host.tool_matchers.get(event)
             text = _put_hook(text, (*top, event), entry, matcher, grouped=hooks.grouped)
@@ -60,7 +60,7 @@ def build_hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> 
 
 
 def list_wanted_events(host: ClientProgram, *, keep: bool, code: bool = False) -> dict[str, int]:
-    """Return the events to install, with their timeouts in seconds. Without `keep`, only those needed for recall."""
+    """Return the events to install and their timeouts in seconds. Without `keep`, return only the recall events."""
     wanted = {
         event: seconds for event, seconds in host.events.items() if keep or events.is_for_recall(host.name, event)
     }

@@ -42,7 +42,7 @@ def list_install_edits(
     grant: Grant = tool_permissions.NO_GRANT,
     remove_hooks: bool = False,
 ) -> list[FileEdit]:
-    """List the edits that add or withdraw parts, one for each file.
+    """List one edit per file to add or remove Cortex's entries.
 
     Raises Invalid for a feature that the client lacks, and Forbidden for a project file that links outside the project.
     """
@@ -170,7 +170,7 @@ def list_uninstall_edits(
 
 
 def _has_lost_records(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> bool:
-    """Check whether `install` wrote the server's entry but its backup, which lists the allowed tools, is gone."""
+    """Check whether `install` wrote the server's entry but the backup is gone. The backup lists the allowed tools."""
     for path in list_files(host.servers.files, scope, machine):
         with suppress(CortexError):  # a damaged file is reported when it is about to be written
             entry = mcp_entry.read_entry(host, reversible_edit.read_text(path, marked=host.marked) or "")
@@ -211,7 +211,7 @@ def _list_parts(
 
 
 def _combine_edits(parts: list[tuple[FileEdit, _Action]], *, has_hooks: bool = False) -> FileEdit:
-    """Combine a file's edits into one, whose `put` adds the wanted parts and whose `take` removes all parts."""
+    """Combine a file's edits into one. Its `put` adds the wanted parts, and its `take` removes all parts."""
     first, _ = parts[0]
 
     def put(text: str) -> str:

@@ -17,8 +17,8 @@ Step: TypeAlias = str | int
 Place: TypeAlias = tuple[Step, ...]
 Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | None"
 
-# Strings are matched first, so that `//` inside one is not a comment. An unclosed string or comment is matched to the
-# end and kept, because searching for its end again from each quote or slash would take quadratic time.
+# Strings are matched first, so that `//` inside one is not a comment. An unclosed string or comment matches to the end
+# of the text and is kept. Searching for its end again from each quote or slash would take quadratic time.
 _STRING = r'"(?:[^"\\]++|\\.|(?!))*+"?'
 _COMMENTS = re.compile(rf"{_STRING}|(//[^\r\n]*|/\*.*?\*/)|/\*.*", re.DOTALL)
 _TRAILING = re.compile(rf"{_STRING}|(,)(?=[ \t\r\n]*[}}\]])", re.DOTALL)
@@ -30,7 +30,7 @@ _DECODER = json.JSONDecoder()
 
 
 class _Source(NamedTuple):
-    """A text, a copy without comments, and a copy without trailing commas too. All three have the same offsets."""
+    """A text, a copy without comments, and a copy without comments or trailing commas. All share the same offsets."""
 
     text: str
     bare: str
@@ -47,7 +47,7 @@ class _Item(NamedTuple):
 
 
 def parse(text: str, form: Form = "commas") -> Json:
-    """Parse a text, treating an empty one as `{}`. Raises Invalid with the line number if it is not of this form."""
+    """Parse a text, treating an empty one as `{}`. Raises Invalid with the line number if it violates `form`."""
     if not text.strip():
         return {}
     source = _prepare_source(text)
@@ -239,8 +239,7 @@ def _remove_item(source: _Source, begin: int, items: list[_Item], index: int) ->
     stop = comma + 1 if followed else item.end
     start = len(text[: item.start].rstrip(" \t"))
     line = len(text[:start].removesuffix("\n").removesuffix("\r"))
-    # If the previous line ends with a comment, join the lines only if no JSON follows the item. It would be commented
-    # out.
+    # If the previous line ends with a comment, joining the lines would comment out any JSON after the item.
     if line < start and (not source.bare[line - 1].isspace() or _LINE_REST.match(text, stop)):
         start = line
     head = text[:start]

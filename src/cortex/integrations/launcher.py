@@ -1,4 +1,4 @@
-"""The command with which clients, hooks and git start Cortex, even after `uvx` or `pipx run` has cleared its cache.
+"""The command that clients, hooks and git use to start Cortex. It survives clearing the `uvx` or `pipx run` cache.
 
 If Cortex runs from such a cache, it copies its environment into the Cortex home. Writing `uvx ...` instead would make
 every hook wait for a resolver, and would break once the wheel is deleted or the network is down.
@@ -37,7 +37,7 @@ def find_command(home: Path) -> tuple[str, ...]:
 
 
 def copy_if_cached(home: Path) -> Path | None:
-    """Update the copy and return its folder, or return None if Cortex is installed permanently."""
+    """Update the copy in the Cortex home and return its folder. Return None if Cortex is installed permanently."""
     if not _is_run_from_cache():
         return None
     target = home / COPY_FOLDER
@@ -65,7 +65,7 @@ def _is_run_from_cache() -> bool:
 
 
 def _update_copy(packages: Path, target: Path) -> None:
-    """Replace an outdated copy after checking that the new one starts. The path stays, so all clients upgrade."""
+    """Replace an outdated copy after checking that the new one starts. All clients use this path."""
     digest = _digest_packages(packages)
     if target.exists():
         if not (target / _DIGEST_FILE).exists():

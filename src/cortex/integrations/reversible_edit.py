@@ -126,7 +126,7 @@ def _write(home: Path, change: FileChange, *, private: bool) -> None:
         backup = file_backup.load(home, target)
         if change.after != change.before:
             file_backup.save(home, target, change.before, change.after, folders, private=private)
-        # Record the permission before writing the file. Otherwise a crash in between would leave one that is never
+        # Record the permission before writing the file. Otherwise a crash could leave a permission that is never
         # removed.
         if change.granted is not None and change.granted.tools:
             file_backup.save_granted(home, target, change.granted)
@@ -163,7 +163,7 @@ def read_text(path: Path, *, marked: bool = True) -> str | None:
 
 
 def _check_writable(change: FileChange) -> FileChange:
-    """Return the change, unless its file is read-only. A rename could replace it, but would defy the user's intent."""
+    """Return the change, or raise if the file is read-only. Replacing it would override the user's choice."""
     before = None if change.found == change.after else files.stat_or_none(change.path)
     if before is not None and not before.st_mode & stat.S_IWUSR:
         raise Unavailable(f"{change.path} is read-only", f"make it writable, or {_BY_HAND}")
@@ -181,7 +181,7 @@ def _find_original(home: Path, edit: FileEdit, target: Path, current: bytes | No
     remainder = edit.take(text, _decode(original)[0])
     if remainder == text:
         return current
-    # If Cortex created the file and nothing is left of it, or only `{}`, the file should not exist.
+    # If Cortex created the file and it is now empty or just `{}`, delete it.
     empty = not remainder.strip() or (backup is not None and edit.says(remainder) == edit.says(""))
     return None if original is None and empty else mark + remainder.encode()
 

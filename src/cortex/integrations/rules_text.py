@@ -1,4 +1,4 @@
-"""The rules and the skill that Cortex writes for models. They go between markers, and the rest is the user's."""
+"""The rules and the skill that Cortex writes for models. Markers separate them from the user's own text."""
 
 import re
 from pathlib import Path
@@ -69,7 +69,7 @@ def _build_section_edit(path: Path, head: str, content: str) -> FileEdit:
 
     def take(text: str, before: str) -> str:
         remainder = _SECTION.sub("", text)
-        # Front matter alone is useless, so restore the original content, which keeps it only if it was there before.
+        # If only front matter remains, restore the original content. That drops any front matter that Cortex added.
         return before if remainder != text and _HEAD.fullmatch(remainder) else remainder
 
     return FileEdit(path, put, take, lambda text: take(text, "").strip())

@@ -1,4 +1,4 @@
-"""An end-to-end test of installed servers and hooks. It starts them as the client does, on a temporary memory."""
+"""An end-to-end test of installed servers and hooks. It starts them as the client would, with a temporary database."""
 
 import asyncio
 import os
@@ -23,7 +23,7 @@ from cortex.integrations.hooks import error_log
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.doctor import Check
 
-# A hook is tried more than once because it times out quickly, for example if its code is not in the disk cache yet.
+# A hook gets several attempts because its timeout is short. It can expire if the code is not in the disk cache yet.
 HOST_TRY_SECONDS = 20
 HOST_HOOK_TRIES = 2
 HOST_COMPLAINT_BYTES_MAX = 4 << 10

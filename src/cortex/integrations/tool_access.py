@@ -29,7 +29,7 @@ Visibility: TypeAlias = Literal["visible", "deferred", "declined", "too_many", "
 _STRICTNESS: tuple[Decision, ...] = ("allow", "ask", "deny")
 _POLICY_DECISIONS: dict[str, Decision] = {"allow": "allow", "ask_user": "ask", "deny": "deny"}
 _DEFAULT_MODE_KEY, _AUTOMATIC = "default_tools_approval_mode", "auto"
-# With the set `all`, the server itself marks its default tools for these clients.
+# These clients read per-tool visibility flags. With the set `all`, the server flags its default tools itself.
 _READS_TOOL_MARKS = frozenset({"claude-code"})
 _NEVER_DEFERS = frozenset({"gemini"})
 

@@ -1,6 +1,6 @@
 """Granting and withdrawing a client's permission to run Cortex's everyday tools without a prompt.
 
-A permission does not show who added it, so the tools that Cortex added are recorded with the file's backup.
+A client's file does not show who added a permission. So Cortex lists its own additions in the file's backup.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Setup that copies a project installation into the worktrees that clients create, which get only committed files.
+"""Setup that copies a project installation into worktrees created by clients. Those get only committed files.
 
 A user-wide installation needs none of this.
 """
@@ -12,7 +12,7 @@ from cortex.integrations.clients import ClientProgram
 from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.reversible_edit import FileEdit
 
-# These clients copy the git-ignored files that `.worktreeinclude` lists. They share one section in it.
+# These clients copy the git-ignored files listed in `.worktreeinclude`. They share one section of that file.
 COPYING_HOSTS = ("claude-code", "codex")
 
 _BEGIN, _END = "# cortex: begin", "# cortex: end"
@@ -58,7 +58,7 @@ def _add_cursor_setup(path: Path) -> FileEdit:
 
     def put(text: str) -> str:
         setup = get_members(json_edit.parse(text))
-        # The Unix key would override the general key, so it is not added next to an existing general key.
+        # The Unix key would override the general key, so do not add it if the general key exists.
         key = _CURSOR_ANY if _CURSOR_ANY in setup and _CURSOR_UNIX not in setup else _CURSOR_UNIX
         commands = setup.get(key, [])
         if not isinstance(commands, list) or _CURSOR_COPY in commands:

@@ -40,7 +40,7 @@ class _RecentSummaries:
     def summarize(self, response: Struct, result: dict[str, Any], second: str) -> _Summary:
         if second != self._second:
             self._second, self._summaries = second, {}
-        # The key contains only a hash of the text, because a fact in it may be forgotten meanwhile.
+        # The key holds only a hash of the text, because the text may quote a fact that is later forgotten.
         text = result["content"][0]["text"]
         key = id(result), hash(text)
         if (summary := self._summaries.get(key)) is None:
@@ -64,7 +64,7 @@ class ActivityRecorder:
     def add_reply(
         self, caller: Caller, handshake_name: str, tool: str, response: Struct, result: dict[str, Any]
     ) -> None:
-        """Record a reply before sending it, so that a store that echoes it is detected. Never raises."""
+        """Record a reply before sending it, so that a later store that repeats it is detected. Never raises."""
         client, has_key = identify_client(caller.actor, handshake_name), caller.grant.key is not None
         # A caller with an API key may be on another machine.
         self._record.mark("used", caller.actor if has_key else client)
@@ -131,7 +131,7 @@ def _collect_facts(value: object, refs: dict[str, FactRef]) -> None:
 
 
 def _list_parts(value: object) -> Iterable[object]:
-    # Searches are most of the calls, so the fields that hold no facts are skipped.
+    # Most calls are searches, so take a fast path that skips fields without facts.
     if type(value) is Fact:
         return ()
     if isinstance(value, Hit):

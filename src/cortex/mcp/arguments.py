@@ -1,4 +1,4 @@
-"""Lenient decoding of tool arguments. Models send lists and objects as strings, and `null` or `""` for omissions."""
+"""Lenient decoding of tool arguments. Models send lists and objects as strings, and `null` or `""` for unset fields."""
 
 from functools import cache
 from typing import Any
@@ -19,7 +19,7 @@ _schema_of = cache(json_schema.build_request_schema)
 
 
 def take_max_tokens(operation: Operation, arguments: dict[str, Any]) -> int | None:
-    """Remove and return `max_tokens`, which every tool accepts, unless the request has that field. Raises Invalid."""
+    """Remove and return the `max_tokens` argument, unless the request has its own field for it. Raises Invalid."""
     if "max_tokens" in operation.request.__struct_fields__:
         return None
     if (value := arguments.pop("max_tokens", None)) in (None, ""):
@@ -34,7 +34,7 @@ def take_max_tokens(operation: Operation, arguments: dict[str, Any]) -> int | No
 
 
 def decode_arguments(operation: Operation, arguments: dict[str, Any], tool_name: str) -> Request[Any]:
-    """Decode a call's request. With `batch`, it belongs to another operation. Raises Invalid or TooLarge."""
+    """Decode a call's request. With `batch`, the request is for the batch operation. Raises Invalid or TooLarge."""
     assert operation.mcp is not None
     repair = _ArgumentRepair()
     repaired = repair.repair_fields(arguments, _schema_of(operation.request))
@@ -48,7 +48,7 @@ def decode_arguments(operation: Operation, arguments: dict[str, Any], tool_name:
 
 
 class _ArgumentRepair:
-    """A converter of one call's arguments to their schema's types. It limits the values that strings expand to."""
+    """Converts one call's arguments to the schema's types, with a limit on the values parsed from strings."""
 
     def __init__(self) -> None:
         self._values = 0

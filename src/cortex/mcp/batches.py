@@ -36,7 +36,7 @@ class MessageBatch:
 
 
 def read_message_or_batch(data: bytes) -> JSONRPCMessage | MessageBatch:
-    """Parse a message or a batch. Raises NotAMessage, but an invalid message in a batch fails on its own."""
+    """Parse a message or a batch. Raises NotAMessage. In a batch, an invalid message does not fail the others."""
     if not _LIST.match(data):
         return jsonrpc.read(data)
     jsonrpc.check(data)

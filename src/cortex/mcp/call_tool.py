@@ -31,8 +31,7 @@ MCP_NOTE_TOKENS = 80
 # Reserved for a client's additions to a result: Gemini CLI adds two tags, and Codex adds the call's duration.
 MCP_HOST_TOKENS = 24
 
-# Structured content has a briefing's escaped text plus its facts' fields, so the text gets only this share of the
-# budget.
+# Structured content holds both a briefing's escaped text and its facts, so the text gets only this share of the budget.
 _BRIEFING_SHARE = (3, 4)
 _PAGE_ATTEMPTS_MAX = 4
 
@@ -118,7 +117,7 @@ async def _run(session: ClientSession, calling: Calling, request: Request[Any]) 
 async def _build_batch_result(
     session: ClientSession, calling: Calling, request: Request[Any], stored: StoredFacts, form: _ResultFormat
 ) -> dict[str, Any]:
-    """Build the result of `cortex_store` with `batch`. The output schema is for one fact, so the first is on top."""
+    """Build the result of a batch `cortex_store`. The output schema describes one fact, so it shows the first."""
     half = structs.replace(form, tokens=form.tokens // 2)
     first = await _build_result(session, calling, request, stored.facts[0], half)
     batch = await _build_result(session, calling, request, stored, half)
@@ -157,7 +156,7 @@ async def _build_result(
         page_size = _choose_page_size(BY_REQUEST[type(request)], request, fitted)
         if page_size is None:
             break
-        # A page's cursor points after its last item, so a shorter page must be fetched again.
+        # A page's cursor points past its last item, so fetch the page again with a smaller limit.
         request = structs.replace(request, limit=page_size)
         fitted = _fit(await _run(session, calling, request), now, form)
     rendered = text.render(fitted.response, now)
@@ -194,7 +193,7 @@ def _fits(response: Struct, now: datetime, form: _ResultFormat, note_tokens: int
 def _choose_page_size(
     operation: Operation, request: Request[Any], fitted: token_budget.TruncatedResponse
 ) -> int | None:
-    """Return the number of items that fit on a truncated page, or None if it is not a truncated page."""
+    """Return the number of items that fit on a truncated page, or None if the page was not truncated."""
     paged = operation.effect == "read" and "limit" in request.__struct_fields__
     if not paged or not fitted.shortened or "next" not in fitted.response.__struct_fields__:
         return None

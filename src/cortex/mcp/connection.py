@@ -5,8 +5,8 @@ import re
 from functools import cache
 from typing import NamedTuple
 
-# A proxy sends its connection id and its client's pid in the first header. It sends `off` in the second to turn
-# recording off.
+# A proxy sends its connection id and its client's pid in the first header. `off` in the second header disables
+# recording.
 CONNECTION_HEADER = "cortex-connection"
 KEEP_HEADER = "cortex-keep"
 
@@ -23,7 +23,7 @@ class McpConnection(NamedTuple):
 
 @cache
 def identify_stdio() -> McpConnection:
-    """Return the connection to this process's parent. It stays the same when a server starts or stops."""
+    """Identify the connection to this process's parent. The identity survives when a server starts or stops."""
     return McpConnection(os.urandom(8).hex(), (os.getppid(),))
 
 
@@ -32,7 +32,7 @@ def format_header(connection: McpConnection) -> str:
 
 
 def identify_remote(header: str, *, is_owner: bool, is_lasting: bool, keeps: bool) -> McpConnection:
-    """Return the connection of a network client. Only the database's owner is known to be on this machine."""
+    """Identify a network client's connection. Only the database's owner is known to be on this machine."""
     if match := _HEADER_VALUE.fullmatch(header):
         return McpConnection(match[1], (int(match[2]),) if is_owner else (), keeps)
     return McpConnection(os.urandom(8).hex() if is_lasting else "", (), keeps)

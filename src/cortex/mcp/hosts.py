@@ -1,7 +1,7 @@
-"""The choice of which clients get structured content in addition to a result's text.
+"""Decides which clients get structured content in addition to a result's text.
 
-Known agent clients pass it to their model instead of the text or with it, at two to four times the tokens. Any other
-client may be a program that reads it. This module uses only the standard library, because the first tool list is sent
+Known agent clients would pass it to their model, which costs two to four times as many tokens as the text. Any other
+client may be a program that needs it. This module uses only the standard library, because the first tool list is sent
 before the SDK is loaded.
 """
 
@@ -12,7 +12,7 @@ from cortex.settings import Settings
 # A key in a request's `_meta`. `true` asks for structured content, regardless of the client's name and the setting.
 STRUCTURED_META = "cortex/structured"
 
-# `clientInfo.name` in lowercase, with a dash for anything except letters and digits.
+# Normalized `clientInfo.name` values: lowercase, with dashes replacing all but letters and digits.
 _HOSTS = frozenset({
     "antigravity-client", "claude-ai", "claude-code", "claude-desktop", "cline", "code-oss", "codex",
     "codex-mcp-client", "cursor", "cursor-vscode", "gemini-cli", "gemini-cli-mcp-client", "github-copilot-developer",

@@ -47,7 +47,7 @@ reading the file.
 VERSIONS = ("2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25")
 STATELESS_VERSION = "2026-07-28"
 
-# The lists never change. With `listChanged`, a client would subscribe before listing, and so wait for the SDK.
+# The lists never change. `listChanged` would make a client subscribe before listing, which waits for the SDK.
 CAPABILITIES = {
     "prompts": {"listChanged": False},
     "resources": {"subscribe": True, "listChanged": False},
@@ -68,7 +68,7 @@ _LINE_BYTES_MAX = 64 << 10
 _DEPTH_MAX = 16
 _ID_MAX = 1 << 53
 _CLIENT_TEXTS = {"name", "version", "title", "description", "websiteUrl"}
-# Capabilities whose contents the protocol does not specify below the second level.
+# Capabilities whose contents are free-form below the second level.
 _OPEN_CAPABILITIES = {"experimental", "extensions"}
 
 
@@ -93,7 +93,7 @@ def answer_initialize(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> 
 
 
 def answer_discover(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> bytes | None:
-    """Return the response line for `server/discover`. Claude Code sends it first, and `initialize` if it is slow."""
+    """Return the response line for `server/discover`. Claude Code tries it first and falls back to `initialize`."""
     request = read_request(line)
     match request:
         case {"method": "server/discover", "params": {"_meta": dict(meta)}} if "progressToken" not in meta:
@@ -110,7 +110,7 @@ def answer_discover(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> by
 
 
 def read_stateless_client_name(request: Any) -> str | None:
-    """Return the client's name from a valid stateless request without arguments, or None for any other."""
+    """Return the client's name if this is a valid stateless request without arguments, otherwise None."""
     match request:
         case {"params": {"_meta": dict(meta), **rest}} if not rest and is_id(meta.get("progressToken", 0)):
             hello = {name: meta.get(_META + key) for name, key in _HELLO_KEYS.items()}

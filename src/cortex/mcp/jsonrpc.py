@@ -19,7 +19,7 @@ from mcp.types import (
 
 from cortex.errors import Conflict, CortexError
 
-# A JSON value of two bytes takes two hundred in memory. A full batch of facts has about 100,000 values.
+# A two-byte JSON value takes 200 bytes in memory. A full batch of facts has about 100,000 values.
 MCP_VALUES_MAX = 1 << 18
 
 # One message, or the responses to a batch.
@@ -49,7 +49,7 @@ def check(data: bytes) -> None:
     # The first count includes commas and brackets inside strings. It is fast and almost always sufficient.
     if _count_values(data) <= MCP_VALUES_MAX:
         return
-    # Up to half of the strings may be keys. With more strings than this limit, the rest has too many commas anyway.
+    # Up to half of the strings may be keys. If strings remain after this many, the value count is too high anyway.
     if _count_values(_TEXT.sub(b"", data, 2 * MCP_VALUES_MAX)) <= MCP_VALUES_MAX:
         return
     try:
@@ -88,7 +88,7 @@ def make_id_in_use_error(request_id: RequestId) -> Conflict:
 
 
 def build_cancelled_response(request_id: RequestId) -> JSONRPCError:
-    """Return the response to a cancelled request. HTTP and batches need one."""
+    """Return the response to a cancelled request. HTTP and batches require a response to every request."""
     return JSONRPCError(jsonrpc="2.0", id=request_id, error=ErrorData(code=-32800, message="Request cancelled"))
 
 

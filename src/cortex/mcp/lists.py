@@ -18,7 +18,7 @@ TOOLS = "tools/list"
 # Clients request every list that the server announces, and some request the tools last.
 METHODS = (TOOLS, "prompts/list", "resources/list", "resources/templates/list")
 
-# In a tool's `_meta`: Claude Code keeps that tool out of its deferred tool search.
+# A `_meta` entry that makes Claude Code load the tool up front instead of deferring it to tool search.
 ALWAYS_LOAD = {"anthropic/alwaysLoad": True}
 
 _INCLUDED = {"trust": ("memory", "trust"), "all": TOOL_PRESETS}
@@ -36,7 +36,7 @@ def handle_list_request(line: bytes, settings: Settings, client_name: str = "") 
 
 
 def answer_stateless_list(line: bytes, settings: Settings) -> bytes | None:
-    """Answer a list request of the stateless protocol. Codex drops a server that takes over a second for it."""
+    """Respond to a stateless list request. Codex drops a server that takes over a second to respond."""
     request = read_request(line)
     client_name = read_stateless_client_name(request)
     if client_name is None or request.get("method") not in METHODS:
@@ -87,7 +87,7 @@ def _is_progress(rest: dict[str, Any]) -> bool:
 
 
 def _read_lines(*beginnings: str) -> list[Any]:
-    """Parse only the lines with these prefixes. The file has one line per tool and per other list."""
+    """Parse only the lines with these prefixes. The file has one line for each tool and one for each other list."""
     with LISTS.open(encoding="utf-8") as lines:
         return [
             json.JSONDecoder().raw_decode(line, line.index("{"))[0] for line in lines if line.startswith(beginnings)

@@ -76,7 +76,7 @@ class ProjectResolver:
         self._changes += 1
 
     async def place_caller(self, app: App, caller: Caller) -> Caller:
-        """Return the caller with the project that holds its folder's facts, which may have been renamed."""
+        """Return the caller with its project resolved from its folder. The project may have been renamed."""
         return await self.tracker.place_caller(app, caller, self._folders.get(caller.project))
 
     async def _detect_from_roots(self, uris: list[str] | None) -> str:

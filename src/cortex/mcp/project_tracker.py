@@ -1,4 +1,4 @@
-"""Tracking of a client's project when the project name of its folder changes, even during a session."""
+"""Tracking of a client's project. A folder's project name can change, even during a session."""
 
 import asyncio
 import logging
@@ -34,7 +34,7 @@ class ProjectTracker:
         self._notice: str | None = None
 
     async def place_caller(self, app: App, caller: Caller, folder: Path | None) -> Caller:
-        """Return the caller with the project that holds its facts. Pass `folder` only if the project came from it."""
+        """Return the caller with its project resolved. Pass `folder` only if the project was detected from it."""
         if folder is None and not self._former:
             return caller
         async with self._lock:
@@ -44,7 +44,7 @@ class ProjectTracker:
         return caller if name == caller.project else replace(caller, project=name)
 
     def take_notice(self) -> str | None:
-        """Return the notice about facts left under a former name, once after each change."""
+        """Return the notice that facts remain under a former project name. It is returned once per change."""
         notice, self._notice = self._notice, None
         return notice
 

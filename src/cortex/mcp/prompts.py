@@ -36,7 +36,7 @@ _REVIEW = (
 
 @dataclass(frozen=True)
 class _PromptSpec:
-    """A prompt, a map from its argument names to the operation's, and the function that writes its text."""
+    """A prompt, the mapping of its arguments to the operation's arguments, and the function that writes its text."""
 
     shown: Prompt
     takes: dict[str, str]

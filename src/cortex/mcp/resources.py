@@ -78,7 +78,7 @@ async def read_resource(
 
 
 def make_resource_error(calling: Calling, uri: str, error: CortexError) -> MCPError:
-    """Return the protocol error for a resource. Up to version 2025-11-25, a missing one has its own code."""
+    """Return the protocol error for a resource. Up to version 2025-11-25, "not found" has its own error code."""
     if not isinstance(error, NotFound):
         return to_protocol_error(error)
     code = _RESOURCE_NOT_FOUND if calling.protocol_version in HANDSHAKE_PROTOCOL_VERSIONS else INVALID_PARAMS
@@ -115,7 +115,7 @@ def _split_uri(uri: str) -> tuple[str, str]:
 
 
 async def read_fingerprint(session: ClientSession, calling: Calling, uri: str) -> bytes | None:
-    """Return a value that changes with a resource, or None if the caller cannot see it. Raises Invalid."""
+    """Return a value that changes whenever the resource does, or None if the caller cannot see it. Raises Invalid."""
     request = _build_request(uri)
     try:
         if isinstance(request, MakeCheckpoint):

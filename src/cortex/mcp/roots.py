@@ -1,6 +1,6 @@
-"""Requests for a client's roots in protocol version 2026-07-28, in which a server cannot send requests.
+"""Requests for a client's roots in protocol version 2026-07-28, where a server cannot send requests.
 
-The server answers the call with `input_required`, and the client repeats it with the roots. They apply to that call
+The server responds with `input_required`, and the client repeats the call with its roots. The roots apply to that call
 only, because this version has no notification for changed roots.
 """
 
@@ -11,7 +11,7 @@ from mcp.types import InputRequiredResult, ListRootsRequest
 from mcp.types.version import MODERN_PROTOCOL_VERSIONS
 
 _KEY = "roots"
-# Resources name their project or fact, and other requests may not be answered with `input_required`.
+# Resource requests name their own project or fact. Other methods do not allow an `input_required` response.
 _METHODS = frozenset({"tools/call", "prompts/get"})
 
 

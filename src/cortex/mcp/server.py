@@ -62,8 +62,8 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
         on_list_prompts=prompts.list_prompts,
         on_get_prompt=_wrap_with_roots_request(bind_session(prompts.get_prompt)),
     )
-    # A handler added this way may return a plain dict. The SDK validates it anyway, so building a model would be
-    # wasted.
+    # A handler added this way may return a plain dict. The SDK validates it anyway, so there is no need to build a
+    # model.
     server.add_request_handler("tools/call", CallToolRequestParams, _wrap_with_roots_request(call))
     server.add_notification_handler("notifications/roots/list_changed", NotificationParams, on_roots_changed)
     # Replace the SDK's middleware, which only creates tracing spans. Cortex starts its own for each operation.
@@ -72,7 +72,7 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
 
 
 async def _declare_fixed_lists(ctx: Calling, call_next: CallNext) -> HandlerResult:
-    """Declare the lists as fixed. The SDK announces changing lists for every server that accepts subscriptions."""
+    """Declare that the lists never change. The SDK claims otherwise for any server that accepts subscriptions."""
     result = await call_next(ctx)
     if ctx.method == "server/discover" and isinstance(result, dict):
         result["capabilities"] |= initialize.CAPABILITIES

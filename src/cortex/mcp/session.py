@@ -90,7 +90,7 @@ class ClientSession:
             self._calls_running -= 1
 
     async def _run_in_workspace(self, app: App, context: Context, calling: Calling, request: Request[R]) -> R:
-        """Run a code memory request. Only the database's owner has a local folder, unlike a client with an API key."""
+        """Run a code memory request. The database's owner has a local folder, but a client with an API key does not."""
         if self.grant.key is None:
             context = replace(context, caller=replace(context.caller, folder=await self.resolver.folder(calling)))
         fields = structs.asdict(request)
@@ -135,7 +135,7 @@ async def _call_with_progress(app: App, context: Context, calling: Calling, requ
 
 
 class LazyApp:
-    """The application of a single-client server. It is opened on first use, which may never come."""
+    """The application of a single-client server. It is opened lazily, because the client may never call it."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -156,7 +156,7 @@ class LazyApp:
     def _open(self) -> App:
         if self._settings.url is None:
             return open_app(self._settings, face="mcp")
-        from cortex.client.private_app import NodeApp  # only a server's client needs the HTTP client
+        from cortex.client.private_app import NodeApp  # the HTTP client is needed only if a remote server is configured
 
         return NodeApp(self._settings)
 
@@ -185,7 +185,7 @@ def get_client_name(calling: Calling) -> str:
 
 
 class _Reporter:
-    """A sender of progress notifications, at most one per MCP_PROGRESS_MS and never going backwards."""
+    """Sends progress notifications, at most one per MCP_PROGRESS_MS. The reported progress never decreases."""
 
     def __init__(self, calling: Calling) -> None:
         self._session = calling.session
@@ -216,6 +216,6 @@ class _Reporter:
 
 
 def to_protocol_error(error: CortexError) -> MCPError:
-    """Convert an error for resources and prompts, which have no error results."""
+    """Convert an error to a protocol error. Unlike tools, resources and prompts have no error results."""
     is_server_fault = error.kind in {"internal", "corrupt", "unavailable"}
     return MCPError(code=INTERNAL_ERROR if is_server_fault else INVALID_PARAMS, message=format_error(error))

@@ -1,7 +1,7 @@
-"""Notifications to clients when a subscribed resource changes, whichever process changed it.
+"""Notifications to clients when any process changes a subscribed resource.
 
-Every commit changes the database's version, which takes microseconds to read. Only after such a change are the
-resources read again, with the subscriber's permissions.
+Every commit changes the database's version, which takes microseconds to read. Resources are reread, with the
+subscriber's permissions, only after that version changes.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from cortex.mcp import resources
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession, to_protocol_error
 
-# The most subscriptions of one client, and the polling interval.
+# The maximum number of subscriptions per client, and the polling interval.
 MCP_WATCHED_MAX = 100
 MCP_WATCH_MS = 200
 
@@ -97,7 +97,7 @@ async def unsubscribe(session: ClientSession, _calling: Calling, params: Unsubsc
 async def listen(
     session: ClientSession, calling: Calling, params: SubscriptionsListenRequestParams
 ) -> SubscriptionsListenResult:
-    # Each client gets its own bus. On a shared one, it would hear of changes that it may not see.
+    # Each client gets its own bus. A shared bus would notify it of changes that it is not allowed to see.
     bus, subscriptions = InMemorySubscriptionBus(), Subscriptions(session)
 
     async def notify(uri: str) -> None:

@@ -30,7 +30,7 @@ _MAX_TOKENS = {"type": "integer", "minimum": MCP_ASKED_TOKENS_MIN, "description"
 
 
 class ToolList(Mapping[str, Operation]):
-    """One client's tools by `tool_name`. A lookup imports only that tool's module, since all of them take 7 MB."""
+    """One client's tools by `tool_name`. A lookup imports only that tool's module, since importing all takes 7 MB."""
 
     def __init__(self, settings: Settings, grant: Permissions) -> None:
         self._settings, self._grant = settings, grant

@@ -7,8 +7,8 @@ from starlette.types import Message, Receive
 from cortex.base import limits
 from cortex.errors import Unavailable
 
-# The total for all bodies that are still arriving: room for two of maximum size, plus smaller ones. A body of up to one
-# block is always accepted.
+# The total size of all bodies that are still arriving. It fits two of maximum size, plus smaller ones. A body of up to
+# one block is always accepted.
 HTTP_ARRIVING_BYTES_MAX = 3 * limits.HTTP_BODY_BYTES_MAX
 
 

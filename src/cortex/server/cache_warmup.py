@@ -37,14 +37,14 @@ async def warm_cache(app: App) -> int:
             await app.call(_decode_request(text))
             ready += 1
         except (CortexError, msgspec.DecodeError, KeyError):
-            pass  # no client is waiting, and another version may have saved it
+            pass  # no client is waiting, and the query may have been saved by another Cortex version
         # Give real requests priority.
         await asyncio.sleep(WARMING_PAUSE_SECONDS)
     return ready
 
 
 async def save_top_questions(app: App) -> None:
-    """Save the most frequent queries for the next start, unless a fact has been forgotten since they were collected."""
+    """Save the most frequent queries for the next start. Skip this if a fact was forgotten after they ran."""
     secret, often = app.context.answers.list_top_requests(ASKED_OFTEN_MAX)
     texts = [text for text in map(_encode_request, often) if len(text) <= ASKED_BYTES_MAX]
     if not texts or not app.context.database.writable:

@@ -1,4 +1,4 @@
-"""A node listed in cluster.peers that has not joined yet. It answers peers and liveness probes, but not clients."""
+"""A node in cluster.peers that has not joined yet. It responds to peers and liveness probes, but not to clients."""
 
 import asyncio
 import gc
@@ -36,7 +36,7 @@ async def become_member(settings: Settings, listening: socket.socket) -> None:
     peers = discovery.read_peer_list(settings)
     if MemberFolder(settings).roster.exists():
         return
-    gc.enable()  # it was disabled for start-up speed, but this wait is unbounded
+    gc.enable()  # garbage collection was disabled for a fast start-up, but this wait is unbounded
     with closing(await asyncio.to_thread(open_app, settings, face="cli", create=True)) as app:
         async with serve_in_background(_refuse_client, listening.dup(), tls.load_ssl_context(settings)):
             await _FormingNode(app.context, peers).run()

@@ -12,7 +12,7 @@ from cortex.server import problems
 from cortex.server.request_info import request_info
 
 HTTP_HEAD_BYTES_MAX = 64 << 10
-# The time after which an idle client is disconnected while the server is at its connection limit.
+# At the connection limit, the server disconnects clients that have been idle for this long.
 HTTP_QUIET_SECONDS = 2
 
 # The scope key for the task of a read-only request. If the client disconnects, the task is cancelled with LEFT.
@@ -27,7 +27,7 @@ _TOO_LARGE = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0
 class Connection(HttpToolsProtocol):
     """A client connection. Timeouts are polled through `is_overdue`, so they add no cost per request."""
 
-    # The bytes received of an incomplete request head, and in total.
+    # The bytes received so far for an incomplete request head, and in total.
     _head = 0
     _received = 0
     # What the server was waiting for at the last check, and since when.
@@ -78,7 +78,7 @@ class Connection(HttpToolsProtocol):
         return now - self._since > (HTTP_QUIET_SECONDS if quiet else limits.HTTP_CLIENT_SECONDS)
 
     def _get_wait_state(self) -> tuple[str, int] | None:
-        """Return what the server is waiting for and a progress marker, or None if the client is the one waiting."""
+        """Return what the server is waiting for and a progress marker, or None if it is the server's turn."""
         if size := self.transport.get_write_buffer_size():
             return "to take the answer", size
         if self.scope is None or "method" not in self.scope:

@@ -1,4 +1,4 @@
-"""The second port of a cluster's member, on which members talk to each other over mutual TLS."""
+"""A cluster member's second port, which members use to talk to each other over mutual TLS."""
 
 import asyncio
 import os
@@ -31,7 +31,7 @@ from cortex.server.http1 import Connection
 CONNECTIONS_MAX = 100
 JOIN_BYTES_MAX = 8 << 10
 STOP_SECONDS = 2
-# Wait this long for the lock, which the command that just wrote the membership may still hold.
+# How long to wait for the lock. The command that just wrote the membership may still hold it.
 LOCK_SECONDS = 2
 
 _MEMBER_ID = "cortex.member_id"
@@ -90,7 +90,7 @@ async def serve_in_background(
 
 
 class _MemberConnection(Connection):
-    """A connection that exposes the member ID from the client's certificate, which the handshake has verified."""
+    """A connection that exposes the member ID from the client's verified certificate."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -119,7 +119,7 @@ class _MemberServer(server.BoundedServer):
 
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Leave signals to the server of the client port."""
+        """Ignore signals here. The server on the client port handles them."""
         yield
 
 

@@ -102,7 +102,7 @@ def _decode_name(text: bytes) -> str:
 
 
 class MultipartWriter:
-    """Writes a body of parts."""
+    """A writer for multipart bodies."""
 
     def __init__(self, kind: str) -> None:
         self._boundary = secrets.token_hex(16)

@@ -1,4 +1,4 @@
-"""The `.node` file next to a database, which tells the database's owner how to reach its running server.
+"""The `.node` file next to a database. It tells the database's owner how to reach the running server.
 
 The server keeps the file locked while it runs. An unlocked file left by a killed server is ignored, so clients never
 contact another process that has since taken the port.
@@ -101,7 +101,7 @@ def find_node(database: Path) -> NodeAddress | None:
 
 
 def find_port_record(url: str) -> Path | None:
-    """Return the per-port path at which a cluster member publishes its address, or None without a private folder.
+    """Return the per-port file in which a cluster member publishes its address, or None if there is no private folder.
 
     This lets the user who runs a member read its status with `--url` alone, before any API key exists.
     """

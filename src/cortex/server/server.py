@@ -22,7 +22,7 @@ from cortex.server.http1 import Connection
 from cortex.server.websocket import Socket
 from cortex.settings import Settings
 
-# The keep-alive timeout. It is longer than that of clients, so that they close first.
+# The keep-alive timeout. It is longer than the clients' timeout, so that they close first.
 HTTP_IDLE_SECONDS = 75
 # The file descriptors that a server needs in addition to its connections.
 OTHER_FILES = 256

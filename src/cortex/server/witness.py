@@ -42,7 +42,7 @@ def serve(
     name: str = "cortex-witness",
     ready: Callable[[str], None] = lambda _: None,
 ) -> None:
-    """Serve until SIGTERM or SIGINT. `ready` receives `URL VKEY`, which names this witness as a target."""
+    """Serve until SIGTERM or SIGINT. `ready` receives the witness's address in the form `URL VKEY`."""
     state, signer = open_witness(state_path, name)
     with closing(state):
         logs = AcceptedLogs(logs_path)
@@ -62,7 +62,7 @@ def serve(
 
 
 class _WitnessConnection(Connection):
-    """Has fixed deadlines, because a witness serves anonymous clients and its requests are small."""
+    """A connection with fixed deadlines. A witness serves anonymous clients, and their requests are small."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)

@@ -1,4 +1,4 @@
-"""Syncing of workspaces to the mirror, with one paged sweep over their files and one over their dependencies."""
+"""Syncing of workspaces to the mirror. A sweep is one paged pass over a workspace's files or dependencies."""
 
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
@@ -42,7 +42,7 @@ class SweepState(Struct, frozen=True):
 
 
 class WorkspacePart(NamedTuple):
-    """The files or the dependencies of a workspace, which one sweep covers."""
+    """The unit that one sweep covers: either a workspace's files or its dependencies."""
 
     workspace: WorkspaceRecord
     name: Literal["files", "dependencies"]
@@ -164,7 +164,7 @@ def describe_file(workspace: WorkspaceRecord, file: ExportedSource, model: str |
 
 
 def describe_dependency(workspace: WorkspaceRecord, edge: UnitDependency) -> MirrorRecord:
-    """Return a `depends_on` edge. The target owns it, because edges are found by looking up the target's users."""
+    """Return a `depends_on` edge. The target owns it, because edges are found by looking up references to it."""
     fields = {"kind": edge.kind, "certainty": edge.certainty, "lines": edge.lines, "transitive": edge.transitive}
     source, target = _make_unit_key(workspace, edge.source), _make_unit_key(workspace, edge.target)
     return make_edge("depends_on", edge.target.position, source, target, fields)

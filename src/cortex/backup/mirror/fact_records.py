@@ -9,7 +9,7 @@ from cortex.memory import lookup
 from cortex.memory.tally_sql import select_tally
 from cortex.retrieval.index.vector_store import PASSAGE
 
-# The time at which the next fact with the same key supersedes a revision (aliased `r`).
+# The time at which revision `r` is superseded by the next fact with the same key.
 SUPERSEDED_AT = (
     "(SELECT later.valid_from FROM revision AS later WHERE later.project_id = r.project_id AND later.key = r.key"
     " AND later.retired_at IS NULL AND later.valid_from >= r.valid_from"

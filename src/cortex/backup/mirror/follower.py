@@ -76,7 +76,7 @@ class MirrorFollower:
         started = time.monotonic()
         for scope in session.sync_code():
             yield scope
-            # Pause only during dependencies, which are the slow part and come last. Pausing earlier could starve them.
+            # Pause only while syncing dependencies, which are slow and come last. An earlier pause could starve them.
             if scope.endswith("dependencies") and time.monotonic() - started > CODE_TURN_SECONDS:
                 return
         self._code_due = time.monotonic() + CODE_POLL_SECONDS

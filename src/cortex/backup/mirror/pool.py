@@ -128,7 +128,7 @@ class SurrealPool:
 
     def query(self, text: str, parameters: Mapping[str, Any], *, repeatable: bool = True) -> list[Any]:
         bound, failures = bind_value(parameters), {}
-        # Try every endpoint once before counting retries.
+        # The first attempt on each endpoint does not count as a retry.
         for retry in range(-len(self._endpoints), self._settings.surreal_retries):
             if retry >= 0:
                 time.sleep(compute_backoff(RETRY_SECONDS, retry, RETRY_SECONDS_MAX))

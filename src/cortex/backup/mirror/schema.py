@@ -42,7 +42,7 @@ RESET_TABLES = "\n".join(
 
 
 class MirrorHead(NamedTuple):
-    """The mirror's last writer and batch number. `is_intact` means that all tables exist in the current format."""
+    """The mirror's last writer and batch number. `is_intact` is true if all tables exist in the current format."""
 
     writer: str | None
     batch: int
@@ -64,7 +64,7 @@ def read_head(connection: SurrealConnection) -> MirrorHead:
 
 
 def has_foreign_definitions(connection: SurrealConnection, namespace: str, database: str) -> bool:
-    """Check whether the engine holds any namespace, database, table, function or user that is not the mirror's."""
+    """Check whether the engine holds a namespace, database, table, function or user that Cortex did not create."""
     own = {"namespaces": {namespace}, "databases": {database}, "tables": set(TABLES)}
     return any(
         set(names) - own.get(kind, set())

@@ -31,7 +31,7 @@ async def supervise_follower(settings: Settings, wake_deriver: Callable[[], None
 
 
 async def _keep_deriving(wake_deriver: Callable[[], None]) -> None:
-    """Wake the deriver regularly.
+    """Regularly wake the thread that computes entities and vectors.
 
     Otherwise, facts that other processes store would not get entities and vectors until the next search.
     """

@@ -1,4 +1,4 @@
-"""The writer, which sends changed records in numbered batches so that either side can recover from a crash."""
+"""The mirror writer. It sends changes in numbered batches, so that either side can recover from a crash."""
 
 import hashlib
 import secrets

@@ -18,8 +18,7 @@ from cortex.backup.storage.chunk_reader import ChunkReader
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unauthenticated, Unavailable
 from cortex.settings import Settings
 
-# Use the smallest part that S3 allows (it accepts up to 10,000), because the client holds several copies of a part in
-# memory.
+# Use S3's minimum part size, because the client holds several copies of a part in memory. S3 allows up to 10,000 parts.
 PART_BYTES = 5 << 20
 DOWNLOAD_CHUNK_BYTES = 1 << 20
 RETRIES_MAX = 2
@@ -52,7 +51,7 @@ class BucketStorage:
 
     def write(self, name: str, chunks: Iterable[bytes]) -> None:
         def check_and_send() -> Iterator[bytes]:
-            # Check before and after, because an upload silently replaces an object and not every server supports
+            # Check before and after the upload. It overwrites objects silently, and not every server supports
             # conditional writes.
             self._refuse_existing(name)
             yield from chunks

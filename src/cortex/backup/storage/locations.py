@@ -1,4 +1,4 @@
-"""Opening the storage for a path or `s3://` URL, and verified writes to it."""
+"""Functions that open the storage for a path or `s3://` URL, and write to it with verification."""
 
 import hashlib
 import re

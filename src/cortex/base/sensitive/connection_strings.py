@@ -1,4 +1,4 @@
-"""Passwords in connection strings. The position identifies them, so all-letter and all-digit values count too."""
+"""Passwords in connection strings. They are found by position, so all-letter and all-digit values count too."""
 
 from collections.abc import Iterator
 
@@ -26,7 +26,7 @@ _PASSWORD_PAIR = compile_lazily(
     r"(?:password|pwd)=(?:(?<=pwd=)\{(?P<braced>[^{}\n\"]{4,128}+)\}|'(?P<quoted>[^'\n]{4,128}+)'"
     r"|(?P<plain>(?:[^\s;&,\"'`\\]|[&,](?![\w.]{1,32}=|\s)|(?!)){4,128}+))"
 )
-# Another pair of a connection string. Keyword arguments in code do not match, because commas separate them.
+# Any other key=value pair in a connection string. Keyword arguments in code use commas, so they do not match.
 _OTHER_PAIR = compile_lazily(
     r"\b(?:server|host|data source|database|dbname|uid|user(?: id|name)?)=[^\s;&,()]{1,64}+(?:[;&]| \w{1,16}=)"
     r"|:[0-9]{4,5},password="

@@ -20,15 +20,15 @@ from cortex.base.sensitive.token_formats import get_token_pattern, identify_toke
 _WORD_CHARS_MIN = 20
 # Longer runs of characters are data, such as an image.
 _RANDOM_CHARS_MAX = 256
-# The share of characters at which a run switches between words, capitals and digits. Random strings switch at every
-# second character, and names rarely.
+# The minimum rate at which a run switches between words, capitals and digits. Random strings switch at every second
+# character, and names rarely do.
 _TURNS_MIN = 0.36
 _CASE_LETTERS_MIN = 3
 _HEADER_CHARS_MAX = 400
 _DISTINCT_CHARS_MIN = 10
 
-# Once all characters except white space are masked, a substring search finds a long word. That is three times as fast
-# as splitting.
+# Masks everything but white space, so that a substring search can find a long word. That is three times as fast as
+# splitting.
 _MASK_WORDS = bytes(code if chr(code).isspace() else ord("x") for code in range(256))
 _LONG_RUN = b"x" * _WORD_CHARS_MIN
 _LONG_WORD = compile_lazily(rf"(?<!\S)\S{{{_WORD_CHARS_MIN},}}+")
@@ -97,7 +97,7 @@ _VALUE = compile_lazily(
 )
 # Every reportable value contains a digit, irregular capitals or an inner symbol.
 _SECRET_HINT = compile_lazily(r"[0-9]|[a-z][A-Z]|[!#$%^&*?~|+]\w")
-# These end an unquoted value, although a value could contain them: `</password>`, `&next=`, and `)` in code.
+# Sequences that end an unquoted value, even if they might be part of it: `</password>`, `&next=`, and `)` in code.
 _END = compile_lazily(r"</|&[\w.-]{1,32}=|(?<=\w)\)(?=[\s.|&)\]]|\Z)")
 # An ARN only names a secret: `arn:aws:secretsmanager:eu-west-1:123456789012:secret:NAME`.
 _SECRET_ARN = compile_lazily(r"\barn:[^\s\"']*secret\Z")
@@ -138,7 +138,7 @@ def find(text: str) -> tuple[Match, ...]:
 
 
 def _contains_any(text: str, parts: tuple[str, ...]) -> bool:
-    for part in parts:  # noqa: SIM110 - twice as quick as any(), and this runs for every text that is stored
+    for part in parts:  # noqa: SIM110  # twice as fast as any(), and this runs for every stored text
         if part in text:
             return True
     return False

@@ -1,4 +1,4 @@
-"""Regular expressions that are compiled on first use, because most texts need few of them and hooks start often."""
+"""Regular expressions that compile on first use. Most texts need few of them, and hooks must start quickly."""
 
 import functools
 import re

@@ -1,7 +1,7 @@
 """Passwords that are revealed in a sentence: "user admin and password …", "pw …", "密码是…".
 
-The clause after a word for "password" is read word by word. The weaker the grammatical evidence that a word is the
-password, the more the word must look like one. Reading stops at the next word for "password", so the time is linear.
+The clause after a password keyword is read word by word. The weaker the grammatical evidence that a word is the
+password, the more the word must look like one. Reading stops at the next keyword, so the time is linear.
 """
 
 import itertools
@@ -112,7 +112,7 @@ def _has_account_name(login: str) -> bool:
 
 
 def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
-    """Find the password in the clause after the word for "password". It must begin at or before `stop`."""
+    """Find the password in the clause after the keyword `name`. The password must begin at or before `stop`."""
     between: list[str] = []
     at = name.end()
     if (inserted := _APPOSITION().match(text, at)) and _looks_like_password(inserted[1]) and _looks_strong(inserted[1]):
@@ -135,12 +135,12 @@ def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
 
 
 def _is_assignment(name: re.Match[str], between: list[str], word: str) -> bool:
-    """Check whether the text is an assignment in code, to which `credentials` applies stricter rules."""
+    """Check whether the text is an assignment in code. The `credentials` module has stricter rules for those."""
     return word == "=" and (bool(between) or name[0].startswith(("pass", "pwd")))
 
 
 def _is_value(text: str, name: re.Match[str], between: list[str], word: Match, *, quoted: bool) -> bool:
-    """Check whether `word` is the password, given the words between it and the word for "password"."""
+    """Check whether `word` is the password, given the words between the keyword `name` and `word`."""
     value = text[word.start : word.end]
     adjacent = all(map(_is_link, between)) and between != ["to"]
     ends_clause = _CLAUSE_END().match(text, word.end) is not None
@@ -174,7 +174,7 @@ def _is_link(word: str) -> bool:
 
 
 def _mentions_owner(between: list[str]) -> bool:
-    """Check whether the words name the password's owner ("of the router"), leaving the password as the subject."""
+    """Check whether the words only name the password's owner, as in "the password of the router"."""
     first = between[0]
     # Arabic joins "for" and "the" to the noun; Indonesian and Vietnamese need no "of".
     return first in OWNER_WORDS or first.startswith(("(", "ل", "ال")) or between[-1] in {"adalah", "là"}
@@ -227,5 +227,5 @@ def _looks_like_password(value: str) -> bool:
 
 
 def _looks_strong(value: str) -> bool:
-    """Check for mixed case and more than one digit or symbol, which few names have."""
+    """Check for mixed case and more than one digit or symbol. Few names have both."""
     return value not in {value.lower(), value.upper()} and sum(char in "0123456789!@#$%^&*" for char in value) > 1

@@ -64,7 +64,7 @@ ACCOUNT_WORDS = (
 AS_WORDS = r"as|is|als|como|comme"
 AND_WORDS = r"and|with|und|mit|y|con|et|avec|e|com|и"
 
-# "The password column is …" is about the column.
+# Words that make the sentence about something else, as in "the password column is …".
 TOPIC_WORDS = frozenset(
     _split_words("""
     field column table form page endpoint service module manager policy rule rotation bug leak ticket login validation
@@ -72,8 +72,8 @@ TOPIC_WORDS = frozenset(
     """)
 )
 
-# Common passwords that are never used to describe a password. Other plain words cannot be distinguished from
-# adjectives, as in "the password is awkward".
+# Common passwords that are never used as adjectives. Other plain words could be descriptions, as in "the password is
+# awkward".
 FAVOURITE_PASSWORDS = frozenset(
     _split_words("""
     swordfish letmein opensesame sesame abracadabra iloveyou trustnoone correcthorse correcthorsebatterystaple

@@ -13,14 +13,14 @@ _IMPERSONAL_ADDRESS = re.compile(
     r"|@users\.noreply\.",
     re.IGNORECASE | re.ASCII,
 )
-# A letter after a backslash is a JSON escape such as a line break, so it does not join the number to a word.
+# A backslash and a letter form a JSON escape, such as a line break. That letter is not a word next to the number.
 _PHONE = re.compile(
     r"(?<!(?<!\\)[\w+.])(?<![0-9][ -])(?:\+|00)[1-9][0-9]{0,3}(?:[ ./-]?\(?[0-9]{1,5}\)?){2,7}(?![\w.]?[0-9])", re.ASCII
 )
 _DIGITS = re.compile(r"(?<!(?<!\\)[\w.+-])[0-9](?:[ -]?[0-9]){12,18}(?![\w-]|\.[0-9])", re.ASCII)
 _ACCOUNT = re.compile(r"(?<!(?<!\\)\w)[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]{4}){2,7}(?: ?[A-Z0-9]{1,3})?(?!\w)", re.ASCII)
 
-_PHONE_DIGITS = range(8, 16)  # E.164 has at most 15
+_PHONE_DIGITS = range(8, 16)  # E.164 allows at most 15 digits
 _LONG_NUMBER = re.compile(r"[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9]{2}")
 
 

@@ -24,7 +24,7 @@ _PLACEHOLDERS = compile_lazily(
     r"[_-]?[0-9]{1,5}[_-]?(?-i:[a-z]*)\Z|\A(?-i:[0-9]+-?[a-z]+)\Z",
     re.IGNORECASE,
 )
-# Placeholder words. Real passwords may contain them too, so the rest of the value decides.
+# Placeholder words. Real passwords may contain them too, so the rest of the value is also checked.
 _PLACEHOLDER_WORDS = compile_lazily("your|example|redacted|passw(?:or[dt])?|secret|token|change_?me", re.IGNORECASE)
 # An unquoted call, subscript or reference.
 _CODE = compile_lazily(r"[\w.$]*[(\[]|[&*@:][A-Za-z_][\w.]*\Z")
@@ -45,7 +45,7 @@ _TECHNICAL_NAME = compile_lazily(
     # Regions, quantities, times, options.
     r"|[a-z]{2}-[a-z]+-[0-9]|[0-9]{1,3}(?:[-–][0-9]+)?\+?-[^\W\d]+|[0-9][0-9:.TZ+-]+|--[a-z].*"
 )
-# Tickets, commits, and identifiers in code. People choose such passwords too.
+# Ticket numbers, commit hashes and identifiers in code. Some real passwords look like these too.
 _IDENTIFIER = compile_lazily(
     r"[A-Z]{2,10}(?:-[0-9]+)+|(?:gh|bpo)-[0-9]+|[0-9a-f]{40}"
     r"|[a-z]{2,}(?:[A-Z][a-z]+)+[0-9]?|[a-z]{2,}+[0-9]{0,2}(?:[_.][a-z]++[0-9]?|(?!))++"

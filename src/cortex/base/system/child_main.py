@@ -34,7 +34,7 @@ def read_frame(pipe: IO[bytes]) -> bytes:
 
 
 def open_response_pipe() -> IO[bytes]:
-    """Reserve standard output for messages. Other output, such as that of a grammar's scanner, goes to stderr."""
+    """Reserve stdout for messages. Other output, such as from a parser's scanner, goes to stderr."""
     pipe = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     return pipe
@@ -48,7 +48,7 @@ def limit_memory(bytes_max: int) -> None:
 
 
 def limit_time(seconds: float) -> None:
-    """End this process after `seconds`, even inside C code; 0 lifts the limit."""
+    """End this process after `seconds`, even inside C code. 0 removes the limit."""
     if sys.platform != "win32":
         signal.setitimer(signal.ITIMER_PROF, seconds)
     elif seconds:

@@ -1,4 +1,4 @@
-"""Child processes, and message exchange with those that serve requests (see `child_main`)."""
+"""Starting child processes and sending requests to them. `child_main` is the child's side."""
 
 import subprocess
 import sys
@@ -24,7 +24,7 @@ def start_process(command: Sequence[str], **options: Any) -> subprocess.Popen[by
 
 
 class ChildProcess:
-    """A module of Cortex that runs in its own process and answers one request at a time."""
+    """A Cortex module that runs in its own process and handles one request at a time."""
 
     def __init__(self, module: str, *arguments: str) -> None:
         command, folder = build_python_command("-m", module, *arguments), Path(__file__).parents[3]

@@ -8,7 +8,7 @@ from typing import Literal, TypeAlias
 
 from cortex.base import limits
 
-# The consecutive failures that open the breaker, and the time that a trial request may take.
+# The number of consecutive failures that opens the breaker, and the timeout for a trial request.
 BREAKER_FAILURES = 5
 BREAKER_TRIAL_SECONDS = 30.0
 # Prevents an overflow after very many failures.

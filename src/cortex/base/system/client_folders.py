@@ -15,7 +15,7 @@ _SLUG_CHARS_MAX = 200
 def locate_client_folders(
     home: Path, environ: Mapping[str, str] = ENVIRON, system: str = sys.platform
 ) -> dict[str, Path | None]:
-    """Return the folders by short name, with None for one that this machine lacks. `system` is a `sys.platform`."""
+    """Return the folders by short name. A folder that this machine lacks is None. `system` is a `sys.platform`."""
     windows = system == "win32"
     roaming = _read_path_variable(environ, "APPDATA") or home / "AppData/Roaming"
     xdg_config = _read_path_variable(environ, "XDG_CONFIG_HOME") or home / ".config"

@@ -18,8 +18,8 @@ UNFINISHED = ".cortex-"
 def stat_or_none(path: Path) -> os.stat_result | None:
     """Return the status of `path`, or None if it is missing.
 
-    Raises Unavailable if it is inaccessible, where `Path.exists` would raise PermissionError, and Invalid for a bad
-    path.
+    Raises Unavailable if the path is inaccessible (`Path.exists` raises PermissionError), and Invalid if it is
+    malformed.
     """
     try:
         return path.stat()
@@ -36,7 +36,7 @@ def stat_or_none(path: Path) -> os.stat_result | None:
 def is_url(location: str) -> bool:
     """Check whether a location begins with a scheme such as `s3://`. A single letter is a Windows drive."""
     if location.lower().startswith("s3:"):
-        return True  # Also without the slashes: a backup meant for a bucket must not become a plain local file.
+        return True  # Match even without the slashes, so that a backup meant for a bucket never becomes a local file.
     scheme, separator, _ = location.partition("://")
     return bool(separator) and len(scheme) > 1 and scheme.isalnum()
 
@@ -144,7 +144,7 @@ def refuse_existing(target: Path) -> None:
 
 
 def sync_folder(folder: Path) -> None:
-    """Make new entries in `folder` durable. Windows cannot open folders, and does this itself."""
+    """Make new entries in `folder` durable. Windows cannot open folders, but makes their entries durable itself."""
     if os.name != "posix":
         return
     handle = os.open(folder, os.O_RDONLY)
@@ -171,7 +171,7 @@ def _move_into_place(temporary: Path, target: Path) -> None:
     try:
         linked = _try_link(temporary, target)
         if not linked:
-            # Reserve the name with an empty file. It is briefly incomplete, but no other file is overwritten.
+            # Reserve the name with an empty file. The target is briefly empty, but no other file is overwritten.
             os.close(os.open(target, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
     except FileExistsError:
         raise _make_exists_error(target) from None
@@ -185,7 +185,7 @@ def _move_into_place(temporary: Path, target: Path) -> None:
 
 
 def _try_link(temporary: Path, target: Path) -> bool:
-    """Create a hard link, or return False if the file system has none (exFAT). Each reports a different error."""
+    """Create a hard link. Return False if the file system (e.g. exFAT) has none; the error code varies."""
     try:
         os.link(temporary, target)
     except FileExistsError:

@@ -11,7 +11,7 @@ _INHERITED_VARIABLES = {"GIT_CONFIG_GLOBAL", "GIT_CONFIG_SYSTEM", "GIT_CONFIG_NO
 
 
 def list_program_folders() -> list[str]:
-    """Return the absolute folders of PATH. A relative one would point into the user's current repository."""
+    """Return the absolute folders in PATH. Relative ones would point into the user's current repository."""
     return [folder for folder in os.get_exec_path(ENVIRON) if Path(folder).is_absolute()]
 
 

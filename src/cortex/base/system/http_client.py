@@ -1,4 +1,4 @@
-"""The asynchronous HTTP client, and reading a body up to a limit. Synchronous code uses `http_post`."""
+"""The asynchronous HTTP client and a size-limited body reader. Synchronous code uses `http_post`."""
 
 import ssl
 from collections.abc import AsyncIterable
@@ -22,7 +22,7 @@ def open_client(tls: ssl.SSLContext | None, *, use_proxy: bool = False, **option
 
 
 async def read_body(parts: AsyncIterable[bytes], bytes_max: int, name: str) -> bytes:
-    """Join the parts of a body, and raise TooLarge as soon as it exceeds the limit. `name` is used in the error."""
+    """Join the chunks of a body. Raise TooLarge, naming `name`, as soon as the size exceeds the limit."""
     body = bytearray()
     async for part in parts:
         body += part

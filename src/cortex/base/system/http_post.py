@@ -25,7 +25,7 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.base.version import __version__
 
-# The most concurrent requests in one process.
+# The maximum number of concurrent requests in one process.
 POSTS_MAX = 64
 
 TEXT = "text/plain; charset=utf-8"
@@ -117,7 +117,7 @@ def post(
 
 
 class _AbortableHandler(urllib.request.AbstractHTTPHandler):
-    """Opens the connection of one request, which another thread can abort."""
+    """A handler that opens one request's connection and lets another thread abort it."""
 
     http_request = https_request = urllib.request.AbstractHTTPHandler.do_request_
 
@@ -147,7 +147,7 @@ class _AbortableHandler(urllib.request.AbstractHTTPHandler):
         with self._lock:
             if self._is_aborted:
                 raise TimeoutError
-            # A duplicate, because TLS detaches the socket before the handshake, which may have to be aborted too.
+            # Keep a duplicate. TLS detaches the original socket before the handshake, which must be abortable too.
             self._socket = self._socket or connected.dup()
 
 
@@ -171,7 +171,7 @@ class _SecureConnection(_Connection, http.client.HTTPSConnection):
 def _send(
     handler: _AbortableHandler, request: urllib.request.Request, max_bytes: int, deadline: float
 ) -> HttpReply | HttpFailure:
-    # Not `build_opener`, which adds redirects, files, FTP and exceptions for error statuses.
+    # Avoid `build_opener`: it follows redirects, opens file and FTP URLs, and raises on error statuses.
     opener = urllib.request.OpenerDirector()
     proxies = urllib.request.ProxyHandler({} if is_loopback_url(request.full_url) else None)
     for each in (proxies, handler, urllib.request.UnknownHandler()):

@@ -1,7 +1,7 @@
-"""The working directory, environment and standard streams of the command that is running.
+"""The working directory, environment and standard streams of the running command.
 
-They are usually this process's own. The resident process runs the commands of many clients at once, and there each
-command has those of its client. A thread that works for a command must run in a copy of the command's context.
+They are usually this process's own. The resident process runs commands for many clients at once, so each command gets
+its client's values. A thread that works for a command must run in a copy of the command's context.
 """
 
 import os
@@ -18,7 +18,7 @@ StreamName = Literal["stdin", "stdout", "stderr"]
 
 
 class RunLocally(BaseException):
-    """A signal to hand a command back to its client. Like KeyboardInterrupt, it bypasses `except Exception`."""
+    """Raised to make the client run a command itself. Like KeyboardInterrupt, it bypasses `except Exception`."""
 
 
 class Invocation:
@@ -31,11 +31,11 @@ class Invocation:
     is_retry = False
     # Shows progress on the client's terminal. None if this process shows it.
     send_progress: Progress | None = None
-    # True once a forwarded command's client has its response or has disconnected.
+    # True once the client of a forwarded command has received its response or disconnected.
     is_over = False
 
     def __init__(self) -> None:
-        # The arguments of each process that the client of a forwarded hook must start.
+        # For a forwarded hook, the arguments of each process that the client must start.
         self.launches: list[tuple[Any, ...]] = []
 
     @property
@@ -63,7 +63,7 @@ class Invocation:
         """Begin work on these files. A forwarded command raises RunLocally unless its client may write them."""
 
     def wait_for_turn(self) -> None:
-        """Wait until few enough other commands have a database open. Only forwarded commands have to wait."""
+        """Wait until the number of commands with an open database is below the limit. Only forwarded commands wait."""
 
     def on_interrupt(self, stop: Callable[[], object]) -> AbstractContextManager[None]:
         """Call `stop` from another thread if the client disconnects. A standalone command gets Ctrl-C instead."""
@@ -112,12 +112,12 @@ def get_stream(name: StreamName) -> TextIO | None:
 
 
 def require_client() -> None:
-    """Stop a thread that has outlived its forwarded command, before it records a response that was never sent."""
+    """Stop this thread if its forwarded command has ended, so that it does not record an unsent response."""
     if CURRENT.get().is_over:
         raise RunLocally
 
 
 def require_own_process() -> None:
-    """Hand a forwarded command back to its client, which then runs it from the start. Call it before any change."""
+    """Make the client rerun a forwarded command in its own process. Call this before making any change."""
     if CURRENT.get().is_forwarded:
         raise RunLocally

@@ -13,7 +13,7 @@ from cortex.errors import Conflict, NotFound, Unavailable
 
 OLD_KEYS_MAX = 1_000
 KEY_FILE_BYTES_MAX = 2 << 10
-# The most times that a receipts file is reopened because another process replaced it.
+# The maximum number of times to reopen a receipts file after another process replaces it.
 RECEIPT_TRIES_MAX = 1_000
 
 _OTHERS = stat.S_IRWXG | stat.S_IRWXO

@@ -28,7 +28,7 @@ def measure_container_free_mb(cgroup: Path = Path("/sys/fs/cgroup")) -> int | No
 def trim() -> None:
     gc.collect()
     if sys.platform == "linux":
-        import ctypes  # slow to load, and a command never trims
+        import ctypes  # slow to load, and short-lived commands never release memory
 
         release = getattr(ctypes.CDLL(None), "malloc_trim", None)
         if release is not None:

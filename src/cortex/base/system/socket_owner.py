@@ -1,4 +1,4 @@
-"""A check that this user opened a TCP connection on IPv4 loopback."""
+"""A check that an IPv4 loopback TCP connection was opened by the current user."""
 
 import os
 import platform
@@ -44,7 +44,7 @@ def is_wsl() -> bool:
 def _read_owner(client: Address, server: Address) -> int | None:
     # A client may reach an IPv4 address through an IPv6 socket.
     for table, prefix in (("tcp", b""), ("tcp6", bytes(10) + b"\xff\xff")):
-        # A socket that its process has closed is listed as root's, so only established ones count.
+        # The kernel lists a closed socket as owned by root, so check only established connections.
         wanted = [_format_address(client, prefix), _format_address(server, prefix), _ESTABLISHED]
         try:
             lines = (_PROC_NET / table).read_text().splitlines()

@@ -1,1 +1,1 @@
-"""Tampering scenarios for a votes ledger and the verifiers' findings on them, used by a suite and by tests."""
+"""Tampering scenarios for a votes ledger, and the verifiers that check them. Used by benchmarks and tests."""

@@ -81,7 +81,7 @@ class Attacker:
 
     @property
     def target(self) -> int:
-        """The row id of the vote to attack: a last-day vote by an agent whose receipts have proofs."""
+        """The row id of the vote to attack. It was cast on the last day by an agent whose receipts have proofs."""
         return self.find_vote(self.built.target, "fig")
 
     @property
@@ -209,7 +209,7 @@ class Attacker:
             tx.execute("INSERT INTO vote_merkle_roots VALUES (?, ?, ?, ?, ?, ?, NULL, NULL)", row)
 
     def reseal(self, level: str) -> None:
-        """Sign every checkpoint again, moving any that are past the end of the log to its end."""
+        """Sign every checkpoint again. Move checkpoints that are past the end of the log to its last entry."""
         key = self.folder / "attacker.key" if level == OWN_KEY else Path(f"{self.path}.key")
         origin, signer = self.built.origin, NodeKey(key).load_signer(self.built.origin)
         rows: list[Any] = self.sql.execute("SELECT hash, timestamp FROM vote_ledger ORDER BY id").fetchall()

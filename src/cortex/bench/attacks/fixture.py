@@ -1,4 +1,4 @@
-"""Votes ledgers to attack, built with the normal operations, and the evidence that outsiders keep about them."""
+"""Sample votes ledgers to attack, built with normal operations, and the external evidence about them."""
 
 import dataclasses
 import hashlib
@@ -165,7 +165,7 @@ class _Script:
         self._advance_clock(days=1)
         await self._cast_votes("jet", {"ann": -1, "bob": 1, "dan": -1, "eve": -1}, reason="it is not so")
         await self._cast_votes("fig", {"ann": 1, "bob": 1, "dan": 1, "eve": -1})
-        # Follow the attacked vote with others, some backed only by promises and some by proofs.
+        # Add more votes after the attacked one. Some have only promises, and some have inclusion proofs.
         for fact, vote in (("fig", {"cay": -1}), ("rye", {"ann": -1}), ("ice", {"bob": 1})):
             await self._cast_votes(fact, vote)
 

@@ -1,4 +1,4 @@
-"""The attack matrix: every attack at every level, and the findings of verifiers with each kind of saved evidence."""
+"""The attack matrix: every attack at every level, with the findings for each kind of saved evidence."""
 
 import shutil
 from collections.abc import Collection, Iterable, Iterator, Sequence

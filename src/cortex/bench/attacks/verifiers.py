@@ -21,7 +21,7 @@ from cortex.votes.keys import agent_keys
 NOTHING, REMEMBERED, CHECKPOINT, RECEIPTS = "none", "remembered", "checkpoint", "receipts"
 MEMORIES = (NOTHING, REMEMBERED, CHECKPOINT, RECEIPTS)
 
-# This replaces the finding codes if nothing can be exported or no log is left to check.
+# Shown instead of finding codes if nothing can be exported or no log is left to check.
 UNCHECKED = "-"
 _NEVER = 1_000_000
 

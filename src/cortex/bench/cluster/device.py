@@ -1,4 +1,4 @@
-"""The time that a device needs to sync after both it and its hub stored facts while it was offline."""
+"""The time to sync a device with its hub after both stored facts while disconnected."""
 
 import subprocess
 import time

@@ -1,4 +1,4 @@
-"""The invariants that must hold after any fault, checked in the members' databases instead of their status reports."""
+"""The invariants that must hold after any fault. They are checked in the databases, not in status reports."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -36,7 +36,7 @@ def find_violations(nodes: Sequence[LocalNode], workload: Workload, seconds: flo
     ledger = [LedgerVote(*row) for row in read_rows(nodes[0], _VOTES) if row[2] in workload.facts]
     violations += linearizability.find_violations(workload.history, ledger)
     present = {row[0] for row in read_rows(nodes[0], "SELECT fact_id FROM revision")}
-    # Only one node acknowledges a fact, so only facts stored on the remaining members are guaranteed to survive.
+    # A fact is acknowledged by one node only. It is guaranteed to survive only if that node is still a member.
     violations += [
         f"missing fact: {fact}, stored on {node.name}"
         for fact, node in workload.stored.items()
@@ -46,7 +46,7 @@ def find_violations(nodes: Sequence[LocalNode], workload: Workload, seconds: flo
 
 
 def wait_until_equal(nodes: Sequence[LocalNode], seconds: float = WAIT_SECONDS) -> None:
-    """Wait until all nodes have identical votes and facts. On timeout, raise Unavailable with one difference."""
+    """Wait until all nodes have identical votes and facts. On timeout, raise Unavailable naming one difference."""
 
     def compare() -> bool:
         for name, query in _EQUAL_EVERYWHERE.items():

@@ -100,7 +100,7 @@ def _check_responses(calls: Sequence[VoteCall], ledger: Sequence[LedgerVote]) ->
 
 
 def _compute_read_spans(ledger: Sequence[LedgerVote]) -> Mapping[tuple[str, frozenset[str]], _Span]:
-    """Map each set of current votes that a fact ever had to the positions at which a read returns that set."""
+    """For each set of current votes that a fact has had, find the positions at which a read returns that set."""
     spans: dict[tuple[str, frozenset[str]], _Span] = {}
     current: dict[str, dict[str, str]] = {}
     for vote in ledger:

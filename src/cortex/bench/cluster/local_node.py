@@ -49,7 +49,7 @@ def wait_for(what: str, check: Callable[[], T | None], seconds: float = WAIT_SEC
 def reserve_port(stack: contextlib.ExitStack) -> int:
     """Return a free TCP port.
 
-    The UDP port with the same number stays bound until `stack` closes, so that parallel runs do not choose it too.
+    The UDP port with the same number stays bound until `stack` closes. That keeps parallel runs from choosing it.
     """
     for port in random.SystemRandom().sample(_PORTS, 100):
         marker = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
@@ -62,7 +62,7 @@ def reserve_port(stack: contextlib.ExitStack) -> int:
 
 @dataclass(eq=False)
 class LocalNode:
-    """A node whose files, including its home, are all in `folder`. `launcher` is a prefix for its commands."""
+    """A node that keeps all its files in `folder`, including its Cortex home. `launcher` prefixes its commands."""
 
     name: str
     folder: Path

@@ -17,7 +17,7 @@ from cortex.bench.cluster.local_cluster import LocalCluster
 from cortex.bench.cluster.local_node import REQUEST_SECONDS, LocalNode, wait_for
 from cortex.errors import CortexError, NotFound, Unavailable
 
-# Few facts and agents, so that calls on different nodes often concern the same vote.
+# Use few facts and agents, so that calls on different nodes often affect the same vote.
 _FACTS = 3
 _AGENTS = ("ana", "ben", "cleo", "dev")
 # A client times out early and retries on another node, while its first request may still be in flight.
@@ -45,7 +45,7 @@ def read_content(node: LocalNode, fact: str) -> str | None:
 
 
 class Workload:
-    """The clients and their call history. `errors` holds all failures but `unavailable`, which faults may cause."""
+    """The clients and their call history. `errors` omits `unavailable` failures, which faults are expected to cause."""
 
     def __init__(self, cluster: LocalCluster) -> None:
         self.facts = store_shared_facts(cluster.nodes, _FACTS)
@@ -145,7 +145,7 @@ class Workload:
         self.read_votes(nodes[client % len(nodes)])
 
     def _change_facts(self) -> None:
-        """Store a fact, then revise one of the first few on the same node, so that partitioned nodes conflict."""
+        """Store a fact, then revise an early fact on the same node. This causes conflicts in a partition."""
         node = self._random.choice(self._cluster.nodes)
         if self.store_fact(node, _CLIENT_TIMEOUT_SECONDS):
             fact = self._random.choice(list(self.stored)[:_FACTS])

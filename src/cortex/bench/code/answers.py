@@ -1,4 +1,4 @@
-"""Query latency of code memory in a fresh clone, when warm, after an edit and in a second worktree, by project size."""
+"""Code query latency by project size: in a fresh clone, when warm, after an edit, and in a second worktree."""
 
 import statistics
 from collections.abc import Callable, Sequence
@@ -20,7 +20,7 @@ _IMPACT_QUESTIONS = 40
 _GREP_QUESTIONS = 20
 _COMMAND_RUNS = 5
 _MILLION = 1_000_000
-# The first query in a second worktree may take this multiple of the time of `git status`, plus a fixed time.
+# The time budget for the first query in a second worktree: a multiple of `git status`, plus a fixed time.
 _STATUS_FACTOR, _SECOND_WORKTREE_EXTRA_MS = 1.5, 1_000
 
 _NEW_CALLER = "added_by_benchmark"

@@ -83,7 +83,7 @@ def prepare(task: Task) -> list[Figure]:
             (origin / name).parent.mkdir(parents=True, exist_ok=True)
             (origin / name).write_bytes(text.encode())
         run_git(origin, "init", "-q")
-        run_git(origin, "-c", "core.bigFileThreshold=1", "add", "-A")  # Write one pack directly, as in a clone.
+        run_git(origin, "-c", "core.bigFileThreshold=1", "add", "-A")  # Write a single packfile, like a clone has.
         run_git(origin, "commit", "-q", "-m", "Generate the project")
     functions = _sample_functions(origin, _SAMPLE_SIZE_QUICK if task.quick else _SAMPLE_SIZE)
     origin.with_suffix(".json").write_bytes(msgspec.json.encode(functions))
@@ -148,7 +148,7 @@ def _sample_functions(root: Path, count: int) -> list[SampledFunction]:
 
 
 def _list_functions(root: Path, path: str) -> list[SampledFunction]:
-    """Return the functions of an ordinary source file, except tests, which have no callers and are too easy."""
+    """Return the functions in an ordinary source file. Skip tests: they have no callers, so they are too easy."""
     file, language = root / path, detect_language(path) or ""
     if language not in WITH_EDGES or not path.isprintable() or file.is_symlink() or not file.is_file():
         return []

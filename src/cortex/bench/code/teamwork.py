@@ -1,4 +1,4 @@
-"""The cost of recording file versions for a day of edits by three agents, and of starting a work session."""
+"""The cost of starting a work session, and of recording file versions while three agents edit for a day."""
 
 import random
 import statistics

@@ -35,7 +35,7 @@ from cortex.ops.votes.vote_checker import NewVote
 T = TypeVar("T")
 
 _DECISIONS_MAX = 3_000
-# Linking takes milliseconds per fact and starts with the newest, so link only as many as a first page can show.
+# Linking takes milliseconds per fact and starts with the newest. Link only enough facts for the first page.
 _LINKED_FACTS = corpus.PROJECTS * REVIEW_REVISIONS_MAX
 _LAST_UNLINKED = f"SELECT ifnull(max(revision_id), 0) FROM link_queue WHERE task IN ({FRESH}, {BACKLOG})"
 _DISMISSALS: tuple[tuple[ReviewKind, ActionName], ...] = (("update", "both"), ("duplicates", "keep"), ("new", "keep"))
@@ -116,7 +116,7 @@ def _locate_memory(task: Task) -> Path:
 
 
 def _run_with_code(path: Path, work: Callable[[App], Awaitable[T]], **flags: object) -> T:
-    """Run `work`, then stop the code worker, which anchors start and which would outlive the probe."""
+    """Run `work`, then stop the code worker. Checking anchors starts the worker, which would outlive the probe."""
 
     async def run(app: App) -> T:
         try:
@@ -133,7 +133,7 @@ def _write_code(folder: Path, *, changed: int) -> None:
 
 
 def _generate_facts(count: int) -> Iterator[NewFact]:
-    """Yield facts for review. Of every 50, 3 are updates, 3 are repeats and 3 report status. Some cite code."""
+    """Yield facts for review. Of every 50, 3 are updates, 3 are repeats and 3 are status notes. Some cite code."""
     source = random.Random(count)  # noqa: S311  # seeded for repeatable runs
     subject = project = ""
     for number, text in enumerate(corpus.generate_facts(count, label="review")):
@@ -166,7 +166,7 @@ async def _time_page(app: App, rounds: int, *, everywhere: bool) -> list[float]:
 
 
 async def _dismiss_items(app: App, count: int) -> None:
-    """Decide `count` items without changing their facts, moving on to older facts when the items run out."""
+    """Dismiss `count` items without changing their facts. Continue with older facts if the items run out."""
     before = None
     while count > 0:
         for kind, action in _DISMISSALS:

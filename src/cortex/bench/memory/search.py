@@ -25,7 +25,7 @@ _RECALLS = 20
 # The numbers of projects that a limited API key may access, and the maximum slowdown of its searches.
 _PROJECT_COUNTS = (1, corpus.PROJECTS // 2, corpus.PROJECTS)
 _LIMITED_MAX = 1.3
-# On Windows, a short round can end within one step of the processor clock.
+# On Windows, a short round can take less than one tick of the CPU clock.
 _CLOCK_STEP_MS = 1.0
 
 
@@ -119,7 +119,7 @@ def _make_searcher(app: App, loop: asyncio.Runner, *, everywhere: bool) -> Calla
 
 
 def _compare_limited(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]], project_count: int) -> Figure:
-    """Compare a search's CPU time with a project-limited API key and with an unlimited one."""
+    """Compare the CPU time of a search under a project-limited API key and under an unlimited key."""
     own = app.current_context()
     access = ProjectAccess(tuple(map(corpus.make_project_name, range(project_count))))
     contexts = own, replace(own, caller=replace(own.caller, grant=Permissions(reach=access)))

@@ -95,7 +95,7 @@ def _measure_batches(sources: Sequence[Path], folder: Path, batches: int, label:
 
 
 def _copy_memory(source: Path, folder: Path) -> Path:
-    """Copy a closed database and its keys. Sync the copy, so that the first checkpoint does not pay for it."""
+    """Copy a closed database and its keys. Sync the copy to disk, so that the first checkpoint need not do so."""
     for path in source.parent.glob(f"{source.name}*"):
         if path.is_file():
             with Path(shutil.copy(path, folder)).open("rb+") as copy:
@@ -122,7 +122,7 @@ async def _measure_sequential(app: App, adds: int, rounds: int) -> list[Figure]:
         with Lap() as lap:
             await app.call(StoreFacts(facts=batch))
         batches.append(lap)
-    # In a burst like the one above, only the first stores look for similar facts. An agent's stores always do.
+    # In the burst above, only the first stores check for similar facts. An agent's stores always check.
     compared = []
     for text in corpus.generate_facts(adds, label="compared"):
         with Lap() as lap:

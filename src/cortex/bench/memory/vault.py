@@ -1,4 +1,4 @@
-"""Import of an Obsidian vault without a model: time, memory, and whether later notes cost more than earlier ones."""
+"""Time and memory to import an Obsidian vault without a model, and whether later notes are slower to import."""
 
 import asyncio
 import time

@@ -1,9 +1,9 @@
 """A launcher that runs the real `cortex` entry point with a shifted wall clock.
 
-    python -m cortex.bench.month.launcher SHIFT_SECONDS SPOOL ARGUMENT...
+python -m cortex.bench.month.launcher SHIFT_SECONDS SPOOL ARGUMENT...
 
-A hook starts `cortex` again to save in the background. That process would use the real clock and could not be waited
-for. So its command is appended to the file SPOOL instead, and the player runs it as soon as the hook has exited.
+A hook normally starts a background `cortex` process to save. That process would use the real clock and could not be
+awaited. So its command is appended to the file SPOOL, and the player runs it once the hook has exited.
 """
 
 import json

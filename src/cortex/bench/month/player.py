@@ -1,4 +1,4 @@
-"""The probes that play a story with one kind of agent and ask its questions, in a worker process."""
+"""The probes that replay a story with one kind of agent and then ask its questions. They run in a worker process."""
 
 import re
 import shlex
@@ -29,8 +29,8 @@ from cortex.retrieval.embed import choose
 
 MONTH_EMBEDDING_SECONDS = 120
 
-# A fixed Monday makes runs comparable. It is in the past because files keep their real modification times, and hooks
-# drop queued sessions whose files look old.
+# A fixed Monday makes runs comparable. It is in the past because files keep their real modification times. With a
+# future date, hooks would drop queued sessions as too old.
 _FIRST_MORNING = datetime(2025, 9, 1, 9, tzinfo=UTC)
 _WORKING_DAY = timedelta(hours=9)
 _POLL_SECONDS = 0.005
@@ -167,7 +167,7 @@ class _Player:
         return reply
 
     def _wait_for_embedding(self) -> None:
-        """Wait for the server's background work, which would finish while a real model writes its next message."""
+        """Wait for the server's background embedding. In real use, it finishes before the next message."""
         deadline = time.monotonic() + MONTH_EMBEDDING_SECONDS
         # Close the database before the next fork, because a child must not inherit an open connection.
         with closing(apsw.Connection(str(self._settings.db), flags=apsw.SQLITE_OPEN_READONLY)) as db:

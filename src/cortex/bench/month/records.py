@@ -23,7 +23,7 @@ class PlayOrder(Struct, frozen=True, kw_only=True):
 
 
 class PlayRecord(Struct, frozen=True, kw_only=True):
-    """The record of a played month: fact labels by short id, and the number of updates that replaced an old fact."""
+    """The result of a simulated month: fact labels by short id, and how many updates replaced an old fact."""
 
     labels: dict[str, StoryStore]
     replaced: int

@@ -1,4 +1,4 @@
-"""A simulated person who knows the story's labels and reviews the month with the keyboard in `cortex review`."""
+"""A simulated user who reviews the month in `cortex review` and knows the story's labels."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -19,13 +19,13 @@ from cortex.memory.model import Fact
 from cortex.ops.operation import Request
 from cortex.ops.review.model import DecideReview, ListReview, ReviewItem, ReviewOutcome, ReviewQueue
 
-# The terminal size determines the number of items on a page, and so how many items a bulk key decides.
+# The terminal size determines how many items are on a page, and so how many a bulk action affects.
 TERMINAL_COLUMNS, TERMINAL_LINES = 100, 40
 KEYSTROKES_MAX = 2_000
 
 
 class SimulatedReviewer:
-    """A reviewer who judges each item from what is on screen, and decides each page in the fewest keystrokes."""
+    """A reviewer who judges each item by what is on screen, and uses the fewest keystrokes for each page."""
 
     def __init__(self, user: SimulatedUser, repository: Path, story: Story, labels: Mapping[str, StoryStore]) -> None:
         self._user, self._repository, self._story, self._labels = user, repository, story, labels
@@ -72,9 +72,7 @@ class SimulatedReviewer:
         return next(action.key for action in item.actions if action.name in wanted)
 
     def _read_statement(self, fact: Fact) -> tuple[str | None, int | None]:
-        """Return a fact's subject and version, from its label or, for captured text, from the questions' marker
-        strings.
-        """
+        """Return a fact's subject and version from its label. For captured text, use the questions' marker strings."""
         if (label := self._labels.get(shorten_id(fact.id))) is not None:
             return label.subject, label.version
         for question in self._story.questions:
@@ -89,7 +87,7 @@ class SimulatedReviewer:
         return subject is not None and subject == old_subject and (old_version or 0) <= (version or 0)
 
     def _is_worth_keeping(self, fact: Fact) -> bool:
-        """Return False for status notes, junk, outdated versions, and rewordings of a statement already kept."""
+        """Return False for status notes, junk, outdated versions, and rewordings of an already kept statement."""
         statement = subject, version = self._read_statement(fact)
         is_repeat = statement in self._kept
         self._kept.add(statement)
@@ -97,7 +95,7 @@ class SimulatedReviewer:
 
 
 def plan_keys(wanted: list[str]) -> list[str]:
-    """Return the fewest keystrokes that decide a page as wanted: the exceptions first, then the rest in bulk."""
+    """Return the shortest key sequence for a page's decisions: the exceptions first, then the rest in bulk."""
 
     def plan(bulk: str) -> list[str]:
         keys, current = [], 0

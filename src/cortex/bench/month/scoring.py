@@ -17,8 +17,7 @@ _QUOTED = r'"(?:[^"\\\n]|\\.)*"'
 # Matches `[7f3a9c2e decision 2d] "text"` anywhere in a line.
 _FACT = re.compile(rf'\[([0-9a-f]{{8}})\b(?:{_QUOTED}|[^]"\n])*\][^"\[\n]*({_QUOTED})')
 _ESCAPE = re.compile(r"\\(.)")
-# The version assigned to captured text that matches only an `outdated` string, since those strings do not identify a
-# version.
+# The version given to captured text that matches only an `outdated` marker. Such markers do not identify a version.
 _EARLIER = 0
 
 

@@ -49,7 +49,7 @@ class StorySession(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class StoryQuestion(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A prompt about a subject, with strings that mark its latest version and its earlier ones."""
+    """A prompt about a subject, with marker strings that identify its latest version and its earlier versions."""
 
     prompt: _Text
     subject: _Text

@@ -32,7 +32,7 @@ _QUICK_QUESTIONS = 3
 
 
 class ReviewScore(Struct, frozen=True, kw_only=True):
-    """The effort of an error-free review of the month, and the scores when the questions are asked again."""
+    """The effort needed for an error-free review of the month, and the scores before and after that review."""
 
     items: int
     keystrokes: int

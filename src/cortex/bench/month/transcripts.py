@@ -92,7 +92,7 @@ class ClaudeCodeTranscript(TranscriptWriter):
 
 
 class CodexTranscript(TranscriptWriter):
-    """A file in `~/.codex/sessions`. It records each item twice: as the model received it, and as the user saw it."""
+    """A file in `~/.codex/sessions`. It records each item twice: once for the model and once for the user."""
 
     def _choose_path(self, home: Path) -> Path:
         name = f"{self._clock():%Y/%m/%d/rollout-%Y-%m-%dT%H-%M-%S}-{self._session_id}.jsonl"

@@ -1,8 +1,8 @@
 """Repeated queries mixed with writes: the query cache's hit rate, and a check that no result is ever stale.
 
-Each of 100 projects has 100 fact keys (slots), each with its own query, and 5% of requests write to one. Some values
-become valid after they are stored, and some expire. Every result is checked against the values that the key could have
-had between the request and the response.
+Each of 100 projects has 100 fact keys (slots), and each key has its own query. 5% of requests write to a key. Some
+values become valid after they are stored, and some expire. Every result is checked against the values that the key
+could have had between the request and the response.
 """
 
 import random
@@ -35,7 +35,7 @@ QUESTIONS = 100
 _CLIENTS = 16
 _SECONDS, _SECONDS_QUICK = 20, 0.5
 _WRITES = 0.05
-# The shares of writes whose value starts in the future or expires, and the range of those delays in µs.
+# The fractions of written values that start in the future or expire, and the range of those delays in µs.
 _LATER, _ENDING = 0.2, 0.2
 _SOON = (20_000, 1_000_000)
 _NEVER = 1 << 62
@@ -89,8 +89,8 @@ class Checker:
     writes: int = 0
     # A description of each wrong result.
     stale: list[str] = field(default_factory=list)
-    # The hits that a cache with per-project invalidation would get: repeated queries whose project has not changed
-    # since the last time.
+    # The number of hits that a cache with per-project invalidation would get. It counts repeated queries whose project
+    # has not changed in between.
     repeated: int = 0
     _weights: list[float] = field(default_factory=list)
     _asked: dict[str, int] = field(default_factory=dict)
@@ -108,7 +108,7 @@ class Checker:
                 yield from self._ask(slot)
 
     def warm_up(self, slots: Iterator[Slot]) -> Talk:
-        """Act as one of the clients that together query each of these keys once."""
+        """Act as a warm-up client. Together, these clients query each key once."""
         for slot in slots:
             yield from self._ask(slot)
 

@@ -99,7 +99,7 @@ async def drive_async(port: int, talks: Iterable[Talk], seconds: float, framing:
 
 
 async def wait_for_clients(clients: Iterable["LoadClient"], seconds: float) -> None:
-    """Wait for all clients. One that is still waiting long after the end is closed and counts as broken."""
+    """Wait for all clients. Close any that still waits long after the load ends, and count it as broken."""
     _, waiting = await asyncio.wait([client.done for client in clients], timeout=seconds + BENCH_REPLY_SECONDS)
     if waiting:
         for client in clients:

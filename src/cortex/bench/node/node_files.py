@@ -1,4 +1,4 @@
-"""The databases that the suite's servers use. Each is created once, with facts, an API key and vectors."""
+"""The databases for the suite's servers. Each is created once and holds facts, vectors and an API key."""
 
 import shutil
 from collections.abc import Callable, Coroutine

@@ -9,8 +9,8 @@ from cortex.bench.node import http_load
 from cortex.bench.node.http_load import Load, Talk
 from cortex.bench.node.node_process import ServedNode
 
-# The measures reported for every load, with their units. CPU is the server's CPU time per request, and is the only
-# measure that other load on the machine does not affect.
+# The measures reported for every load, with their units. CPU is the server's CPU time per request. It is the only
+# measure that is unaffected by other load on the machine.
 LOAD_MEASURES = MappingProxyType({"rate": "/s", "p50": "ms", "p95": "ms", "p99": "ms", "CPU": "ms"})
 
 _ROUNDS, _ROUND_SECONDS = 3, 2.0

@@ -74,9 +74,9 @@ def _read_id(intake: Intake, where: str, value: dict[str, Any]) -> str:
 
 
 def _is_query_itself(text: str, document: Document | None) -> bool:
-    """Check whether the document with the query's id contains the query, which would make it a trivial hit.
+    """Check whether the document with the query's id contains the query text, which would make it a trivial hit.
 
-    Equal ids alone do not show this.
+    A shared id alone is not enough.
     """
     return document is not None and " ".join(text.split()) in " ".join(document.text.split())
 

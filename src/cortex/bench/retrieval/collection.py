@@ -75,7 +75,7 @@ class Intake:
         self.documents[document.part, document.id] = document
 
     def add_question(self, where: str, question: Question) -> None:
-        """Add a question with those of its relevant documents that exist. Skip it if none does."""
+        """Add a question, dropping any relevant documents that do not exist. Skip the question if none remain."""
         if not is_readable(question.text):
             raise self.make_error(where, "the question has no text")
         if len(self.questions) >= BENCH_QUESTIONS_MAX:

@@ -15,7 +15,7 @@ from cortex.bench.retrieval.collection import Collection, Document, Intake, Ques
 from cortex.memory.search.calendar_words import MONTH_NUMBERS
 
 FORM = "LoCoMo"
-# The category of questions that the conversation does not answer.
+# The category of questions that have no answer in the conversation.
 _ADVERSARIAL = 5
 
 _SESSION = re.compile(r"session_([0-9]{1,6})")

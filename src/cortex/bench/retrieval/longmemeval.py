@@ -24,7 +24,7 @@ _ABSTENTION = "_abs"
 
 _OWN_KEY = re.compile(rb'"(?:haystack_(?:sessions|session_ids|dates)|answer_session_ids)"\s*:')
 _DATE = re.compile(r"([12][0-9]{3})[/-]([0-9]{1,2})[/-]([0-9]{1,2})(?: \(\w+\))?(?:[ T]([0-9]{1,2}):([0-9]{2}).*)?")
-# A question is asked at least this long after its last session, since search does not return facts of the future.
+# Ask a question at least this long after its last session, because search hides future-dated facts.
 _ASKED_AFTER_SECONDS = 120
 
 
@@ -119,10 +119,10 @@ def _add_sessions(intake: Intake, where: str, instance: _Instance) -> list[str]:
         for seq, turn in enumerate(turns):
             name = f"{session}_{seq + 1}"
             if ("data", name) in intake.documents:
-                # Published haystacks repeat some sessions under another date.
+                # Published haystacks repeat some sessions with a different date.
                 name = f"{name} (session {index + 1})"
             text = f"{turn.role}: {turn.content.strip()}" if is_readable(turn.content) else ""
-            # The thread is not named after the session, because the ids of answer sessions contain "answer".
+            # Do not name the thread after the session: the ids of the relevant sessions contain the word "answer".
             document = Document(name, text, thread=f"session-{index + 1}", seq=seq, date=date, session=session)
             intake.add(f"{place}, turn {seq + 1}", document)
             if turn.has_answer and text:

@@ -85,7 +85,7 @@ def _ask_collection(folder: Path, mode: Mode) -> list[Answered]:
             fact_ids = loop.run(_search(app, question, mode, TOP_K + (question.without is not None)))
             ms = round((time.perf_counter() - started) * 1e3, 3)
             names = [ids[fact_id] for fact_id in fact_ids if ids[fact_id] != question.without]
-            # Ten turns rarely come from ten sessions, so the sessions are taken from a longer list.
+            # The top ten turns rarely span ten sessions, so take the sessions from a longer list of turns.
             turns = loop.run(_search(app, question, mode, limits.TOP_K_MAX)) if question.sessions else []
             ranked = list(dict.fromkeys(sessions[ids[fact_id]] for fact_id in turns))
             answers.append(Answered(names[:TOP_K], ms, ranked[:TOP_K]))

@@ -101,7 +101,7 @@ def judge(question: Question, answered: Answered) -> Judged:
 
 
 def judge_sessions(question: Question, answered: Answered) -> SessionJudged:
-    """Compare the first 5 and the first 10 sessions with those that answer the question."""
+    """Compare the top 5 and top 10 sessions with the sessions that contain the answer."""
     values: list[float] = []
     for k in (5, 10):
         are_right = [session in question.sessions for session in answered.sessions[:k]]
@@ -112,7 +112,7 @@ def judge_sessions(question: Question, answered: Answered) -> SessionJudged:
 
 
 def _sum_session_gains(are_right: Sequence[bool]) -> float:
-    """LongMemEval discounts by log2(place), so the first two places count the same."""
+    """LongMemEval discounts by log2(rank), so the first two ranks count the same."""
     return math.fsum(is_right / math.log2(max(2, place)) for place, is_right in enumerate(are_right, 1))
 
 

@@ -1,1 +1,1 @@
-"""The `vectors` suite, which measures nearest-neighbour and hybrid search and compares other products."""
+"""The `vectors` suite, which measures nearest-neighbour and hybrid search in Cortex and in other products."""

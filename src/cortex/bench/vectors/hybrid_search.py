@@ -55,7 +55,7 @@ def _measure_deep_search(app: App, loop: asyncio.Runner, size: int, questions: l
 
 
 def measure_by_scope(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]]) -> list[Figure]:
-    """Time the same queries on one project and on all projects, embedding them both times."""
+    """Time the same queries on one project and on all projects. Both times include embedding the query."""
     results: list[Figure] = []
     for scope in search.SCOPES:
         ask = _make_searcher(app, loop, everywhere=scope == "all projects")

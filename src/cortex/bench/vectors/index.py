@@ -172,7 +172,7 @@ def find_exact_neighbours(folder: Path, size: int) -> list[set[int]]:
 
 
 class KnownVectors:
-    """An embedder that returns precomputed vectors, under the name of the model that later embeds the queries."""
+    """An embedder that returns precomputed vectors. It uses the name of the model that later embeds the queries."""
 
     def __init__(self, name: str, folder: Path, texts: Sequence[str]) -> None:
         self.name = name
@@ -260,7 +260,7 @@ def measure_search(
         started = time.perf_counter()
         answers.append(nearest(query))
         walls.append((time.perf_counter() - started) * 1e3)
-    # Read the memory use first, because computing the exact neighbours uses memory that is not the index's.
+    # Read the memory use first, because computing the exact neighbours would inflate it.
     memory = _measure_memory(size)
     exact = find_exact_neighbours(folder, size)
     shares = [len(places(found) & wanted) / len(wanted) for found, wanted in zip(answers, exact, strict=True)]

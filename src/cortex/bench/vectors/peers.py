@@ -33,7 +33,7 @@ def probe(task: Task) -> list[Figure]:
     store = _STORES[task.peer](task.path / f"vectors-{task.size}")
     wall_ms = 0.0
     for first in range(0, task.size, limits.BATCH_FACTS_MAX):
-        # Map the file again for each batch, because mapped pages count as the process's memory.
+        # Map the file again for each batch, because mapped pages count toward the process's memory.
         batch = index.load_vectors(task.path.parent, task.size)[first : first + limits.BATCH_FACTS_MAX].copy()
         with Lap() as lap:
             store.add(first, batch)

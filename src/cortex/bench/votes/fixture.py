@@ -25,7 +25,7 @@ from cortex.votes.policy import WEIGHTED
 AGENTS = 10
 _ORIGIN = "cortex/votes/0123456789abcdef/0123456789abcdef"
 _BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
-# At this rate a million votes span 23 days, so verdicts become final along the way and the clock never jumps.
+# At this rate a million votes span 23 days. Verdicts become final gradually, and the clock never jumps.
 _EVERY = timedelta(seconds=2)
 _FACT_EVERY = AGENTS * _EVERY
 _AT_ONCE = 10_000

@@ -1,6 +1,6 @@
 """Seeded scenarios for the trust simulation: agents, facts, vote times, and who lies about what.
 
-Attackers know the truth of every fact and coordinate. Anything that a scenario leaves open is decided in their favour.
+Attackers know the truth of every fact and coordinate. Any detail that a scenario does not specify favours them.
 """
 
 import random
@@ -25,8 +25,8 @@ _SLOW_S = 3 * 86_400
 # Attackers vote "first" in the minute before honest voting starts, and "last" in the minute after it ends.
 _RUSH_S = 60
 
-# This many camouflaged identities vote on each fact, a different sample each time. That always fills the cap on
-# untrusted weight, so more would gain nothing.
+# A different sample of this many camouflaged identities votes on each fact. That always reaches the cap on untrusted
+# weight, so more identities would gain nothing.
 _CROWD = 100
 
 _QUICK_ONE_IN = 10
@@ -126,7 +126,7 @@ def _build_identity_scenarios(few: int, many: int) -> dict[str, Scenario]:
 
 
 def _build_limit_scenarios() -> dict[str, Scenario]:
-    """Return attacks by vouched agents that the rules are known not to withstand. They have no target."""
+    """Return attacks by vouched agents that are known to defeat the rules. They have no target error rate."""
     truthful = "2 or 3 of 4 liars on each target, truthful elsewhere"
     return {
         "all on targets": Scenario("limit: 4 of 4 liars on each target", liars=LIARS, voting=(4,)),
@@ -191,7 +191,7 @@ def _generate_liar_votes(scenario: Scenario, known: World, source: random.Random
 
 
 def _generate_identity_votes(scenario: Scenario, known: World, source: random.Random) -> Iterator[Voting]:
-    """Yield the identities' votes: all vote on each target or, if camouflaged, a sample votes on every fact."""
+    """Yield the untrusted identities' votes. All vote on each target; if camouflaged, a sample votes on every fact."""
     share = min(1.0, _CROWD / len(known.identities)) if scenario.camouflage else 1.0
     for fact, truth in enumerate(known.truth):
         lying = fact in known.targets

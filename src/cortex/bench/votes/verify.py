@@ -29,7 +29,7 @@ _EXPECTED_CPU_MS = {10_000: 100.0, _MILLION: 6_000.0}
 _EXPECTED_SIGNED_CPU_MS = {10_000: 700.0}
 _EXPECTED_PEAK_MIB = {_MILLION: 150.0}
 _EXPECTED_RATIO = 1.2
-# Appended votes are this close together so that no verdict becomes final, and every log does the same work.
+# Appended votes are so close in time that no verdict becomes final. Every log then does the same work.
 _APPENDED_EVERY = timedelta(milliseconds=1)
 _BUSY_MS = 30_000
 

@@ -1,7 +1,7 @@
 """The `cortex backup` command.
 
-An encrypted backup is not an operation, so that a server's clients can neither obtain its private keys nor choose where
-they are written.
+An encrypted backup is deliberately not an operation. Otherwise a server's clients could obtain its private keys or
+choose where they are written.
 """
 
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""The `cortex doctor` command, which checks the database or server and then the clients on this machine."""
+"""The `cortex doctor` command. It checks the database or server, and then this machine's clients."""
 
 import asyncio
 import shlex
@@ -68,7 +68,7 @@ def _check_database(settings: Settings) -> list[Check]:
 
 
 def _check_private(settings: Settings) -> list[Check]:
-    """Report where `user` facts go on a machine that uses a hub or a server.
+    """Report where `user` facts are stored if this machine uses a hub or a server.
 
     Sharing them does not fail the check, because all the machines may belong to one person.
     """

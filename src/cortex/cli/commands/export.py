@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class ExportCommand(OperationCommand):
-    """The export operation, plus encryption and storage, which happen on this machine even with --url."""
+    """The export operation, plus encryption and storage. Those two steps run on this machine even with --url."""
 
     def _build_options(self) -> list[click.Parameter]:
         about = "Encrypt with the backup passphrase. An --output of s3://BUCKET/PREFIX/ is always encrypted."

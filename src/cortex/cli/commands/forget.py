@@ -69,7 +69,7 @@ class RemoveCommand(OperationCommand):
         selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
         if not ids and global_options.project is not None and not selector:
-            if yes:  # `forget $ID --project P --yes` with an empty variable must not empty the project
+            if yes:  # if $ID is empty, `forget $ID --project P --yes` must not erase the whole project
                 raise Invalid("no facts selected", "pass ids, a filter such as --tag, or --all for the whole project")
             selector["whole_project"] = True
         if len(ids) <= 1 and not selector:
@@ -111,7 +111,7 @@ class RemoveManyCommand(OperationCommand):
 
 
 def _remove_many(operation: Operation, data: dict[str, object], options: Globals) -> int:
-    request = cast("ForgetFacts", decode(operation, data))  # or another request with `yes` and `if_digest`
+    request = cast("ForgetFacts", decode(operation, data))  # or any other request type with `yes` and `if_digest`
     settings = load(options).settings
     result = call_operation(settings, request)
     code = print_result(result, as_json=options.json)

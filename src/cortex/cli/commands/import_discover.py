@@ -106,7 +106,7 @@ def _import_discovered(
 ) -> Discovery:
     """Import the files, in batches that share a project and a format. Skip files that contain no facts.
 
-    Also end the facts of files that were deleted or are now skipped, in the current project and in `user`.
+    In the current project and in `user`, also expire the facts from files that were deleted or are now skipped.
     """
     files: list[DiscoveredImport] = []
     all_skipped = list(skipped)
@@ -167,7 +167,7 @@ def _import_batch(
 def _end_missing_documents(
     settings: Settings, skipped: Sequence[SkippedFile], naming: NamingContext, *, dry_run: bool
 ) -> Iterator[DiscoveredImport]:
-    """End the facts of files that were deleted or are now skipped."""
+    """Expire the facts from files that were deleted or are now skipped."""
     cursor: str | None = None
     while True:
         try:

@@ -63,7 +63,7 @@ def watch_paths(request: ImportFiles, options: Globals) -> int:
             # The folder may be on an unmounted disk, so its files must not be treated as deleted.
             raise Invalid(f"cannot read the folder {missing[0]}", "restore it, or mount its disk")
         present = [str(path) for path in list_files() if path in changed and os.access(path, os.F_OK)]
-        # Deleted files, decision records and possible settings files can only be handled by importing the whole folder.
+        # Import the whole folder if a file was deleted, is a decision record, or might be a settings file.
         can_import_singly = len(present) == len(changed) <= limits.IMPORT_FILES_MAX and all(map(is_markdown, present))
         can_import_singly = can_import_singly and all(map(str.isprintable, present))
         can_import_singly = can_import_singly and not any(is_record_name(path.as_posix()) for path in changed)

@@ -110,8 +110,8 @@ def install(
         return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), options)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
     overrides = _collect_overrides(loaded)
-    # An option that a client does not support is an error if only that client was named. Otherwise it is dropped for
-    # that client.
+    # An unsupported option is an error if the user named a single client. Otherwise it is ignored for clients that lack
+    # it.
     adapt_choices = _apply_no_keep_to_server if len(client) == 1 else _drop_unsupported_choices
     plans = [make_plan(host, scope, home, overrides, adapt_choices(host, choices)) for host in hosts]
     if dry_run:
@@ -243,8 +243,8 @@ def _set_recording(plan: Plan, choices: Choices) -> None:
     if choices.no_keep or (plan.hooks and not plan.launch.keep):
         keeping.stop_recording(record, names, project)
     elif project is None and choices.hooks is None and not record.has_mark("off", host.name):
-        pass  # a --no-keep for a single project stays in force
-    # If a client has no hooks, the "off" mark is the only record of an earlier --no-keep.
+        pass  # a per-project --no-keep stays in effect
+    # For a client without hooks, the "off" marker is the only record of an earlier --no-keep.
     elif host.hooks is not None or choices.hooks is not None or host.name not in list_installed(client_settings):
         keeping.resume_recording(record, names, project)
 
@@ -325,8 +325,8 @@ def _copy_cached_program(home: Path) -> None:
 def _collect_overrides(loaded: Loaded) -> dict[str, str]:
     """Return the settings from options or environment variables that must be written into a client's configuration.
 
-    Clients do not inherit them. The project counts only if it was passed as an option, because a shell often sets
-    CORTEX_PROJECT for one folder while the install applies to all folders.
+    Clients do not inherit them. The project is included only if it was passed as an option. A shell often sets
+    CORTEX_PROJECT for one folder, but the install applies to all folders.
     """
     current, origins = loaded.settings, loaded.origins
     for name in ("url", "key", "agent") if current.url is not None else ():
@@ -357,7 +357,7 @@ def _write_change(home: Path, change: FileChange, scope: config_paths.Scope) -> 
 
 
 def _register_agent(client_settings: Settings, agent: str) -> str | None:
-    """Register the agent with its own signing key and vouch for it. Return its trust level, if it has one here.
+    """Register the agent with its own signing key and vouch for it. Return its local trust level, if any.
 
     Errors from opening the database propagate, so that a client is never pointed at an unusable database.
     """

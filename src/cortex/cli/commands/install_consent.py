@@ -46,7 +46,7 @@ _OFFERS = (
 
 
 def confirm_clients(plans: list[Plan], shown: set[PlanItem]) -> bool:
-    """Ask whether to connect the detected clients. A yes enables only what the command line asked for."""
+    """Ask whether to connect the detected clients. Confirming enables only the options on the command line."""
     explained = {plan.host.name: [item for item in describe_plan(plan) if item.enabled] for plan in plans}
     terminal.note(_explain_items(explained, shown))
     hooks = ", with hooks" if any(plan.hooks for plan in plans) else ""
@@ -54,7 +54,7 @@ def confirm_clients(plans: list[Plan], shown: set[PlanItem]) -> bool:
 
 
 def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan], shown: set[PlanItem]) -> list[Plan]:
-    """Ask each open question once for all clients, and return the plans with the answers applied."""
+    """Ask each unanswered question once for all clients. Return the plans with the answers applied."""
     for offer in _OFFERS:
         accepted = {plan.host.name: replan(plan, offer.accept(plan.choices)) for plan in plans if offer.is_open(plan)}
         if not accepted:

@@ -39,7 +39,7 @@ class Choices(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """The edits for one client, the settings that it will run with, and what it can do afterwards."""
+    """The edits for one client, the settings that it will use, and the features that it will have."""
 
     host: ClientProgram
     scope: Scope
@@ -103,7 +103,7 @@ def _predict_access(
     launch: LaunchCommand,
     grant: Grant,
 ) -> ToolAccess:
-    """Return the tool permissions that will apply after writing the server's entry and removing withdrawn grants."""
+    """Predict the tool permissions after the server's entry is written and withdrawn grants are removed."""
     texts: dict[Path, str] = {}
     if grant.withdraw and host.approvals is not None:
         for path in config_paths.list_files(host.approvals.files, scope, machine):

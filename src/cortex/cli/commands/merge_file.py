@@ -22,7 +22,7 @@ _CONFLICTS_IN_EXIT_CODE_MAX = 127
 _CONFLICTS_SHOWN_MAX = 20
 _MARKER_SIZE_MAX = 1_000
 _FILE_BYTES_MAX = 128 * 1024 * 1024
-# Git before 2.44 passes these placeholders on instead of branch names.
+# Git before 2.44 passes these placeholders literally instead of substituting branch names.
 _UNFILLED_LABELS = {"%X": "ours", "%S": "base", "%Y": "theirs"}
 
 

@@ -236,7 +236,7 @@ class _Story:
         return codes
 
     async def _search_document(self, document: Path, result: Quickstart) -> Quickstart:
-        """Import the user's document and search it. Return `result` with the figures of this step."""
+        """Import the user's document and search it. Return `result` with this step's measurements added."""
         started = time.perf_counter()
         report = (await self._app.call(ImportFiles(paths=[str(document)], project=_DOCUMENT_PROJECT))).files[0]
         import_ms = _measure_ms(started)

@@ -1,4 +1,4 @@
-"""The `cortex review` command, which runs an interactive review, lists the queue, or applies a script's decisions."""
+"""The `cortex review` command. It runs an interactive review, lists the queue, or applies scripted decisions."""
 
 import sys
 from typing import TYPE_CHECKING, Any, cast

@@ -64,8 +64,8 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
 
 
 def _open_secret_link(link: str, *, checks_user: bool) -> None:
-    # A browser gets the link as an argument, which other users can read with `ps`. That is harmless if their
-    # connections are refused. Windows hides arguments from other users, and a WSL system belongs to one of its users.
+    # Other users can see the link in the browser's arguments with `ps`. That is harmless if the server refuses their
+    # connections. Windows hides arguments from other users, and a WSL system belongs to a single Windows user.
     if checks_user or sys.platform == "win32" or socket_owner.is_wsl():
         # In a thread, because some browsers return only when they are closed.
         threading.Thread(target=_open_browser, args=(link,), name="cortex-browser", daemon=True).start()

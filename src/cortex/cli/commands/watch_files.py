@@ -32,7 +32,7 @@ def read_stamps(paths: Iterable[Path]) -> dict[Path, FileStamp | None]:
 
 
 def watch(imported: Mapping[Path, FileStamp | None], list_files: ListFiles, import_changed: ImportChanged) -> None:
-    """Call `import_changed` with the files that are changed, added or deleted relative to the `imported` stamps.
+    """Poll the files and call `import_changed` with those changed, added or deleted since the `imported` stamps.
 
     Return on Ctrl-C or SIGTERM.
     """

@@ -61,7 +61,7 @@ def format_fact_line(fact: Fact, screen: Screen, prefix: str = "", content: Span
 
 
 def wrap_fact(fact: Fact, screen: Screen, chars_max: int = LISTED_CHARS_MAX) -> Iterator[str]:
-    """Yield a fact and any objection to it, wrapped on a terminal. A pipe gets one complete line, for grep."""
+    """Yield a fact and any objection to it. Wrap on a terminal, but use a single line in a pipe, for grep."""
     if screen.width is None:
         yield from _append_objection(format_fact_line(fact, screen), fact, screen)
         return

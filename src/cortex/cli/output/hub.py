@@ -10,7 +10,7 @@ from cortex.cli.terminal import Screen, one_line
 from cortex.ops.node_state.devices import describe_device
 from cortex.ops.sync.hub_status import HubStatus, describe_lag
 
-if TYPE_CHECKING:  # `status` should not import the operations on hubs
+if TYPE_CHECKING:  # `status` should not import the hub operations
     from cortex.ops.sync.hub import HubSynced
 
 

@@ -1,4 +1,4 @@
-"""The lines below a fact that show later facts on the same subject."""
+"""Text output of later facts on the same subject, which are listed below a fact."""
 
 from collections.abc import Iterator
 

@@ -27,7 +27,7 @@ _OUTCOMES = {"cosigned": "✓ cosigned by", "kept": "✓ stored by", "seen": "�
 
 
 def render_verification(report: Verification, screen: Screen) -> Iterator[str]:
-    """Render the checks of each log, the findings and the verdict, which never claims more than was checked."""
+    """Render each log's checks, the findings and the verdict. The verdict covers only what was checked."""
     own_nodes = {log.origin.rpartition("/")[0] for log in report.logs if log.active}
     for log in report.logs:
         owner = "earlier" if log.origin.rpartition("/")[0] in own_nodes else "from another node"
@@ -150,7 +150,7 @@ def render_external_report(report: ExternalReport, screen: Screen) -> Iterator[s
 
 
 def render_votes_verification(report: VotesReport, screen: Screen) -> Iterator[str]:
-    """Render the checks of the votes log, the findings and the verdict, which never claims more than was checked."""
+    """Render the votes log's checks, the findings and the verdict. The verdict covers only what was checked."""
     if report.origin is not None:
         yield from _describe_log(one_line(report.origin), report, report.checkpoint_key)
         signed = f"{report.signatures:,} checked" if "signatures" in report.passes else "not checked"

@@ -9,8 +9,8 @@ from cortex.cli.output import facts, plain
 from cortex.cli.terminal import Screen, format_block
 from cortex.ops.catalog import find_output
 
-# Renderers return lines that are safe to print: they escape all text from users and models with `terminal`.
-# These are keyed by class name, which is unique, so that a command does not import other operations.
+# Renderers return lines that are safe to print, because they escape user and model text with `terminal`. The keys are
+# unique class names instead of classes, so that a command does not import other operations.
 _RENDERERS_BY_NAME: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
     "StoredFact": facts.render_stored,
     "StoredFacts": facts.render_stored_batch,

@@ -75,7 +75,7 @@ def _render_hook_facts(selected: HookFacts, screen: Screen) -> Iterator[str]:
 
 
 def _render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> Iterator[str]:
-    """List the newest selected facts, unless they were erased, and the number removed."""
+    """List the newest selected facts (unless they were erased), then the number of facts removed."""
     for fact in result.newest:
         yield from facts.wrap_fact(fact, screen, _PREVIEW_CHARS)
     if result.newest and (more := result.facts - len(result.newest)):

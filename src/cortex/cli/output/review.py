@@ -10,7 +10,7 @@ from cortex.cli.terminal import Screen
 from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.review.model import ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
 
-# Limits of the short form, in which a page has several items.
+# Limits for the compact layout, which shows several items per page.
 FACT_LINES_MAX = 5
 DIFF_LINES_MAX = 12
 # At this width or more, an older and a newer fact are shown side by side.

@@ -11,7 +11,7 @@ from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.votes import lines
 from cortex.ops.votes.last_resolution import WORDS, AdminResolution
 
-if TYPE_CHECKING:  # `show` prints votes, and should not import the operations on them
+if TYPE_CHECKING:  # `show` prints votes, but should not import the voting operations
     from cortex.ops.agents.admin_key import AdminChange, AdminStatus
     from cortex.ops.agents.agents import AgentList, AgentSummary, AgentView
     from cortex.ops.agents.trust_level import AgentChange, ShownKey
@@ -75,7 +75,7 @@ def format_resolution(decision: AdminResolution, screen: Screen) -> Iterator[str
 
 
 def format_votes(votes: "list[ShownVote]", screen: Screen) -> Iterator[str]:
-    """Format each vote with its weight, or why it has none, and put the voter's reason below it."""
+    """Format each vote with its weight, or why it has none. The voter's stated reason goes below it."""
     width = max((count_cells(vote.agent) for vote in votes), default=0)
     level = max((len(vote.level) for vote in votes), default=0)
     for vote in votes:
@@ -118,7 +118,7 @@ def _format_agent(agent: "AgentSummary", width: int) -> str:
 
 
 def render_agent(result: "AgentView", screen: Screen) -> Iterator[str]:
-    """Render an agent in full, with its keys and the log details needed to sign its votes on another machine."""
+    """Render an agent in full, including its keys and the log details that another machine needs to sign votes."""
     local_key = {"agent": "the agent's own", "server": "managed by Cortex"}.get(result.key_here or "", "none")
     yield f"{one_line(result.name)}  {result.level}  reputation {result.reputation:.3f}  weight {result.weight:.3f}"
     yield from format_pairs(

@@ -1,1 +1,1 @@
-"""The resident process, which runs everyday commands and hooks for thin clients and holds the embedding model."""
+"""The resident process. It keeps the embedding model loaded and runs commands and hooks for thin clients."""

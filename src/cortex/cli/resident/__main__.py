@@ -3,7 +3,7 @@
 from cortex.cli.resident.installed_files import InstalledFiles
 
 if __name__ == "__main__":
-    installed = InstalledFiles()  # first, so that a file that changes during the imports counts as changed
+    installed = InstalledFiles()  # snapshot first, so that changes made during the imports are detected
 
     from cortex.cli.resident.server import main
 

@@ -14,11 +14,11 @@ from cortex.base.system.invocation import Invocation, RunLocally, StreamName
 from cortex.cli.thin_client import identify_path
 
 HEARTBEAT_SECONDS = 1.0
-# If a client takes longer to reply, it runs the command itself, so that it cannot keep this process alive.
+# A client that takes longer to reply must run the command itself. Otherwise it could keep this process alive.
 REPLY_SECONDS = 60
 # The limit on concurrent commands with an open database. Each needs about 3 MB, and the GIL runs only one at a time.
 TURNS_MAX = 3
-# How long to wait for a turn. The running commands may be blocked on a lock or on the code worker.
+# How long to wait for one of those slots. The running commands may be blocked on a lock or on the code worker.
 TURN_SECONDS = 2
 _DEFAULT_COLUMNS = 80
 _turns = threading.Semaphore(TURNS_MAX)
@@ -81,7 +81,7 @@ class ForwardedInvocation(Invocation):
         return self._columns or _DEFAULT_COLUMNS
 
     def accept(self, paths: Sequence[Path]) -> None:
-        """Let the client open the files, and check that it sees the same ones as this process."""
+        """Have the client open the files, and check that it sees the same files as this process."""
         names = [str(path) for path in (self._folder, *paths)]
         try:
             # Use stat instead of opening the files. Closing a database would release every other command's locks on it.
@@ -95,7 +95,7 @@ class ForwardedInvocation(Invocation):
         self.is_accepted = True
 
     def wait_for_turn(self) -> None:
-        """Wait for a turn, which lasts until the command ends. After TURN_SECONDS, continue without one."""
+        """Wait for a database slot and hold it until the command ends. After TURN_SECONDS, continue without one."""
         self._has_turn = self._has_turn or _turns.acquire(timeout=TURN_SECONDS)
 
     @contextmanager

@@ -23,7 +23,7 @@ class InstalledFiles:
                     self._modules[f"{package}.{name[:-3]}".removesuffix(".__init__")] = f"{folder}{os.sep}{name}"
                 elif not name.endswith(".md"):
                     paths.append(f"{folder}{os.sep}{name}")
-        # Always check entry points: `python -m` loads them under another name, and the client's is never imported here.
+        # Always check entry points. `python -m` loads them as `__main__`, and this process never imports the client's.
         self._always = [*paths, *(path for name, path in self._modules.items() if name.endswith(".__main__"))]
         self._stamps = {path: _read_stamp(path) for path in (*paths, *self._modules.values())}
 

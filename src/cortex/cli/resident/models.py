@@ -35,7 +35,7 @@ class ModelCache:
         return embedder
 
     def answer(self, method: str, folder: str, version: str, value: Any) -> bytes | bool | None:
-        """Handle a `SharedEmbedder` request. On None, the caller loads the model itself and reports any error."""
+        """Handle a `SharedEmbedder` request. If this returns None, the caller loads the model itself."""
         if (model := model_files.find_embedder(version)) is None:
             return None
         try:

@@ -1,4 +1,4 @@
-"""The server of the resident process, which runs forwarded commands and hooks and embeds texts for other processes."""
+"""The resident process's server. It runs forwarded commands and hooks, and embeds texts for other processes."""
 
 import contextvars
 import gc
@@ -29,12 +29,11 @@ from cortex.retrieval.embed import choose, model_files
 IDLE_SECONDS = 600
 # Beyond this many connections, clients run their commands themselves.
 COMMANDS_MAX = 32
-# After this long without a command, this process exits when an incompatible client connects, so that it can be
-# replaced.
+# Once this process has been idle this long, it exits when an incompatible client connects, so that it can be replaced.
 REPLACEABLE_AFTER_SECONDS = 60
 # Freed memory is returned to the system after this long without a request.
 TRIM_AFTER_SECONDS = 0.5
-# Allocations between two collections; the default is 700. Most of a command's objects are freed without one.
+# Allocations between garbage collections (default 700). Most of a command's objects are freed without a collection.
 GC_THRESHOLD = 50_000
 
 # Modules that commands, hooks and searches import in addition to their operations.
@@ -54,7 +53,7 @@ logger = logging.getLogger("cortex.resident")
 
 def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoReturn:
     """Serve the home folder in `sys.argv[1]`. Two optional arguments specify the folder and name of a model to load."""
-    # these came from the process that started this one, and must not leak to other clients
+    # these were inherited from the parent process, and must not leak to other clients
     for name in machine.USER_VARIABLES:
         os.environ.pop(name, None)
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
@@ -71,7 +70,7 @@ def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoRet
 
 
 def _allow_open_files() -> None:
-    """Raise the soft limit, which is 256 on macOS: each command has a dozen files open."""
+    """Raise the soft limit on open files. It is 256 on macOS, and each command opens a dozen."""
     if sys.platform != "win32":
         import resource
 
@@ -95,7 +94,7 @@ class ResidentServer(DaemonServer):
         self._storing: dict[threading.Thread, ForwardedInvocation] = {}
 
     def warm_up(self, model: list[Any]) -> None:
-        """Load the model, for which a client may be waiting, and then the commands."""
+        """Load the model first, because a client may be waiting for it. Then import the commands."""
         choose.load_models_with(lambda _settings, folder, chosen: self._models.open(folder, chosen))
         try:
             if model:
@@ -107,7 +106,7 @@ class ResidentServer(DaemonServer):
             gc.freeze()
             gc.set_threshold(GC_THRESHOLD)
             with suppress(FileNotFoundError):  # the process was started manually
-                os.truncate(self.files.starting_lock, 0)  # the limit on start attempts counts only failures
+                os.truncate(self.files.starting_lock, 0)  # only failed starts count toward the limit
             with self.files.listening_lock.open("r+b") as file:
                 file.write(b"%d" % os.getpid())
         except Exception:  # for example during an upgrade; clients then run their commands themselves
@@ -125,13 +124,13 @@ class ResidentServer(DaemonServer):
                 thread.join(max(0, deadline - time.monotonic()))
 
     def on_idle(self, idle_seconds: float) -> None:
-        """Return the memory of recent requests to the system."""
+        """Release the memory used by recent requests to the operating system."""
         if self._needs_trim and idle_seconds > TRIM_AFTER_SECONDS:
             self._needs_trim = False
             process_memory.trim()
 
     def follow_order(self, connection: Connection, order: bytes) -> bool:
-        kind, *details = marshal.loads(order)  # noqa: S302 - from a process of this user  # nosec B302
+        kind, *details = marshal.loads(order)  # noqa: S302 - sent by a process of the same user  # nosec B302
         self._needs_trim = True
         if kind in ("run", "open") and self._installed.have_changed():
             self.stopping.set()
@@ -140,7 +139,7 @@ class ResidentServer(DaemonServer):
             return self._serve_command(connection, *details)
         *arguments, niceness = details
         if sys.platform == "linux" and niceness > self._niceness:
-            os.setpriority(os.PRIO_PROCESS, 0, niceness)  # on Linux this lowers only the connection's thread
+            os.setpriority(os.PRIO_PROCESS, 0, niceness)  # on Linux this affects only the current thread
         connection.send_bytes(marshal.dumps(self._models.answer(kind, *arguments)))
         return True
 

@@ -6,7 +6,7 @@ from cortex.cli.review.session import DIGITS, ReviewSession
 from cortex.cli.terminal import Screen
 from cortex.ops.review.model import ReviewItem
 
-# The heading, the keys, two lines of messages, and the empty lines between them.
+# The lines used by the heading, the key legend, two messages, and the blank lines between them.
 _FRAME_LINES = 7
 _MARGIN = 4
 _WIDTH_MIN = 20
@@ -26,7 +26,7 @@ HELP = (
 
 
 def count_fitting(items: list[ReviewItem], screen: Screen, height: int) -> int:
-    """Count the items that fit on the screen. A whole-page key must never affect an item that the user cannot see."""
+    """Count the items that fit on the screen. A bulk action must never affect an item that the user cannot see."""
     used = _FRAME_LINES
     for count, item in enumerate(items):
         used += len(format_item(item, screen, _measure_width(screen)))

@@ -67,7 +67,7 @@ def _digest_session(session: str) -> str:
 
 
 def list_ancestors() -> tuple[int, ...]:
-    """Return the process id of the command's parent and, on Linux, of its next ancestors."""
+    """Return the process id of the command's parent and, on Linux, those of a few more ancestors."""
     ancestors = [invocation.CURRENT.get().parent_pid]
     while len(ancestors) < _ANCESTORS_MAX and ancestors[-1] > 1:
         try:

@@ -35,7 +35,7 @@ def arrange_briefing(settings: Settings, event: Event, found: HookFacts, anchore
 def list_edit_lines(
     questions: HookQuestions, anchored: HookFacts, paths: list[Path]
 ) -> Iterator[tuple[int, list[FactLine]]]:
-    """For each fact about code that an edit changed, yield a checksum and the lines of its newer facts and its own.
+    """For each fact whose cited code an edit changed, yield a checksum and the lines for it and its newer facts.
 
     The checksum changes when the fact should be shown again.
     """

@@ -15,8 +15,7 @@ def save(home: Path) -> None:
 def start_command(folder: Path, *arguments: str, output: Path | None = None) -> None:
     """Start `cortex` with these arguments in a folder, and write its standard output to the file `output`.
 
-    For a forwarded hook, the hook's own process starts it, so that it runs in that sandbox and not the resident
-    process's.
+    For a forwarded hook, the hook's own process starts the command. It then runs in the hook's sandbox.
     """
     current = invocation.CURRENT.get()
     launch = str(folder), arguments, dict(current.environ), str(output or os.devnull)

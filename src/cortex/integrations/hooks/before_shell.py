@@ -13,7 +13,7 @@ from cortex.code.workspaces.locating import locate_folder
 
 
 def keep_work(folders: list[Path], flags: dict[str, str], deadline: float) -> None:
-    """Save the uncommitted files of these folders. Only the first, where the command starts, may become a workspace."""
+    """Save the uncommitted files in these folders. Only the first, the working directory, may become a workspace."""
     config = settings.load(flags=flags, cwd=folders[0])
     if config.code_enabled == "off" or not config.code_versions_mb:
         return

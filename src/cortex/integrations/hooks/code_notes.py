@@ -1,4 +1,4 @@
-"""Notes about code for the model: a code map once per context, and the effects of each edit, without repeats."""
+"""Code notes for the model: a code map once per context, and the effects of each edit. No note is repeated."""
 
 import zlib
 from contextlib import AbstractContextManager
@@ -52,7 +52,7 @@ def _record(event: Event, flags: dict[str, str], kind: "EventKind", text: str, f
 def _recall_for_edit(
     event: Event, edit: edits.ToolEdit, flags: dict[str, str], questions: "HookQuestions"
 ) -> "tuple[str, list[Fact]]":
-    """Return the first few facts about the changed code that the model has not seen in their current state."""
+    """Return the first few facts about the changed code. Skip those that the model has seen in their current state."""
     from cortex.integrations.hooks import anchored_facts, recall  # only an edit needs the memory here
 
     anchored = recall.read_anchored(settings.load(flags=flags, cwd=edit.folder), edit.folder)
@@ -70,7 +70,7 @@ def _recall_for_edit(
 
 
 def _update_session(event: Event, action: str | None) -> bool:
-    """Reset the session's state if the model starts with an empty context. Return whether it lacks the map."""
+    """Reset the session's state if the model's context is empty. Return whether the model still needs the code map."""
     with _open_session_state(event) as session:
         # Gemini CLI drops the hooks' output when it resumes a session.
         is_resumed = event.source == "resume" and event.host != "gemini" and session.asked
@@ -104,7 +104,7 @@ def _locate_late_map(event: Event) -> Path:
 
 
 def _read_late_map(path: Path) -> str | None:
-    """Return the map that a background command wrote, or None while it runs. Raises Unavailable if it failed."""
+    """Return the code map from a background command, or None while it runs. Raises Unavailable if it failed."""
     try:
         answer = msgspec.json.decode(path.read_bytes())
     except msgspec.DecodeError:

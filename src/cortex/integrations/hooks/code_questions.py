@@ -1,4 +1,4 @@
-"""The code memory queries of hooks, which never wait for indexing to finish."""
+"""Code memory queries for hooks. They never wait for indexing to finish."""
 
 import contextvars
 import queue
@@ -30,7 +30,7 @@ class _SlowIndexing(TimeoutError):
 
 
 class HookQuestions:
-    """Queries about a folder's tree. They run as the client's agent, to whom any changes they find are attributed."""
+    """Queries about a folder's tree. They run as the client's agent, so any changes found are attributed to it."""
 
     def __init__(self, settings: Settings, host: str, folder: Path, deadline: float, *, may_register: bool) -> None:
         self._settings, self._folder, self._deadline = settings, folder, deadline
@@ -72,12 +72,12 @@ class HookQuestions:
         return answer.by_record if answer else {}
 
     def select_anchors(self, records: list[AnchorRecord], paths: list[Path]) -> dict[AnchorRecord, Anchor]:
-        """Return the states of the records that cite these files. Without paths, use the files being worked on."""
+        """Return the states of the anchors in these files. Without paths, use the files being worked on."""
         answer = self._try_asking(SelectAnchors(records=records, paths=list(map(str, paths)))) if records else None
         return answer.by_record if answer else {}
 
     def select_edited(self, records: list[AnchorRecord], paths: list[Path]) -> dict[AnchorRecord, Anchor]:
-        """Return the states of the records whose code the edit of these files changed. Without paths, use all files."""
+        """Return the states of the anchors whose code changed in these files. Without paths, use all files."""
         answer = (
             self._try_asking(SelectEditedAnchors(records=records, paths=list(map(str, paths)))) if records else None
         )

@@ -25,7 +25,7 @@ from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, save_queue, sessions
 from cortex.integrations.hooks.events import Event, get_action
 
-# The most input that is read from the client.
+# The maximum size of the input from the client.
 HOOK_EVENT_BYTES_MAX = 4 << 20
 
 _OPTIONS = ("--home", "--db", "--url", "--project")
@@ -35,7 +35,7 @@ NO_KEEP = "--no-keep"
 CODE = "--code"
 # The option for hooks that also follow the memory folders of Claude Code and Codex.
 FOLLOW_MEMORY = "--follow-memory"
-# Code memory results that take longer are omitted, so that the rest of the reply is still in time.
+# Omit code memory results that take longer, so that the rest of the reply arrives in time.
 CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
 # Cursor also runs Claude Code's hooks. Before a command, it treats exit code 0 as a permission decision, and blocks the
 # command if the reply contains none. It ignores a hook that exits with any code other than 0 and 2.
@@ -52,7 +52,7 @@ def run(words: list[str]) -> NoReturn:
     `words` are the arguments after `cortex hook`.
     """
     code = answer(words)
-    if "--waiting" not in words and invocation.OWN.wants_resident:  # afterwards, so that the reply is not delayed
+    if "--waiting" not in words and invocation.OWN.wants_resident:  # do this last, so that the reply is not delayed
         with suppress(CortexError):  # invalid settings were already logged
             resident.start_if_wanted(settings.load(flags=split_options(words)[1]))
     # A normal exit would spend time tearing down modules, and would abort if a thread is still reading standard input.
@@ -62,7 +62,7 @@ def run(words: list[str]) -> NoReturn:
 def answer(words: list[str]) -> int:
     current, (arguments, flags) = invocation.CURRENT.get(), split_options(words)
     if home := flags.get("home"):
-        current.environ["CORTEX_HOME"] = home  # applies to this hook and to the process that saves
+        current.environ["CORTEX_HOME"] = home  # applies to this hook and to the background save process
     is_shell = any(events.get_action(word) == "shell" for word in arguments[1:2])
     if current.is_forwarded:
         _admit(flags, is_shell=is_shell)
@@ -76,8 +76,8 @@ def answer(words: list[str]) -> int:
 
 
 def _admit(flags: dict[str, str], *, is_shell: bool) -> None:
-    # The temporary folder must never become a workspace. Python caches its path per process, so the client's must
-    # match.
+    # The temporary folder must never become a workspace. Python caches its path, so the client's TMPDIR must match
+    # ours.
     if is_shell and invocation.ENVIRON.get("TMPDIR") != os.environ.get("TMPDIR"):
         raise invocation.RunLocally
     try:
@@ -146,7 +146,7 @@ def _log_error(words: list[str], message: str) -> None:
 
 
 def _save_waiting(*, patient: bool) -> None:
-    """Save the queue. If another process is saving, leave the queue to it, or with `patient` wait for it."""
+    """Save the queued entries. If another process is saving, leave them to it, or wait for it if `patient` is set."""
     gc.enable()  # saving may read long transcripts
     from cortex.retrieval.embed.choose import share_resident_model  # other hooks do not embed
 
@@ -162,8 +162,7 @@ def _save_waiting(*, patient: bool) -> None:
             from cortex.integrations.hooks import save
 
             failed |= save.save_waiting(home)
-        # Check after releasing the lock: a process that arrived meanwhile found it taken and left its entry to this
-        # one.
+        # Check after releasing the lock. Another process may have failed to get it and left its entry for this one.
         has_more = bool(save_queue.list_queued_paths(home) - failed)
 
 
@@ -187,7 +186,7 @@ def _handle_event(words: list[str]) -> list[str]:
         from cortex.integrations.hooks import code_notes  # imported only if code memory is in use
 
         _run_logging_errors(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
-    # Afterwards, so that the new process does not compete with the reply.
+    # Do this last, so that the new process does not slow down the reply.
     _run_logging_errors(
         words, lambda: hub_sync.start_for_event(flags, event.folder, always=action not in {"prompt", "turn", "edit"})
     )
@@ -258,10 +257,10 @@ def _mention_review(event: events.Event, flags: dict[str, str], notes: list[str]
 
 
 def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str], notices: list[str]) -> None:
-    """Queue the rules in a prompt, and add the texts for the model and the notices for the user."""
+    """Queue the rules found in a prompt. Append to the model's `texts` and the user's `notices`."""
     if not cues.may_hint_at_rule(event.prompt):
         return
-    from cortex.integrations.hooks import prompt_rules  # most prompts have no cue
+    from cortex.integrations.hooks import prompt_rules  # most prompts contain no phrase that signals a rule
 
     reply = prompt_rules.answer_prompt(event, flags)
     texts += filter(None, [reply.context])
@@ -272,7 +271,7 @@ def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str],
 
 
 def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
-    """Split a hook's command line into its plain arguments and the settings that its options give."""
+    """Split a hook's command line into positional arguments and the settings from its options."""
     arguments: list[str] = []
     flags: dict[str, str] = {}
     rest = iter(words)
@@ -291,9 +290,9 @@ def _read_standard_input() -> bytes:
 
 
 def format_reply(event: Event, text: str, notice: str = "") -> str:
-    """Format a reply that passes `text` to the model, at the start of a session, with a prompt or after a tool.
+    """Format a hook reply that passes `text` to the model.
 
-    `notice` is for the user, in the clients that can show one.
+    `notice` is for the user, if the client can show one.
     """
     text = escape_tags(text)  # escaped here to cover every field of every hook
     if event.host == "codex" and get_action(event.name) != "edit":

@@ -46,7 +46,8 @@ def list_shell_folders(event: Event) -> list[Path]:
         return []
     command = get_first_text(_read_arguments(event.tool_input), "command", "cmd")
     words = ("".join(groups) for groups in _SHELL_WORD.findall(command)[:_SHELL_WORDS_MAX])
-    named = (edit.folder / os.path.expanduser(word) for word in words if word.isprintable())  # noqa: PTH111 (it must not raise)
+    # unlike Path.expanduser, this never raises
+    named = (edit.folder / os.path.expanduser(word) for word in words if word.isprintable())  # noqa: PTH111
     return list(dict.fromkeys([edit.folder, *filter(os.path.isdir, named)]))
 
 

@@ -1,4 +1,4 @@
-"""Parsing of a client's hook input, and detection of the actual client, since several run Claude Code's hooks."""
+"""Parsing of a hook's input, and detection of the calling client. Several clients run Claude Code's hooks."""
 
 import re
 from collections.abc import Mapping
@@ -55,7 +55,7 @@ class Event(NamedTuple):
     answer: str
     tool: str = ""
     tool_input: object = None
-    # A subagent has the session of its parent, but a context of its own.
+    # A subagent shares its parent's session, but has its own context.
     subagent: str = ""
     # False if the hook was installed with --no-keep.
     keeps: bool = True
@@ -112,7 +112,7 @@ def _detect_client(host_argument: str, payload: Mapping[str, Any], environ: Mapp
 
 
 def _find_folder(payload: Mapping[str, Any], environ: Mapping[str, str]) -> Path:
-    """Return the session's working directory. Cursor runs hooks elsewhere, and lists it first in `workspace_roots`."""
+    """Return the session's working directory. Cursor runs hooks elsewhere, so use its first `workspace_roots` entry."""
     roots = payload.get("workspace_roots")
     root = roots[0] if isinstance(roots, list) and roots and isinstance(roots[0], str) else None
     if root is not None:

@@ -16,7 +16,7 @@ def start_for_event(flags: dict[str, str], folder: Path, *, always: bool) -> Non
 
 
 def start_sync(settings: Settings, *, always: bool) -> None:
-    """Start a sync unless a running process already syncs this database. Without `always`, once per `sync.seconds`."""
+    """Start a sync unless another process is syncing. Without `always`, start at most one per `sync.seconds`."""
     if settings.url is not None or files.stat_or_none(settings.hub_file) is None:
         return
     stamp = settings.hub_folder / "hook.stamp"

@@ -1,4 +1,4 @@
-"""The instruction files that a client loads by itself (CLAUDE.md, AGENTS.md, rules), which hooks do not repeat."""
+"""The instruction files that a client loads itself (CLAUDE.md, AGENTS.md, rules). Hooks do not repeat their content."""
 
 import os
 import re
@@ -14,12 +14,11 @@ from cortex.settings.document_naming import NamingContext
 
 INSTRUCTION_FILES_MAX = 100
 INSTRUCTION_BYTES_MAX = 256 << 10
-# The bytes of a project's instruction files that Codex reads, and the lines of its own notes that Claude Code reads.
+# Codex reads this many bytes of a project's instruction files. Claude Code reads this many lines of its own notes.
 CODEX_BYTES_MAX = 32 << 10
 CLAUDE_NOTES_LINES_MAX = 200
 
-# The user's files for each client. Each begins with a name from `client_folders`. Of `a|b`, the first that exists is
-# read.
+# Each client's user-level files. A path starts with a name from `client_folders`. `a|b` means the first that exists.
 _USER_FILES = {
     "claude-code": ("claude/CLAUDE.md", "claude/rules/**/*.md"),
     "codex": ("codex/AGENTS.override.md|AGENTS.md",),
@@ -66,7 +65,7 @@ class InstructionFiles:
                 paths.extend(islice(imported, INSTRUCTION_FILES_MAX - len(paths)))
 
     def contain(self, fact: Fact) -> bool:
-        """Check whether every sentence of a fact is a full sentence of the files. "push" is not in "never push"."""
+        """Check whether every sentence of a fact is a full sentence in the files. "push" is not "never push"."""
         if not self._texts:
             return False
         text, headings = fact.content, (fact.meta or {}).get("path")

@@ -35,7 +35,7 @@ class NoteOrigin(Struct, frozen=True, omit_defaults=True):
 
 
 class NoteChange(Struct, frozen=True):
-    """A note that is new, or differs from its fact `before`. A `personal` note applies to every project."""
+    """A note that is new, or differs from the stored fact `before`. A `personal` note applies to every project."""
 
     client: str
     note: MemoryNote
@@ -77,7 +77,7 @@ def compare_folders(
                 continue
             present.update(note.id for note in notes)
             if tx is not None and _is_dismissed(tx, followed, memory_notes.name_whole_file(path)):
-                continue  # even if the file now has several notes
+                continue  # a dismissed file stays dismissed, even if it now has several notes
             applies = {one: one is None or _is_within(one, root) for one in {note.folders for note in notes}}
             for note in (note for note in notes if applies[note.folders]):
                 origin = NoteOrigin(_name_file(path), zlib.crc32(f"{note.type} {note.text}".encode(errors="replace")))

@@ -21,7 +21,7 @@ from cortex.settings import Settings, project_detection
 MEMORY_FILES_MAX = 500
 MEMORY_DEPTH_MAX = 3
 _SETTINGS_BYTES_MAX = 16 << 20
-# Raw material, procedures and change requests. The clients consolidate the lasting parts into the other files.
+# Files with raw material, procedures and change requests. The clients copy what is worth keeping into the other files.
 _RAW_NAMES = frozenset(
     {"logs", "rollout_summaries", "skills", "extensions", "raw_memories.md", "phase2_workspace_diff.md"}
 )
@@ -35,7 +35,7 @@ class MemoryListing(Struct):
 
 
 def queue_changes(event: Event, flags: dict[str, str], *, always: bool) -> QueuedFolders | None:
-    """Queue the folders if a file has changed since they were saved, or `always`. The caller starts the saving."""
+    """Queue the folders if a file changed since the last save, or if `always` is set. The caller starts the save."""
     memory_folders = find_folders(event.folder, event.host)
     if not memory_folders:
         return None
@@ -59,7 +59,7 @@ def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
     claude, codex = locations["claude"] or home, locations["codex"] or home
     root = find_root(folder)
     moved = _read_project_setting(home, folder, root)
-    # A repository could name any folder, so its setting counts only if Claude Code runs there or trusts it.
+    # A repository could name any folder, so use its setting only if Claude Code runs there or trusts it.
     if (
         moved is not None
         and client != "claude-code"
@@ -154,7 +154,7 @@ def mark_saved(config: Settings, root: Path, stamp: int) -> None:
 
 
 def _format_stamp(config: Settings, stamp: int) -> bytes:
-    """Combine the stamp with the private database's inode, since a new database has none of the notes."""
+    """Combine the stamp with the private database's inode, so that a new database gets all notes again."""
     status = files.stat_or_none(config.private_db)
     return b"%d %d" % (stamp, status.st_ino if status else 0)
 

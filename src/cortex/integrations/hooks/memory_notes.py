@@ -27,7 +27,7 @@ _BULLET = re.compile(r"(?:[-*+]|\d+[.)]) +")
 _FENCE = re.compile(r"\s*(?:```|~~~)")
 # A line of Claude Code's index, which points to a note in another file.
 _POINTER = re.compile(r"(?:\*\*)?\[[^\]]*\]\([^):]*\.md\)|(?:See )?`?[\w./-]+\.md`?(?: *[-–—:]| for |$)")
-# Codex's sections that only route to other files.
+# Codex sections that only point to other files.
 _ROUTING = re.compile(r"(?i)task \d+\b|rollout_summary_files|keywords$|what.s in memory")
 _CODEX_HEADER = re.compile(r"v\d+$|scope:|applies_to:")
 _TASK_GROUP = "Task Group:"
@@ -106,7 +106,7 @@ def _read_group(client: str, path: Path, lines: list[str]) -> Iterator[MemoryNot
 
 
 def _find_folders(group: str) -> tuple[str, ...] | None:
-    """Return the folders that a group applies to. If it describes them in words, use its source sessions' folders."""
+    """Return the folders that a group applies to. If it names no paths, use the folders of its source sessions."""
     values = [value.strip(" `\"'") for value in _CWD.findall(group)]
     for value in values:
         if paths := _PATH.findall(value):
@@ -140,7 +140,7 @@ def _split_items(lines: list[str]) -> Iterator[tuple[list[str], str]]:
 
 
 def _tidy(text: str) -> str:
-    # Remove secrets after each step, since joining and cutting may produce text that looks like one.
+    # Remove secrets after each step, because joining and truncating may create text that looks like a secret.
     return _remove_secrets(
         abridge(_remove_secrets(re.sub(r"\n\s*\n", "\n", text.replace("**", "")).strip()), NOTE_CHARS_MAX)
     )

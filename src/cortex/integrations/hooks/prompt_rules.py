@@ -31,7 +31,7 @@ NUDGE = (
 
 
 class RuleReply(NamedTuple):
-    """A text for the model, and a notice for the user if the client can show one."""
+    """The reply to a prompt: context for the model, and a notice for the user if the client can show one."""
 
     context: str = ""
     notice: str = ""
@@ -57,7 +57,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
         state.rules += len(accepted)
         candidates = candidates[: max(0, min(PROMPT_CANDIDATES_MAX, SESSION_CANDIDATES_MAX - state.candidates))]
         state.candidates += len(candidates)
-        # A nudge would make the model store the secret or private text that was just filtered out.
+        # A reminder to store would make the model save the secret or private text that was just filtered out.
         nudges = not accepted and not private.strip() and allowed == stated and state.nudges < SESSION_NUDGES_MAX
         state.nudges += nudges
     # Candidates come first, so that a failure here cannot leave a rule stored but not announced.

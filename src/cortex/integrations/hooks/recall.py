@@ -33,7 +33,7 @@ from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER
 
 PROMPT_FACTS_MAX = 3
-# The bytes at the end of a transcript that are searched for facts that the model got from tools.
+# Search this many bytes at the end of a transcript for facts that the model already got from tools.
 TRANSCRIPT_TAIL_BYTES = 1 << 20
 # The message omits the project's name, because the repository's author controls it.
 _NO_CONSENT = (
@@ -108,7 +108,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
         return []
     with sessions.open_session_state(settings.home(), event.session) as state:
-        # The first prompt names the task, which decides which of the omitted facts the session needs.
+        # The first prompt describes the task, so use it to choose among the facts that the briefing omitted.
         loosely, state.lacks_facts = state.lacks_facts, False
     project = locate_project(config, event.folder).name
     activity.note_use(config, event, project)
@@ -144,12 +144,12 @@ def record_code_note(config: Settings, event: Event, kind: EventKind, text: str,
 
 
 def _brief_on_prompt(found: HookFacts, unseen: list[Fact], max_tokens: int) -> briefings.Briefing:
-    """Format the first few unseen facts. Their newer facts are always shown, and do not count toward the limit."""
+    """Format the first few unseen facts. Newer facts on the same subject are always added, regardless of the limit."""
     newer_ids = {fact_id for fact in unseen for fact_id in found.later.get(fact.id, ())}
     quoted = " ".join(found.passages.get(fact.id, "") for fact in unseen if ranks.is_episode(fact))
     # Skip a lesson that a shown episode already quotes.
     first = [f for f in unseen if f.id not in newer_ids and (ranks.is_episode(f) or f.content not in quoted)]
-    # A fact goes last if the session has seen its newer facts, since the model already knows the subject.
+    # Put a fact last if the session has seen newer facts on its subject, since the model already knows about it.
     unseen_ids = {fact.id for fact in unseen}
     first.sort(key=lambda fact: fact.id in found.later and unseen_ids.isdisjoint(found.later[fact.id]))
     parts = {fact.id: _cut_to_passage(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
@@ -159,7 +159,7 @@ def _brief_on_prompt(found: HookFacts, unseen: list[Fact], max_tokens: int) -> b
 
 
 def _cut_to_passage(fact: Fact, passage: str) -> Fact:
-    """Return the fact with only the passage to show for a prompt. An episode gets its date."""
+    """Reduce the fact to the passage to show for a prompt. Add the date if it is an episode."""
     if ranks.is_episode(fact):
         passage = f"On {times.parse(fact.valid_from).astimezone().date()}: {passage}"
     return structs.replace(fact, content=passage)
@@ -188,7 +188,7 @@ def _has_memory(config: Settings) -> bool:
 
 
 def _strip_markup(prompt: str) -> str:
-    """Remove the client's additions and private text from a prompt, since it may be sent to a server."""
+    """Remove client-added markup and private text from a prompt, since the prompt may be sent to a server."""
     if "<" not in prompt:
         return prompt
     from cortex.importers.transcripts import private_text  # few prompts need its patterns
@@ -200,7 +200,7 @@ def _strip_markup(prompt: str) -> str:
 def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
     from cortex.integrations.hooks import unsaved_notes  # parses the notes, which rarely change
 
-    # Read the changes first, so that one that is saved meanwhile appears in at least one of the two results.
+    # Read the changes first. A change that is saved meanwhile then appears in at least one of the two results.
     changes = unsaved_notes.read_changes(config, unsaved, event.host)
     found = _select(config, event, query) if _has_memory(config) else HookFacts(facts=[])
     return unsaved_notes.apply_changes(found, changes, query.project)
@@ -239,7 +239,7 @@ def _ask_memory(config: Settings, query: HookQuery, without_tag: str | None = No
 def _ask_shared(
     config: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool, links: bool = True
 ) -> HookFacts:
-    """Query the configured server or the database. For a prompt, prefer a local server, since it has the model."""
+    """Query the configured server or the database. For a prompt, prefer a local server: it has the model loaded."""
     if query.prompt and invocation.CURRENT.get().is_forwarded and (found := _select_semantically(config, files, query)):
         return found
     local = node_file.find_node(config.db) if config.url is None and query.prompt else None
@@ -257,7 +257,7 @@ def _ask_shared(
 
 
 def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
-    """Select with the resident process's model. Return None if only full-text search is possible."""
+    """Select facts with the resident process's model. Return None if only full-text search is possible."""
     from cortex.integrations.hooks import recall_by_meaning
     from cortex.retrieval.embed import choose  # the resident process has already imported both
 

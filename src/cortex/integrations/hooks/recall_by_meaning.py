@@ -1,4 +1,4 @@
-"""Fact selection for a prompt with semantic search. Only the resident process does this, since it has the model."""
+"""Semantic fact selection for a prompt. It runs only in the resident process, which has the embedding model."""
 
 import asyncio
 from contextlib import closing
@@ -15,14 +15,14 @@ from cortex.ops.invoke import invoke
 from cortex.ops.search.hook_facts import SelectHookFacts, select_hook_facts
 from cortex.settings import Settings
 
-# The time limits for embedding the facts stored since the last search. A large backlog would not finish in time anyway,
-# so it gets less.
+# The time limits for embedding the facts stored since the last search. A large backlog gets less time, because it would
+# not finish anyway.
 EMBED_FEW_MS = 500
 EMBED_BACKLOG_MS = 50
 
 
 def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
-    """Select from the shared and private databases, like a server. Raises a CortexError quickly if one is locked."""
+    """Select facts from the shared and private databases, as a server does. Fail quickly if either is locked."""
     hook_settings = structs.replace(settings, busy_timeout_ms=HOOK_BUSY_MS, project=query.project)
     with closing(open_app(hook_settings, face="cli", create=False)) as app:
         return asyncio.run(_select(app, msgspec.convert(msgspec.to_builtins(query), SelectHookFacts)))

@@ -1,4 +1,4 @@
-"""Fact selection for hooks directly from the databases, with one connection each because the client is waiting."""
+"""Fact selection for hooks, directly from the databases. For speed, each database gets a single connection."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -23,7 +23,7 @@ from cortex.settings import Settings, project_detection
 
 # The wait for a locked database. It is short because the client is waiting for the hook.
 HOOK_BUSY_MS = 200
-# A hook has no time to migrate a database from before clusters and hubs, so temporary tables replace the missing ones.
+# A hook has no time to migrate a database that predates clusters and hubs. Temporary tables stand in for missing ones.
 _TABLES_OF_SYNC = (
     "CREATE TEMP TABLE member AS SELECT 1 AS id, NULL AS seen; CREATE TEMP TABLE hub_unvouched (name);"
     " CREATE TEMP TABLE hub_verdict (fact, digest, verdict, resolved, sigma_e6, tenths, vouched_sum, objection)"
@@ -31,7 +31,7 @@ _TABLES_OF_SYNC = (
 
 
 class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The request of the operation `memory.hook_facts`, which a hook has no time to import."""
+    """A copy of the request for `memory.hook_facts`. Importing that operation is too slow for a hook."""
 
     project: str
     prompt: str | None = None
@@ -85,7 +85,7 @@ class HookFiles:
     def select_facts(
         self, query: HookQuery, *, private: bool = False, hides_user: bool = False, links: bool = True
     ) -> HookFacts:
-        """Select from one database with full-text search only. Raises quickly if the database is locked.
+        """Select facts from one database with full-text search only. Raises quickly if the database is locked.
 
         Without `links`, newer and duplicate facts are left for `link_files` to add.
         """
@@ -107,7 +107,7 @@ class HookFiles:
             return selection.select_for_prompt(tx, filters, now, query.prompt, loosely=query.loosely, links=links)
 
     def link_files(self, found: HookFacts, query: HookQuery, *, hides_user: bool) -> HookFacts:
-        """Add the duplicates and newer facts that each database has for the other's facts to a merged result."""
+        """Add cross-database links to a merged result: each fact's duplicates and newer facts in the other database."""
         with self._read(self._settings.db) as shared, self._read(self._settings.private_db) as private:
             if not found.facts or is_cortex4(shared):
                 return found

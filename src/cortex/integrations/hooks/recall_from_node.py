@@ -17,7 +17,7 @@ from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
 
-# After this time, the hook reads the database itself.
+# If the local server takes longer than this, the hook reads the database itself.
 LOCAL_NODE_SECONDS = 1.0
 # Facts about code and the review queue are optional, and must leave time for the rest of the reply.
 ANCHORED_SECONDS = 0.4

@@ -1,4 +1,4 @@
-"""The start hook's line about the review queue, at most once a week for each memory."""
+"""The start hook's reminder about the review queue. It appears at most once a week for each memory."""
 
 import time
 from contextlib import closing, suppress
@@ -17,9 +17,9 @@ from cortex.memory.updates.reading import Source
 from cortex.settings import Settings
 
 MENTION_SECONDS = 7 * 86_400
-# Querying a server delays the session start, so after a short queue it is not queried again for this long.
+# Querying a server delays the session start. If its review queue was short, wait this long before asking again.
 NODE_ASKED_SECONDS = 86_400
-# The revisions to check in the first, quick count. Most sessions find a short queue and stop there.
+# The number of revisions to check in a quick first count. Most sessions find a short queue and stop there.
 QUICK_REVISIONS = 200
 # Within this time, a short queue is recounted only if enough facts were stored to make it long.
 RECOUNT_SECONDS = 3_600

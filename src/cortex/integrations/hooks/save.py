@@ -1,4 +1,4 @@
-"""Saving of the queue's entries. Each agent session has one shared fact, which is revised as the session continues."""
+"""Saving of queued entries. Each agent session has one shared fact, which is revised as the session continues."""
 
 import asyncio
 import os
@@ -52,7 +52,7 @@ _SUBJECTS: Mapping[type, str] = {
 
 
 def save_waiting(home: Path) -> set[Path]:
-    """Save all queued entries. Log the ones that fail, which stay queued, and return their paths."""
+    """Save all queued entries, and return the paths of those that failed. They are logged and stay queued."""
     failed, memories = set(), {}
     for path in save_queue.list_entries_to_save(home):
         entry = None
@@ -174,14 +174,14 @@ async def _draw_patterns(memory: _Memory, home: Path) -> None:
 
 
 def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
-    """Return this process's environment, without its API key if that is for another server than the entry's."""
+    """Return this process's environment. Omit the API key if the entry is for a different server."""
     if os.environ.get("CORTEX_URL") in {None, "", entry.flags.get("url")}:
         return os.environ
     return {name: value for name, value in os.environ.items() if name != "CORTEX_KEY"}
 
 
 def _read_session_log(session: QueuedSession) -> SessionLog:
-    """Read the session's transcript, and add the event's prompt and answer for clients that keep none."""
+    """Read the session's transcript. If the client keeps none, use the prompt and answer from the hook event."""
     log = transcripts.read(Path(session.transcript)) if session.transcript else SessionLog()
     if session.prompt and not log.prompts:
         log.add_prompt(session.prompt)
@@ -193,7 +193,7 @@ def _read_session_log(session: QueuedSession) -> SessionLog:
 async def _store_or_revise(
     memory: _Memory, session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None, known_id: str | None
 ) -> str:
-    """Store a session's fact, or revise it with what has happened since. Return its id."""
+    """Store a session's fact, or revise it with the session's latest activity. Return its id."""
     meta: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
     meta |= {EPISODE: to_builtins(episode)} if episode else {}
     key = kept_sessions.make_session_key(session.session)

@@ -76,7 +76,7 @@ async def save_rule(config: Settings, rule: QueuedRule) -> None:
 
 
 async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
-    """Store a candidate as an already expired fact, unless the project ever had it or now has it as a rule."""
+    """Store a candidate as an already expired fact. Skip it if it was stored before or is now a rule of the project."""
     fact = NewFact(
         content=candidate.text,
         type=candidate.type,
@@ -105,7 +105,7 @@ def _read_statement(rule: str) -> str:
 
 
 async def save_folders(config: Settings, queued: QueuedFolders) -> None:
-    """Update the facts of the memory folders. Empty folders do not create a private database."""
+    """Update the facts that come from the memory folders. Do not create a private database for empty folders."""
     root = Path(queued.root)
     stamp = memory_folders.compute_stamp(queued.folders)  # first, so that any later change is noticed
     changes = FolderChanges() if config.private_db.exists() else compare_folders(None, queued.folders, root)

@@ -34,7 +34,7 @@ _RULE, _CANDIDATE, _FOLDERS = "rule-", "candidate-", "notes-"
 
 
 class QueuedSession(Struct, frozen=True, kw_only=True):
-    """A session to save in its current state. `flags` pin its settings, since another shell may save it."""
+    """A snapshot of a session to save. `flags` pin its settings, because a process from another shell may save it."""
 
     host: str
     session: str
@@ -48,7 +48,7 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
 
 
 class QueuedRule(Struct, frozen=True, kw_only=True):
-    """A rule to be stored under the id that the hook has announced."""
+    """A rule to store. The hook has already reported its id to the user."""
 
     id: str
     text: str
@@ -87,7 +87,7 @@ QueueEntry: TypeAlias = QueuedSession | QueuedRule | QueuedCandidate | QueuedFol
 
 
 def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
-    """Queue rules durably. Raises Unavailable if so many are queued that saving must be failing."""
+    """Queue rules durably. Raises Unavailable if the queue is full, which means that saving is failing."""
     if sum(path.name.startswith(_RULE) for path in list_queued_paths(home)) >= HOOK_WAITING_MAX:
         raise Unavailable(
             f"a rule was not stored: {HOOK_WAITING_MAX} others are still waiting to be saved", "run `cortex doctor`"
@@ -149,7 +149,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
 
 
 def _has_lesson(answer: str) -> bool:
-    """Check for a lesson. Such a turn is saved at once, since closing a terminal sends no session end event."""
+    """Check whether an answer has a lesson. It is saved at once, as closing a terminal sends no session end event."""
     if not cues.may_hold_lesson(answer):
         return False
     from cortex.importers.transcripts.outcomes import find_lessons  # few answers need its patterns
@@ -197,7 +197,7 @@ def hold_save_lock(home: Path, *, patient: bool) -> Iterator[bool]:
 
 
 def list_entries_to_save(home: Path) -> list[Path]:
-    """Return the entries to save, and delete those that are too old or exceed the limit. Hold the save lock.
+    """Return the entries to save, and delete old or excess ones. The caller must hold the save lock.
 
     Rules come first and are never deleted, since the user was told that they are stored.
     """

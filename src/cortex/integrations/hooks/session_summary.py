@@ -18,7 +18,7 @@ from cortex.importers.transcripts.rules import StatedRules
 from cortex.integrations.hooks.transcripts import SessionLog, SessionTurn
 from cortex.memory.kept_sessions import COMMITS, FILES, FOUND, OUTCOME, remove_sentences
 
-# Beyond this size an episode lists fewer files, since prompts match those least often.
+# Above this size an episode lists fewer files, because file names are the part that prompts match least often.
 EPISODE_TOKENS = 330
 EPISODE_PROMPTS = 4
 EPISODE_PROMPT_CHARS = 140
@@ -27,7 +27,7 @@ EPISODE_FILES_MIN = 3
 EPISODE_PATH_CHARS = 80
 EPISODE_COMMITS = 12
 EPISODE_COMMIT_CHARS = 80
-# The turns share this much prose, but each gets at least EPISODE_TURN_CHARS.
+# The characters of prose shared among all turns. Each turn gets at least EPISODE_TURN_CHARS.
 EPISODE_ANSWER_CHARS = 800
 EPISODE_TURN_CHARS = 160
 EPISODE_TURNS = 12
@@ -37,7 +37,7 @@ SESSION_LESSONS_MAX = 12
 # A session that wrote no files is saved only if a prompt and its answer have at least these sizes.
 FINDING_ASKED_BYTES = 12
 FINDING_BYTES = 40
-# Secrets from prompts are also removed wherever they are repeated. These limit their number and minimum length.
+# A secret from a prompt is also removed wherever it is repeated. These limit the number and length of such secrets.
 REPEATED_SECRETS_MAX = 100
 REPEATED_SECRET_CHARS_MIN = 6
 
@@ -83,7 +83,7 @@ class _Screen:
         self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes)
 
     def remove_secrets(self, text: str) -> str:
-        """Remove the prompts' secrets, which would not be detected if repeated without the word "password"."""
+        """Remove the secrets found in prompts. Elsewhere they may appear without a cue such as "password"."""
         if self._secrets:
             # Remove complete credentials first. Once a part is replaced, the rest would not be detected.
             text = redact(text, credentials.find(text))
@@ -107,7 +107,7 @@ class _Screen:
 def summarize(title: str, log: SessionLog, folder: Path, forgotten: Sequence[str] = ()) -> SessionSummary | None:
     """Summarize a session of the client `title`, or return None if nothing was written, committed or found.
 
-    Private text is left out, with every file, commit and sentence that may quote it. So are `forgotten` lessons.
+    Omit private text, and every file, commit and sentence that may quote it. Also omit `forgotten` lessons.
     """
     screen = _Screen(log, forgotten)
     files = [path for path in (_make_relative(path, folder) for path in log.files) if not screen.private.occur_in(path)]
@@ -123,7 +123,7 @@ def summarize(title: str, log: SessionLog, folder: Path, forgotten: Sequence[str
     ]
     for files_max in range(EPISODE_FILES, EPISODE_FILES_MIN - 1, -1):
         lines = [f"Session in {title}", *_format_list(FILES, paths[-files_max:], len(files)), *results]
-        # Filter again, since cutting and joining may produce text that the memory rejects as sensitive.
+        # Filter again, because truncating and joining may create text that is rejected as sensitive.
         content = remove_sensitive("\n".join(lines))
         if token_count.count(content) <= EPISODE_TOKENS:
             break
@@ -147,7 +147,7 @@ def collect_lessons(log: SessionLog) -> list[Lesson]:
     lessons: dict[str, Lesson] = {}
     for turn in turns:
         sentences = (one for text in turn.explanations for one in find_lessons(screen.read_answer(text)))
-        # Prefer a turn's last lessons, which were written with the most knowledge.
+        # Prefer a turn's last lessons, because the model knew the most when it wrote them.
         for text in [_shorten(one, LESSON_CHARS) for one in dict.fromkeys(sentences)][-TURN_LESSONS_MAX:]:
             lessons.setdefault(text, Lesson(text, turn.at))
         if len(lessons) >= SESSION_LESSONS_MAX:
@@ -161,7 +161,7 @@ def _choose_outcomes(log: SessionLog, screen: _Screen, *, has_changes: bool) -> 
     turns = [turn for turn in answered if (has_changes and (turn.committed or turn.wrote)) or _has_found(log, turn)]
     if has_changes and not turns:
         turns = answered[-1:]
-    # If not all fit, prefer the last turn, then those that committed, those that explain a cause, and the earliest.
+    # If not all turns fit, prefer the last one, then those with commits, those that explain a cause, and the earliest.
     ranks = [(turn is not turns[-1], not turn.committed, not turn.explanations) for turn in turns]
     ranked = sorted(enumerate(turns), key=lambda one: ranks[one[0]])
     by_prose: dict[str, tuple[int, SessionTurn]] = {}
@@ -215,10 +215,10 @@ def remove_sensitive(text: str) -> str:
 
 
 def _shorten(text: str, max_chars: int) -> str:
-    """Return a text on one line and without sensitive data. A long text is cut after a word.
+    """Return a text on one line and without sensitive data. Truncate a long text at a word boundary.
 
-    Only complete credentials are detected, so they are removed before cutting. They are removed again after each step,
-    since it may produce text that looks like one.
+    Only complete credentials are detected, so remove them before truncating. Remove them again after each step, because
+    a step may create text that looks like a credential.
     """
     flat = remove_sensitive(" ".join(remove_sensitive(text).split()))
     if len(flat) <= max_chars:

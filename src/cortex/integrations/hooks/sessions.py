@@ -16,7 +16,7 @@ from cortex.integrations.hooks import folders
 # An identical event within this time is a duplicate.
 HOOK_TWICE_SECONDS = 10
 HOOK_SESSION_BYTES_MAX = 32 << 10
-# Beyond this many facts, the earliest may be shown to a session again.
+# The most facts to remember as shown. Beyond this, a session may see the earliest ones again.
 HOOK_TOLD_MAX = 2_000
 HOOK_SESSIONS_MAX = 200
 
@@ -39,18 +39,18 @@ class Session(Struct):
     lacks_map: bool = False
     # True if the briefing omitted facts and no prompt has been matched since.
     lacks_facts: bool = False
-    # The numbers of stored lessons, rules and candidates, and of nudges to store something.
+    # The counts of stored lessons, rules and candidates, and of reminders to store something.
     lessons: int = 0
     rules: int = 0
     candidates: int = 0
     nudges: int = 0
-    # The checksum and time of the last prompt that produced a rule or a nudge.
+    # The checksum and time of the last prompt that produced a rule or a reminder to store one.
     last_cue: tuple[int, float] = (0, 0.0)
 
 
 @contextmanager
 def open_session_state(home: Path, session: str) -> Iterator[Session]:
-    """Yield a session's state and save any changes. They are lost if the session has no id or no writable file."""
+    """Yield a session's state and save any changes. Without a session id or a writable file, changes are lost."""
     handle = _open(home, session) if session else None
     if handle is None:
         yield Session()
@@ -97,7 +97,7 @@ def reset_context(state: Session, transcript: str) -> None:
 
 
 def forget_answers(home: Path, session: str, subagent: str) -> None:
-    """Reset the state, since the last reply may have been lost. Showing a fact twice is better than never."""
+    """Reset the state, because the last reply may have been lost. It is better to repeat a fact than to omit it."""
     for name in (session, name_code_session(session, subagent)):
         with open_session_state(home, name) as state:
             state.told, state.source, state.last_cue = [], "", (0, 0.0)

@@ -25,9 +25,9 @@ HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20
 HOOK_TRANSCRIPT_HEAD_BYTES = 256 << 10
 HOOK_TEXT_CHARS = 16 << 10
 
-# Git's summary of a commit: branch, hash and subject. A repository's files and hooks can print such a line too. So it
-# counts only in the output of a command that commits, and only if that command contains the subject, or if it runs
-# nothing but git and the line comes last.
+# Git's summary of a commit: branch, hash and subject. A repository's files and hooks can print such a line too, so it
+# counts only in the output of a committing command. That command must also contain the subject, or run only git and
+# print this line last.
 _COMMIT = re.compile(r"^\[[^\]\n]{1,200} ([0-9a-f]{7,40})\] (.{1,500})$", re.MULTILINE)
 _COMMITTING = re.compile("commit|cherry-pick|revert")
 _ONLY_COMMITTING = re.compile(
@@ -86,11 +86,11 @@ class SessionLog:
     tests_passed: bool | None = None
     # The committing command of each tool call, by call id. If a client has no call ids, only the last is kept.
     committing: dict[str, str] = field(default_factory=dict)
-    # By call id: the file that the call is the first to write, if it succeeds.
+    # Maps a call id to the file that the call will write for the first time, if it succeeds.
     _writing: dict[str, str] = field(default_factory=dict)
-    # By call id: whether the call runs tests.
+    # Maps a call id to whether the call runs tests.
     _testing: dict[str, bool] = field(default_factory=dict)
-    # The time of the last line that had one.
+    # The most recent timestamp seen in the transcript.
     _timestamp: str = ""
 
     def add_prompt(self, text: str) -> None:
@@ -151,7 +151,7 @@ class SessionLog:
             self.turns[-1].wrote = True
 
     def finish_call(self, call: str, *, failed: bool) -> None:
-        """Record the end of a call. A failed write is dropped, and a quiet commit's subject comes from its command."""
+        """Record the end of a call. Drop a failed write. If a commit printed no subject, take it from the command."""
         path = self._writing.pop(call, "")
         if failed:
             self.files.pop(path, None)
@@ -201,7 +201,7 @@ def read(path: Path) -> SessionLog:
     """Parse a transcript. A missing one gives an empty log, and an unreadable one raises OSError."""
     log = SessionLog()
     if not path.is_file():
-        return log  # clients also name transcripts for sessions that they do not save
+        return log  # clients send a transcript path even for sessions that they do not save
     for line in _read_lines(path):
         # A line may be truncated because the client is still writing it, or be nested too deeply.
         with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -213,7 +213,7 @@ def read(path: Path) -> SessionLog:
 
 
 def _read_lines(path: Path) -> Iterator[bytes]:
-    """Yield a file's lines. From the middle of a very long file, yield only those with private text."""
+    """Yield a file's lines. In the middle of a very long file, skip all lines without private text."""
     with path.open("rb") as file:
         left_out = path.stat().st_size - HOOK_TRANSCRIPT_BYTES_MAX
         if left_out > 0:

@@ -1,4 +1,4 @@
-"""Changes in the memory folders that a starting session must see before the background process has saved them."""
+"""Memory folder changes that the background process has not saved yet, but that a new session must see."""
 
 import time
 from contextlib import closing
@@ -17,7 +17,7 @@ from cortex.memory.prompts.selection import HookFacts
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
-# The most recently changed files are read first. The others reach the session with a later prompt.
+# The time limit for reading files, newest first. The remaining files reach the session with a later prompt.
 UNSAVED_SECONDS = 0.5
 UNSAVED_NOTES_MAX = 30
 

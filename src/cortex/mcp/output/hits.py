@@ -1,4 +1,4 @@
-"""Search hits as text for a model, within a character budget in which the best hits keep the most text."""
+"""Search hits as text for a model. Within the character budget, the best hits keep the most text."""
 
 from datetime import datetime
 from itertools import chain
@@ -14,7 +14,7 @@ from cortex.memory.search.search import Hit
 # Ten hits take at most 2,200 characters, including what a client adds around them.
 CHARS_PER_HIT = 210
 
-# Brackets and objections are shortened before the average text falls below this length.
+# Bracketed metadata and objections are shortened before the average text falls below this length.
 _TEXT_CHARS_WANTED = 90
 # Newer facts are shortened before the hits' texts fall below this length.
 _TEXT_CHARS_BESIDE_LATER = 60
@@ -118,7 +118,7 @@ def _format_tersely(later: Fact, printed: set[str]) -> str:
 
 
 def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[tuple[str, str]]:
-    """Return the parts before and after each text, shortened from the last hit upward until they fit."""
+    """Return each hit's prefix and suffix, shortened from the last hit upward until they fit."""
 
     def format_frame(hit: Hit, *, terse: bool) -> tuple[str, str]:
         similar = " ".join(map(shorten_id, hit.similar_to[:_SIMILAR_SHOWN]))
@@ -141,7 +141,7 @@ def _count_frame_chars(frame: tuple[str, str]) -> int:
 
 
 def _share_room(lengths: list[int], room: int) -> list[int]:
-    """Divide the characters among the texts. The best hits stay uncut if the rest remain readable."""
+    """Divide the characters among the texts. The best hits stay complete if the rest remain readable."""
     uncut = 0
     while uncut < min(_BEST_HITS, len(lengths)):
         if lengths[uncut] + sum(min(length, _TEXT_CHARS_WANTED) for length in lengths[uncut + 1 :]) > room:

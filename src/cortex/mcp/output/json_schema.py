@@ -15,7 +15,7 @@ Schema = dict[str, Any]
 _PLAIN = {str, int, float, bool}
 # Keywords removed from msgspec's schema. The titles of inner types would only cost tokens.
 _DROPPED = {"title", "$ref", "$defs", "anyOf", "oneOf"}
-# The keywords that a short schema keeps. Length limits are checked in the call, and the error states them.
+# The keywords that a short schema keeps. Length limits are omitted, because a call's error reports them.
 _ESSENTIAL = {"type", "enum", "format", "minimum", "maximum"}
 
 
@@ -28,9 +28,9 @@ def build_request_schema(request: type[Struct], hidden: tuple[str, ...] = ()) ->
 
 
 def adapt_for_clients(schema: Schema) -> Schema:
-    """Remove free-form objects from an input schema, because Gemini's API rejects the whole request for them.
+    """Remove free-form objects from an input schema, because they make Gemini's API reject the whole request.
 
-    Other properties are allowed, since clients that validate calls would otherwise reject unlisted arguments.
+    Allow additional properties, since clients that validate calls would otherwise reject unlisted arguments.
     """
     adapted = {keyword: value for keyword, value in schema.items() if keyword != "additionalProperties"}
     if "items" in adapted:
@@ -65,7 +65,7 @@ def build_response_schema(response: type[Struct]) -> Schema:
 
 
 def to_plain(value: object) -> Any:
-    """Convert a response to JSON data without its null fields. Nulls in objects that callers stored are kept."""
+    """Convert a response to JSON data without null fields. Nulls inside caller-supplied objects are kept."""
     if value is None or type(value) in _PLAIN:
         return value
     if isinstance(value, Struct):

@@ -1,4 +1,4 @@
-"""Removal of advice that is for people only: about the admin key, allowing a secret, and joining projects.
+"""Redaction of advice that is meant for people only: using the admin key, allowing a secret, joining projects.
 
 A model with a shell could run any command that a response names, and so could vouch for itself.
 """

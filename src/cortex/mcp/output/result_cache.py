@@ -1,6 +1,6 @@
 """A one-second cache of rendered results, since a busy server sends the same ones many times.
 
-It cannot last longer, because results show ages in seconds and may contain facts that are forgotten meanwhile.
+Entries cannot live longer, because results show ages in seconds and their facts may be forgotten meanwhile.
 """
 
 import asyncio

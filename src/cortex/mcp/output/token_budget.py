@@ -34,7 +34,7 @@ def is_within_budget(text: str, max_tokens: int) -> bool:
 
 
 def fit(response: Struct, fits: Callable[[Struct], bool], max_tokens: int) -> TruncatedResponse:
-    """Return `response`, or a part of it that `fits` accepts, or else its shortest form."""
+    """Truncate `response` until `fits` accepts it. If nothing fits, return its shortest form."""
     if fits(response):
         return TruncatedResponse(response)
     smaller = response

@@ -1,4 +1,4 @@
-"""Votes, agents and vote verification as compact Markdown. Hashes and promises are only in structured content.
+"""Votes, agents and vote verification as compact Markdown. Hashes and promises appear only in structured content.
 
 Every text from a caller is quoted on one line.
 """

@@ -1,4 +1,4 @@
-"""Authentication of network clients by API key, their sessions, and their disconnection once a key is revoked."""
+"""API key authentication for network clients. Their connections are closed if the key is revoked."""
 
 import asyncio
 import time
@@ -27,7 +27,7 @@ from cortex.server.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT, decod
 from cortex.settings import SETTINGS, Settings
 from cortex.settings.value_types import RawSetting
 
-# The most open connections and sessions, and the interval at which they are checked for revoked keys.
+# The limit on open connections and sessions, and the interval between checks for revoked keys.
 MCP_SESSIONS_MAX = 1_000
 MCP_EDGE_SESSIONS_MAX = 100
 MCP_KEY_CHECK_SECONDS = 1
@@ -43,7 +43,7 @@ _URL_SETTINGS = {
 
 
 class IncomingMessage:
-    """One request or message from the network. `key` names its API key, and a connection has only one."""
+    """One request or message from the network. `key` names its API key, which is fixed per connection."""
 
     def __init__(
         self,
@@ -178,7 +178,7 @@ def _apply_url_settings(settings: Settings, query: bytes) -> Settings:
 
 
 class OpenConnections:
-    """A limited set of long-lived connections, each closed if its API key is revoked or it is idle too long."""
+    """A bounded set of long-lived connections. Each is closed if its API key is revoked or it is idle too long."""
 
     def __init__(self, still_valid: Callable[[IncomingMessage], bool], *, small: bool = False) -> None:
         self._still_valid = still_valid
@@ -210,7 +210,7 @@ class OpenConnections:
         return connection
 
     def _make_room(self) -> None:
-        """Close the least recently used session of the API key with the most, so one key cannot lock out others."""
+        """Close the least recently used session of the API key with the most sessions, so no key locks out others."""
         busiest_key = Counter(connection.incoming.key for connection in self._open.values()).most_common(1)[0][0]
         unused = [
             connection

@@ -1,4 +1,4 @@
-"""Line input and byte output on file descriptors, without hidden buffers that another reader would miss."""
+"""Line input and byte output on file descriptors. There are no hidden buffers that another reader would miss."""
 
 import asyncio
 import os
@@ -26,7 +26,7 @@ class LineSource(Protocol):
         ...
 
     def wait_for_close(self, seconds: float) -> bool:
-        """Wait up to `seconds` for the client to close its output, and return whether it did. Lines may remain."""
+        """Wait up to `seconds` for the client to close its output. Return whether it did. Unread lines may remain."""
         ...
 
 
@@ -94,8 +94,8 @@ class Lines:
 class FdWriter:
     """An ordered writer to a descriptor. A slow reader neither blocks the event loop nor keeps the process alive.
 
-    Writes that might block run on a daemon thread. Writes that surely fit happen at once, since switching threads takes
-    longer than writing.
+    Writes that might block run on a daemon thread. Writes that are sure to fit run directly, since switching threads
+    takes longer than writing.
     """
 
     def __init__(self, descriptor: int) -> None:
@@ -170,7 +170,7 @@ def claim_standard_streams() -> tuple[int, int]:
 
 
 def end_without_reader(outgoing: int) -> None:
-    """Exit MCP_DRAIN_MS after the output's last reader has gone, even while the SDK is loading.
+    """Exit MCP_DRAIN_MS after the last reader closes the output, even while the SDK is loading.
 
     A client that closes only the input is still reading, and gets its responses.
     """
@@ -188,7 +188,7 @@ def end_without_reader(outgoing: int) -> None:
 
 
 def end_on_signals() -> None:
-    """Exit immediately on SIGTERM or SIGINT. This applies until there is work that must be finished first."""
+    """Exit immediately on SIGTERM or SIGINT. This applies until the server has work that it must finish."""
     if threading.current_thread() is threading.main_thread():
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_args: os._exit(0))

@@ -1,4 +1,4 @@
-"""The ASGI application for all network transports of MCP, which are chosen by path and first request."""
+"""The ASGI application for MCP's network transports. The path and the first request select the transport."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -63,7 +63,7 @@ class McpHttpApp:
     async def _run_lifespan(self) -> None:
         async with AsyncExitStack() as stack:
             state = await stack.enter_async_context(self._server.lifespan(self._server))
-            # Two managers for the stateless version. Preparing a stream costs as much as a cached search, so quick
+            # The stateless protocol has two managers. Setting up a stream costs as much as a cached search, so quick
             # reads skip it.
             streaming, plain = (
                 StreamableHTTPSessionManager(

@@ -11,7 +11,7 @@ from cortex.mcp import jsonrpc
 from cortex.server import problems
 from cortex.server.body_budget import BodyBudget
 
-# The most events that are queued for a client that is not reading.
+# The maximum number of events to queue for a client that is not reading.
 MCP_EVENTS_MAX = 256
 # A stream sends a keep-alive comment at least this often.
 MCP_STREAM_PING_SECONDS = 15
@@ -29,7 +29,7 @@ class ClientDisconnected(Exception):
 
 
 async def read(receive: Receive, body: BodyBudget) -> bytes:
-    """Read a request's body into its memory budget. Raises TooLarge, Unavailable or ClientDisconnected."""
+    """Read a request's body and charge it to the memory budget. Raises TooLarge, Unavailable or ClientDisconnected."""
     while True:
         message = await receive()
         if message["type"] == "http.disconnect":
@@ -54,7 +54,7 @@ async def refuse(send: Send, error: CortexError) -> None:
 
 
 class Outbox:
-    """The queue of messages for one stream. If the client reads too slowly, the oldest is dropped."""
+    """The message queue for one stream. If the client reads too slowly, the oldest message is dropped."""
 
     def __init__(self) -> None:
         self._waiting: asyncio.Queue[jsonrpc.Outgoing | None] = asyncio.Queue(MCP_EVENTS_MAX)
@@ -98,7 +98,7 @@ class EventStream:
         await self._write(event_id + b"event: " + event.encode() + b"\r\ndata: " + data + b"\r\n\r\n")
 
     async def follow(self, outbox: Outbox, last: type | tuple[type, ...] = ()) -> bool:
-        """Send messages until the end or the first of type `last`. Return False if the client disconnected."""
+        """Send messages until the end or a message of type `last`. Return False if the client disconnected."""
         self._disconnect_watcher = asyncio.ensure_future(self._wait_for_disconnect())
         following = asyncio.ensure_future(self._follow(outbox, last))
         try:

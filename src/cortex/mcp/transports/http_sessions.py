@@ -33,7 +33,7 @@ MCP_STREAM_AFTER_SECONDS = 5
 SESSION = "mcp-session-id"
 VERSION = "mcp-protocol-version"
 
-# The version whose clients expect an event that has an id and no data. Earlier ones try to parse it.
+# Clients of this version expect an event with an id and no data. Older clients would try to parse it.
 _EMPTY_EVENTS_VERSION = "2025-11-25"
 
 
@@ -130,7 +130,7 @@ class HttpSessions:
         self._running: set[asyncio.Task[None]] = set()
 
     async def serve(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one HTTP request. Raises CortexError or NotAMessage if it is rejected."""
+        """Handle one HTTP request. Raises CortexError or NotAMessage if it is rejected."""
         match scope["method"]:
             case "POST":
                 await self._post(incoming, receive, send)
@@ -249,7 +249,7 @@ async def _submit(
 
 
 async def _wait_for_first_message(outbox: Outbox, *, streams: bool) -> jsonrpc.Outgoing | None:
-    """Return the first message, or None if it takes so long that a stream should begin."""
+    """Return the first message, or None if it takes so long that the response should become a stream."""
     while True:
         try:
             first = await outbox.get(MCP_STREAM_AFTER_SECONDS)

@@ -1,4 +1,4 @@
-"""A server's MCP endpoints, which load the SDK at the first request because that takes half a second."""
+"""A server's MCP endpoints. Loading the SDK takes half a second, so it is deferred to the first request."""
 
 import asyncio
 import importlib

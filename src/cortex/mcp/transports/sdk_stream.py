@@ -36,7 +36,7 @@ class Channel:
         self._send, self._receive = anyio.create_memory_object_stream[SessionMessage | Exception](0)
         self._deliver = deliver
         self._pending: set[RequestId] = set()
-        # The collector for the response to each pending request of a batch.
+        # Maps each pending request of a batch to the callback that collects its response.
         self._batched: dict[RequestId, Callable[[JSONRPCMessage], Awaitable[None]]] = {}
         self._takes_batches = False
         self._room = asyncio.Event()

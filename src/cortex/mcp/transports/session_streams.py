@@ -9,9 +9,9 @@ from itertools import count
 from cortex.mcp import jsonrpc
 from cortex.mcp.transports.http_body import Outbox
 
-# The most notification streams. Opening another closes the oldest.
+# The maximum number of notification streams. Opening another closes the oldest.
 MCP_LISTENERS_MAX = 16
-# The most resumable calls, and the time for which a call can be resumed after its response.
+# The maximum number of resumable calls, and how long a call stays resumable after its response.
 MCP_RESUMABLE_MAX = 32
 MCP_RESUME_SECONDS = 60
 
@@ -29,7 +29,7 @@ class CallStream:
             self.answer.set_result(message)
 
     def resume(self) -> Outbox:
-        """Move to another connection. The response is sent again, since it may have gone to a dead one."""
+        """Move to another connection. Resend the response, since the old connection may have been dead."""
         self.outbox.put(None)
         self.outbox = Outbox()
         if self.answer.done():
@@ -38,7 +38,7 @@ class CallStream:
 
 
 class ResumableCalls:
-    """The newest calls with a streamed response, each found by the id of any of its events."""
+    """The most recent calls with a streamed response. A call can be looked up by any of its event ids."""
 
     def __init__(self) -> None:
         self._calls: dict[str, tuple[CallStream, Iterator[str]]] = {}
@@ -60,7 +60,7 @@ class ResumableCalls:
 
 
 class NotificationStreams:
-    """Streams for messages that belong to no request. Each goes to the newest stream, the likeliest to be alive."""
+    """Streams for server-initiated messages. Each message goes to the newest stream, which is most likely alive."""
 
     def __init__(self) -> None:
         self._backlog = Outbox()

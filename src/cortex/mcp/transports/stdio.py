@@ -47,7 +47,7 @@ def run(settings: Settings) -> int:
 
 
 def _keep_code_worker(settings: Settings) -> ExitStack:
-    """Keep the code worker running during an agent session, in which only hooks may be using it."""
+    """Keep the code worker running during an agent session, even if only hooks use it."""
     lease = ExitStack()
     if "code" in settings.mcp_tools and settings.code_enabled == settings.code_worker == "on":
         from cortex.code.worker.files import WorkerFiles  # servers without code tools do not import code memory
@@ -59,14 +59,14 @@ def _keep_code_worker(settings: Settings) -> ExitStack:
 
 
 def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, answered: bool) -> None:
-    """Serve through the configured server, else through one that has the database open, else in this process.
+    """Serve through the configured server or a local one that has the database open. Otherwise serve in-process.
 
     Raises Unavailable if the configured server does not respond.
     """
     source: LineSource = lines
 
     def must_route_locally() -> bool:
-        """Check for a private database, which means routing each call here. A hook may create one at any time."""
+        """Check for a private database. If one exists, calls must be routed here. A hook may create one at any time."""
         return settings.url is not None and settings.private_db.exists()
 
     while not must_route_locally() and (node := _find_node(settings)) is not None:
@@ -97,9 +97,9 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
 
 
 def _handle_list_requests(settings: Settings, lines: Lines, outgoing: int, client_name: str | None) -> bool:
-    """Answer list requests until the client sends another request or is quiet. Return False if it disconnected.
+    """Handle list requests until the client sends another request or goes idle. Return False if it disconnected.
 
-    Unanswered lines are put back for the SDK. `client_name` is None in the stateless protocol.
+    Unhandled lines are put back for the SDK. `client_name` is None in the stateless protocol.
     """
     passed: list[bytes] = []
     while lines.wait(MCP_QUIET_SECONDS):

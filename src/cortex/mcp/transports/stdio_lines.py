@@ -72,7 +72,7 @@ class Transport:
         try:
             self._read_lines()
         finally:
-            # However reading ended, the process has nothing left to do.
+            # Whatever ended the reading, the process has nothing left to do.
             with contextlib.suppress(RuntimeError):  # the loop is closed already
                 self._loop.call_soon_threadsafe(self._finished.set)
 
@@ -142,6 +142,6 @@ class Transport:
 def _force_exit() -> None:
     """Exit a process that has not stopped in time.
 
-    The client is gone, and stopping the database here loses no confirmed write.
+    The client is gone, and exiting here loses no acknowledged write.
     """
     os._exit(0)

@@ -23,7 +23,7 @@ from cortex.settings import Settings
 
 
 def serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, *, answered: bool) -> None:
-    """Serve one client until it disconnects. `first` is its first line, which may already be `answered`."""
+    """Serve one client until it disconnects. `first` is its first line; `answered` means it already got a response."""
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format="cortex mcp: %(levelname)s: %(message)s")
     share_resident_model()
     _tune_process()
@@ -34,7 +34,7 @@ def _tune_process() -> None:
     """Keep the process small, since a machine runs one for each agent."""
     machine.save_memory(small=True)  # its threads are mostly idle, so they can share an arena
     if "OPENBLAS_NUM_THREADS" not in os.environ:
-        # More threads would spin after each round of linking. Child processes get `os.environ`, which is unchanged.
+        # Extra threads would busy-wait after each round of linking. Child processes do not inherit this.
         os.putenv("OPENBLAS_NUM_THREADS", "1")
     gc.freeze()  # Modules are never freed, and scanning them would stall calls at each full collection.
 
@@ -46,7 +46,7 @@ async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: by
     )
     transport = Transport(lines, outgoing, first, answered=answered)
     try:
-        with suppress(CortexError):  # the first call reports it
+        with suppress(CortexError):  # the first call reports the error
             if stat_or_none(settings.hub_file) is not None:
                 await file.app()  # a device syncs before its first call
         await transport.serve(build(lambda _calling: session))

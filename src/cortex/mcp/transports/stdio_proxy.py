@@ -1,4 +1,4 @@
-"""A single-client MCP server that forwards messages to the server that already has the database open.
+"""A single-client MCP proxy. It forwards messages to a server that already has the database open.
 
 Several editors therefore share one embedder and one cache, and this process loads neither the SDK nor the database. If
 the server stops, the client stays connected, and the caller continues by opening the database itself.
@@ -37,7 +37,7 @@ from cortex.server.headers import AGENT, FOLDER, PROJECT
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings, project_detection
 
-# The time to wait for a server. Its first MCP client has to wait until it has loaded the SDK.
+# How long to wait for a server. The first MCP client has to wait while the server loads the SDK.
 MCP_ATTACH_SECONDS = 30
 MCP_ATTACH_PAUSE_SECONDS = 0.2
 
@@ -90,7 +90,7 @@ class HandedOverLines:
 
 
 class StdioProxy:
-    """A proxy between one client and a server. Once `must_leave` returns True, the next call disconnects the server."""
+    """A proxy between one client and a server. If `must_leave` returns True, it disconnects at the next call."""
 
     def __init__(
         self,
@@ -179,16 +179,16 @@ class StdioProxy:
                     self._greeting.append(message)
                 if head.id is not None and head.method is not None:
                     self._waiting[head.id] = head.method, message
-        # If sending fails, the request stays pending. The other thread handles it when it finds the server gone.
+        # If sending fails, the request stays pending. The other thread handles it once it detects the disconnect.
         with suppress(WebSocketException, OSError):
             self._connection.send(line, text=True)
 
     def _may_leave(self) -> bool:
-        """Check whether to disconnect now. A pending call whose result would be lost prevents that."""
+        """Check whether to disconnect now. Stay connected if a pending call's result would be lost."""
         return self._must_leave() and all(_is_repeatable(*request) for request in self._waiting.values())
 
     def _mark_answered(self, answer: bytes) -> str | int | None:
-        """Mark the requests that a line answers, and return the id of the first."""
+        """Mark the requests that a response line completes, and return the id of the first."""
         numbers = [
             head.id for head in map(_read_head, _split_batch(answer)) if head.method is None and head.id is not None
         ]
@@ -234,7 +234,7 @@ def connect_to_node(
         )
         headers[PROJECT] = quote(project)
         headers |= build_former_projects_header(settings, folder)
-        # It cannot see this machine's --no-keep markers either.
+        # A remote server cannot see this machine's --no-keep markers either.
         names = {identify_client(settings.agent or client_name, handshake_name) for handshake_name in (client_name, "")}
         if settings.url and not all(
             keeping.is_recording(ActivityRecord.locate(settings), one, project) for one in names

@@ -1,4 +1,4 @@
-"""The transports with one connection per session: WebSocket, and the older event stream with posted messages."""
+"""The transports with one connection per session: WebSocket, and the older HTTP+SSE transport."""
 
 import asyncio
 import secrets
@@ -81,7 +81,7 @@ class WebSocketTransport:
 
         conversation = Conversation(incoming, deliver)
         connection = self._connections.begin(incoming, end)
-        await receive()  # the connect event, read only after `begin` has accepted the connection
+        await receive()  # consume the connect event, but only after `begin` has accepted the connection
         serving = asyncio.ensure_future(conversation.run(self._server))
         reading = asyncio.ensure_future(self._read(conversation, receive, send))
         try:
@@ -100,7 +100,7 @@ class WebSocketTransport:
             await asyncio.wait({reading, serving})
 
     async def _read(self, conversation: Conversation, receive: Receive, send: Send) -> int | None:
-        """Read messages. Return None when the client disconnects, or a close code if it may send no more."""
+        """Read messages. Return None if the client disconnects, or a close code if the server must close the socket."""
         admit = partial(self._authenticator.reauthenticate, conversation.incoming)
         while (event := await receive())["type"] == "websocket.receive":
             data = event.get("bytes") or (event.get("text") or "").encode()
@@ -126,7 +126,7 @@ class WebSocketTransport:
 
 
 class SseTransport:
-    """The transport of version 2024-11-05: a GET opens the stream, whose first event gives the URL to post to."""
+    """The transport of version 2024-11-05. A GET opens the stream, and the first event gives the URL to post to."""
 
     def __init__(self, server: Server[Any], authenticator: McpAuthenticator, connections: OpenConnections) -> None:
         self._authenticator = authenticator

@@ -34,7 +34,7 @@ async def show_conflicts(request: PageRequest, fault: CortexError | None = None)
 
 
 async def settle_conflict(request: PageRequest) -> Response:
-    """Keep the chosen side. The form names both revisions, so a text that the reader has not seen is never replaced."""
+    """Keep the chosen side. The form names both revisions, so it cannot replace a text that the user has not seen."""
     fact, keep, kept, other = (request.form.get(name, "") for name in ("id", "keep", "kept", "other"))
     if keep not in {"kept", "other"}:
         raise Invalid("no side was chosen", "use the button below one of the texts")

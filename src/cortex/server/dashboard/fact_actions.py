@@ -79,7 +79,7 @@ async def add_fact(request: PageRequest) -> ActionResult:
 
 
 async def _edit(request: PageRequest, fact: Fact) -> ActionResult:
-    # Pass only changed fields. Resending the same text would confirm its anchors, and a tag may contain a comma.
+    # Send only changed fields. Resending the text would confirm its anchors, and tags may contain commas.
     changes: dict[str, Any] = {}
     if (content := forms.read_text(request).rstrip()) != fact.content.rstrip():
         changes["content"] = content

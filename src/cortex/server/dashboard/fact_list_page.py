@@ -1,4 +1,4 @@
-"""The list of facts: filters, adding a fact, and actions on several at once."""
+"""The fact list page, with filters, a form to add a fact, and bulk actions."""
 
 import re
 
@@ -118,7 +118,7 @@ async def _act_on_selection(request: PageRequest) -> Response:
         except CortexError as error:
             failures.append(ActionFailure(str(error), fact.id))
     if facts and not done and "reason" in request.form:
-        return _ask_to_confirm(request, facts, failures, status=400)  # keeps the reason that was typed
+        return _ask_to_confirm(request, facts, failures, status=400)  # preserves the reason that the user typed
     total = format_count(len(selected), "fact")
     summary = f"{_PAST_TENSE[name]} {total if done == len(selected) else f'{done} of {total}'}."
     notice = ActionNotice(summary, list(dict.fromkeys(filter(None, notes))), failures)

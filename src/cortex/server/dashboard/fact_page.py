@@ -46,7 +46,7 @@ class Timeline:
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
-    """Show a fact by its full or short ID. With a `fault`, the rejected form is shown again with its input."""
+    """Show a fact by its full or short ID. If `fault` is set, show the rejected form again with its input."""
     fact = await request.call(ShowFact(id=request.path["id"], history=True))
     history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
     votes, is_private = None, False

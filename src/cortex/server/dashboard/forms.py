@@ -13,7 +13,7 @@ _REVISION_DIGITS_MAX = 15
 def read_text(request: PageRequest, name: str = "content") -> str:
     """Read a textarea, converting CRLF to LF.
 
-    Pages show invisible characters as `[U+202E]`. Those in the original text, which the form lists, are restored.
+    Pages show invisible characters as `[U+202E]`. The form lists those in the original text, and they are restored.
     """
     text = request.form.get(name, "").replace("\r\n", "\n")
     return rendering.restore_unseen(text, request.form.get("unseen", ""))

@@ -1,4 +1,4 @@
-"""Sign-in for `cortex ui`: a single-use link starts the only session, which acts as the database's owner."""
+"""Sign-in for `cortex ui`. A single-use link starts the only session, which has the rights of the database's owner."""
 
 import asyncio
 import secrets
@@ -142,8 +142,8 @@ def _is_prefetch(request: HttpRequest) -> bool:
 
 
 def _go_to_overview(request: HttpRequest) -> Response:
-    # After a click on another page, such as a web terminal, a redirect would still count as cross-site and omit the
-    # SameSite cookie. Navigating from an intermediate page of our own avoids that.
+    # If the link was clicked on another page, such as a web terminal, a redirect would count as cross-site and omit the
+    # SameSite cookie. Navigating from our own intermediate page avoids that.
     answer = _render(request, "entering", 200) if _is_from_other_page(request) else RedirectResponse("/", 303)
     answer.headers["referrer-policy"] = "no-referrer"
     return answer

@@ -14,7 +14,7 @@ from cortex.db.database import Database
 SAMPLE_SECONDS = 2
 SAMPLES_MAX = 150
 
-# Dashboard and monitoring requests are excluded, since they say nothing about how agents are served.
+# Dashboard and monitoring requests are excluded, since they do not reflect the load from agents.
 MONITORING_ROUTES = frozenset({"dashboard", "/health", "/metrics"})
 
 
@@ -100,6 +100,6 @@ def _read_latency_histogram() -> dict[float, int]:
 
 def _count_cache_lookups() -> tuple[int, int]:
     counts = {labels: series.value for labels, series in list(metrics.CACHE_LOOKUPS.series.items())}
-    # Count lookups only on the first level, because each miss there is repeated on the next level.
+    # Count lookups only at the first cache level, because each miss there is looked up again at the next.
     looked_up = sum(count for (level, _), count in counts.items() if level == "memory")
     return int(looked_up), int(sum(count for (_, result), count in counts.items() if result == "hit"))

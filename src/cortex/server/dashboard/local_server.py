@@ -1,4 +1,4 @@
-"""The server behind `cortex ui`, which serves only the dashboard, on loopback, to the database's owner."""
+"""The server behind `cortex ui`. It serves only the dashboard, on loopback, for the database's owner."""
 
 import asyncio
 import errno
@@ -23,7 +23,7 @@ ENDING_POLL_SECONDS = 0.5
 
 
 def serve_dashboard(settings: Settings, ready: Callable[[str], None], *, checks_user: bool) -> Ending | None:
-    """Serve until the link or session ends and return the reason, or None after a signal. `ready` gets the link."""
+    """Serve until the link or session ends, and return why. Return None after a signal. `ready` receives the link."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(server.listen("127.0.0.1", 0))]
         if not checks_user:
@@ -35,7 +35,7 @@ def serve_dashboard(settings: Settings, ready: Callable[[str], None], *, checks_
 
 
 def _listen_on_ipv6(port: int) -> list[socket.socket]:
-    """Also bind ::1, which browsers try first for `localhost` names, so that no other process can listen there."""
+    """Also bind ::1, so that no other process can listen there. Browsers try it first for `localhost` names."""
     try:
         return [socket.create_server(("::1", port), family=socket.AF_INET6)]
     except OSError as error:
@@ -52,7 +52,7 @@ async def _serve(
     tasks: list[asyncio.Task[None]] = []
 
     async def stop_at_ending() -> None:
-        while login.ending is None:  # noqa: ASYNC110 (the deadline moves with each request)
+        while login.ending is None:  # noqa: ASYNC110  # each request extends the deadline
             await asyncio.sleep(ENDING_POLL_SECONDS)
         signal.raise_signal(signal.SIGTERM)  # the server then finishes in-flight requests
 

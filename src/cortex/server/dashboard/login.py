@@ -26,19 +26,19 @@ class Login(Protocol):
     """A sign-in method: an API key for `cortex serve`, or the link for `cortex ui`."""
 
     async def check(self, request: HttpRequest) -> None:
-        """Raise a CortexError for a request that must not reach any path."""
+        """Raise a CortexError if the request must be rejected regardless of its path."""
 
     def admit(self, request: HttpRequest) -> SignedIn | None:
         """Return the request's session, or None if it has none."""
 
     async def show(self, request: HttpRequest) -> Response:
-        """Answer `GET /login`."""
+        """Handle `GET /login`."""
 
     async def enter(self, request: HttpRequest) -> Response:
-        """Answer `POST /login`."""
+        """Handle `POST /login`."""
 
     async def leave(self, request: HttpRequest) -> Response:
-        """Answer `POST /logout`."""
+        """Handle `POST /logout`."""
 
 
 def is_user_initiated(request: HttpRequest) -> bool:

@@ -42,7 +42,7 @@ _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]
     ("/search", "Search", search.find, None),
     ("/activity", "Activity", read.list_facts, None),
     ("/graph", "Graph", graph.show, None),
-    # Code operations need the same permission as this one, and referring to them would import code memory.
+    # Code operations need the same permission as this one. Naming them here would import code memory.
     ("/code", "Code", read.list_facts, _has_code),
     ("/agents", "Agents", agents.list_agents, None),
     ("/ledger", "Ledger", ledger.verify, None),

@@ -1,4 +1,4 @@
-"""The result of an action, held in memory until the page after the redirect shows it."""
+"""Notices that report an action's result. They stay in memory until the page after the redirect shows them."""
 
 import secrets
 from collections import OrderedDict

@@ -1,4 +1,4 @@
-"""The first page: new facts, the review queue, the connected clients and the next briefing."""
+"""The home page: new facts, the review queue, the connected clients and the next briefing."""
 
 import logging
 from collections.abc import Awaitable
@@ -88,7 +88,7 @@ async def _read_panel(reading: Awaitable[T]) -> T | CortexError:
 
 
 async def preview_briefing(request: PageRequest, project: str) -> Briefing:
-    """Build the briefing as the start hook does, but keep facts from the client's own files, as no client is known."""
+    """Build the briefing as the start hook does. Facts from a client's own files are not filtered out."""
     ctx = request.context
     budget = min(ctx.settings.recall_tokens, limits.HOOK_RECALL_TOKENS)
     await ctx.semantic_index.link_before_read(embeds=False)

@@ -44,7 +44,7 @@ class PageRequest:
         return await self.app.call(request, context=self.context)
 
     async def call_cached(self, request: Request[R]) -> R:
-        """Call an operation through the cache for slow counts. Never use it for texts: `forget` does not clear it."""
+        """Call an operation through the slow query cache. Never use this for fact texts: `forget` does not clear it."""
         return await self.kept.answer(self.context.caller, request, self.call)
 
     def permit(self, operation: Operation) -> None:

@@ -1,4 +1,4 @@
-"""The review queue page, which shows up to ten items of one kind to decide by keyboard or buttons."""
+"""The review queue page. It shows up to ten items of one kind, with buttons and keyboard shortcuts."""
 
 from dataclasses import dataclass
 from itertools import takewhile
@@ -66,7 +66,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
 
 
 async def act(request: PageRequest) -> Response:
-    """Decide items or undo decisions. The page's script asks for JSON, and a plain form is redirected."""
+    """Decide items or undo decisions. The page's script gets JSON, and a plain form post gets a redirect."""
     wants_json = request.form.get("reply") == "json"
     try:
         outcome = await request.call(_read_decision(request))
@@ -78,7 +78,7 @@ async def act(request: PageRequest) -> Response:
     if wants_json:
         return JSONResponse(_build_json_reply(outcome, notice))
     if notice.failures and "content" in request.form:
-        return await show(request, Invalid(notice.failures[0].message))  # keeps the text that was typed
+        return await show(request, Invalid(notice.failures[0].message))  # preserves the text that the user typed
     place = {name: request.get_query_value(name) for name in ("project", "before", "kind", "offset")}
     return forms.redirect_with_notice(request, notice, "review", **place)
 

@@ -61,7 +61,7 @@ class Slider:
 
 
 async def show(request: PageRequest) -> Response:
-    """Show search results, or the most recently changed facts if there is no query, at the selected times."""
+    """Show search results as of the selected times. Without a query, show the most recently changed facts."""
     found, fault = Listing([], []), None
     at = {name: request.get_query_value(name) for name in ("as_of", "known_at")}
     try:

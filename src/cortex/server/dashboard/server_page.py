@@ -13,7 +13,7 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def show(load: LoadSampler, request: PageRequest) -> Response:
-    """Show statistics and health, with links to the pages that the menu hides while they are unused."""
+    """Show statistics and health. Also link to the pages that the menu hides while their feature is unused."""
     return rendering.render_page(
         "server.html",
         request=request,

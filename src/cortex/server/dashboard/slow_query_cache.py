@@ -20,7 +20,7 @@ R = TypeVar("R", bound=Struct)
 
 
 class SlowQueryCache:
-    """A cache that reuses a result for REUSE_FACTOR times as long as it took to compute. Use it on one event loop."""
+    """A cache that keeps a result for REUSE_FACTOR times its computation time. Use it on one event loop."""
 
     def __init__(self) -> None:
         # Maps a request and the caller's access to the expiry, result, creation time and data version.
@@ -29,9 +29,9 @@ class SlowQueryCache:
     async def answer(
         self, caller: Caller, request: Request[R], ask: Callable[[Request[R]], Awaitable[R]], version: object = None
     ) -> R:
-        """Return the result of `ask`, or a recent one for a caller with the same rights.
+        """Return the result of `ask`, or a recent result for a caller with the same rights.
 
-        With a `version` of the data, a result is also reused for UNCHANGED_SECONDS while that stays the same.
+        If `version` is passed and has not changed, a result is reused for up to UNCHANGED_SECONDS.
         """
         grant = caller.grant
         key = (type(request), msgspec.msgpack.encode(request), caller.project, grant.scope, grant.reach)

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from cortex.server.rest.sync import SyncRoute
 
 SYNC_PATH = "/v1/sync"
-# The one route that a removed member still answers, since it is how monitoring learns of the removal.
+# The only route that a removed member still serves, so that monitoring can detect the removal.
 _CLUSTER_STATUS_PATH = "/v1/cluster/status"
 
 logger = logging.getLogger("cortex.rest.rest")
@@ -111,7 +111,7 @@ class Rest:
     async def _reply(
         self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send
     ) -> EncodedResponse | None:
-        """Return the response, or None if it was already sent with files."""
+        """Return the response, or None if it had files and was already sent."""
         method, info = scope["method"], request_info(scope)
         if method == "OPTIONS":
             return _build_options_response(self._match_path(scope)[0])

@@ -1,4 +1,4 @@
-"""Responses with files: multipart after the JSON result, or a single plain file for generic HTTP clients."""
+"""Responses with files: a multipart body that starts with the JSON result, or one plain file for generic clients."""
 
 import asyncio
 from collections.abc import Iterator, Mapping

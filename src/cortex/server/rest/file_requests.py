@@ -32,7 +32,7 @@ class FileRequestHandler:
 
     def __init__(self, app: App) -> None:
         self._app = app
-        # The number of requests in progress for each API key, or for each agent that calls as the owner.
+        # The number of requests in progress per API key. Calls as the database's owner are counted per agent.
         self._under_way: Counter[str] = Counter()
         self._swept = False
 

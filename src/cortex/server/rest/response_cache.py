@@ -1,8 +1,8 @@
 """A cache of encoded responses for identical requests, valid until the next commit to the database.
 
 The query cache (runtime/answer_cache.py) survives unrelated commits, but requires decoding the request. This cache is
-cleared by any commit from any process, so neither the API key nor the result can have changed, and a hit needs only a
-comparison of the request's bytes.
+cleared by any commit from any process. On a hit, neither the API key nor the result can have changed, so comparing the
+request's bytes is enough.
 """
 
 from collections.abc import Callable
@@ -49,7 +49,7 @@ class ResponseCache:
         self._context = context
         self._version: int | None = None
         self._entries: dict[Question, _CacheEntry] = {}
-        # The paths with a cached POST. For other paths, a lookup does not need to wait for the body.
+        # The paths that have a cached POST response. For other paths, a lookup need not wait for the body.
         self._posted: set[bytes] = set()
         self._bytes = 0
         context.answers.followers.append(self._clear)

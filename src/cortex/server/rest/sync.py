@@ -1,4 +1,4 @@
-"""`POST /v1/sync` for callers with an API key. It is not a catalog operation, being HTTP-only and compressed."""
+"""`POST /v1/sync` for callers with an API key. It is not in the catalog, because it is HTTP-only and compressed."""
 
 import asyncio
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ from cortex.ops.sync.exchange import decode_message, encode_message
 from cortex.server.rest import bodies
 from cortex.server.rest.responses import EncodedResponse
 
-# The number of messages that may be decompressed at once, and the total bytes of those that are waiting.
+# The limits on concurrently decompressed messages, and on the total size of waiting messages.
 ANSWERING_MAX = 2
 WAITING_BYTES_MAX = 64 << 20
 

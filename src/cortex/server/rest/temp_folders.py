@@ -38,7 +38,7 @@ def create_private_folder() -> Iterator[Path]:
 
 
 def remove_leftovers() -> None:
-    """Remove the folders that processes of this user left when they were killed."""
+    """Remove the folders left behind by this user's killed processes."""
     if not _LOCKS:
         return
     for folder in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):

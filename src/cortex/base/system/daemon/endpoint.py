@@ -15,8 +15,8 @@ from cortex.base.system.daemon.files import DaemonFiles
 BACKLOG = 128
 
 _TEMPORARY_PREFIX = "cortex-worker-"
-# Level, name and size of the socket option with the peer's credentials: SO_PEERCRED, or LOCAL_PEERCRED on macOS.
-# In both the user id is the second 32-bit field.
+# Level, name and size of the socket option that returns the peer's credentials: SO_PEERCRED, or LOCAL_PEERCRED on
+# macOS. In both, the user id is the second 32-bit field.
 _PEER_OPTIONS = {"linux": (socket.SOL_SOCKET, getattr(socket, "SO_PEERCRED", 0), 12), "darwin": (0, 1, 76)}
 
 
@@ -40,7 +40,7 @@ def listen(files: DaemonFiles) -> Iterator[Listener]:
 
 
 def is_reachable(files: DaemonFiles, listener: Listener) -> bool:
-    """Check whether clients can still find this listener. Its folder or its temporary socket may be deleted."""
+    """Check whether clients can still find this listener. Its folder or temporary socket may have been deleted."""
     address = str(listener.address)
     return read_address(files.address) == address and (sys.platform == "win32" or Path(address).exists())
 

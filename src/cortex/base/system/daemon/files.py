@@ -20,7 +20,7 @@ class DaemonFiles:
         stem = channel.build_path_stem(str(folder), place, installation)
         # Contains the address of the socket or pipe while the process listens.
         self.address = Path(f"{stem}.address")
-        # The process holds the first lock while it runs. A client holds the second while it starts the process.
+        # The process holds `listening_lock` while it runs. A client holds the other lock while starting the process.
         self.listening_lock = Path(f"{stem}.listening")
         self.starting_lock = Path(f"{stem}.starting")
         self.log = folder / log_name

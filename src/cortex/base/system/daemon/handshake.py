@@ -8,7 +8,7 @@ from msgspec import Struct
 
 
 class Greeting(Struct, frozen=True):
-    """The first message on a connection. The process does not exit as idle while that connection is open."""
+    """The first message on a connection. The process does not time out as idle while a connection is open."""
 
     pid: int
     build: int

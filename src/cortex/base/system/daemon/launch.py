@@ -105,13 +105,13 @@ def spawn_detached(files: DaemonFiles, command: Sequence[str], *, piped: bool = 
 
 
 def _make_environment() -> dict[str, str]:
-    """Return the environment without this caller's and repository's variables, since the process serves others."""
+    """Return the environment without caller- or repository-specific variables. The process serves many clients."""
     # needed only to start a process
     from cortex.base.system.git_program import list_program_folders, read_neutral_environment
 
     environ = {name: value for name, value in read_neutral_environment().items() if not name.startswith("CORTEX_")}
     environ["PATH"] = os.pathsep.join(list_program_folders())
-    # Keep only installed packages and Cortex itself on the module path, which often includes a project's sources.
+    # The module path often includes a project's sources. Keep only installed packages and Cortex itself.
     folders, own = [Path(folder).resolve() for folder in sys.path if folder], Path(channel.PACKAGE).parent
     if "PYTHONPATH" in environ:
         installed = [folder for folder in folders if folder == own or folder.name == "site-packages"]

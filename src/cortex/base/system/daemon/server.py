@@ -30,10 +30,10 @@ logger = logging.getLogger("cortex.daemon")
 
 @contextmanager
 def run_alone(files: DaemonFiles) -> Iterator[None]:
-    """Set up this process and hold its lock. SIGTERM ends the block. Raises Unavailable if another one runs."""
+    """Set up this process and hold its lock. SIGTERM ends the block. Raises Unavailable if one is already running."""
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s process %(process)d: %(message)s")
     logger.setLevel(logging.INFO)
-    # Each request has a new thread, which should reuse the memory that the last one freed.
+    # Each request gets a new thread, which should reuse the memory that earlier threads freed.
     machine.save_memory(small=True)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with (
@@ -46,7 +46,7 @@ def run_alone(files: DaemonFiles) -> Iterator[None]:
 
 
 class DaemonServer:
-    """A server with one thread per connection, so that a client that stops reading blocks no others."""
+    """A server with one thread per connection, so that a stalled client cannot block the others."""
 
     def __init__(self, files: DaemonFiles, *, idle_seconds: float, build: int = 0) -> None:
         self.idle_seconds = idle_seconds
@@ -55,7 +55,7 @@ class DaemonServer:
         self.files = files
         self._greeting = msgspec.msgpack.encode(Greeting(os.getpid(), build))
         self._changed = threading.Condition()
-        # These stay open until the process exits, which is how the clients that asked it to stop detect the exit.
+        # Connections of clients that requested a stop. They stay open, so that those clients can detect the exit.
         self._stoppers: list[Connection] = []
         self._used_at = time.monotonic()
 
@@ -67,7 +67,7 @@ class DaemonServer:
         return False
 
     def on_idle(self, idle_seconds: float) -> None:
-        """Do housekeeping, by default none. This is called twice a second while no client is connected."""
+        """Do housekeeping. Called twice a second while no client is connected. Does nothing by default."""
 
     def serve(self, listener: Listener) -> None:
         threading.Thread(target=self._accept, args=(listener,), daemon=True).start()

@@ -14,7 +14,7 @@ _ROW_HEIGHT = 48
 _NEIGHBOURS_MAX = 8
 _ROWS_MAX = 12
 _TEXT_MARGINS = 20
-# The character widths of the monospaced fonts that the style sheet uses for a box's two lines.
+# The character widths of the monospaced fonts for a box's two lines, as set in the style sheet.
 _LABEL_CHAR_WIDTH, _DETAIL_CHAR_WIDTH = 7.3, 6.4
 
 

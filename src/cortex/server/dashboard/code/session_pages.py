@@ -123,6 +123,6 @@ def _render_merge(visit: WorkspaceVisit, merge: SessionMerge, fault: CortexError
 
 
 def _choose_draft(conflict: TreeConflict) -> str:
-    """Return the initial text for editing, or "" if the page cannot show it exactly and would alter it."""
+    """Return the editor's initial text. Return "" if the page cannot show it exactly, since saving would alter it."""
     text = conflict.proposal or conflict.theirs or conflict.ours or ""
     return "" if conflict.abridged or rendering.reveal_invisible(text) != text else text

@@ -1,4 +1,4 @@
-"""A page request bound to one workspace and tree, which its jobs, links and templates all use."""
+"""A page request that is bound to one workspace and tree. Its jobs, links and templates all use that tree."""
 
 from dataclasses import dataclass
 from typing import TypeVar
