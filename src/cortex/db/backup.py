@@ -17,13 +17,13 @@ from cortex.errors import Corrupt
 _SINGLE_FILE = "PRAGMA journal_mode = DELETE"
 # Two bytes of the SQLite header specify whether the database uses a write-ahead log.
 _JOURNAL_MODE_OFFSET, _ROLLBACK_JOURNAL = 18, b"\1\1"
-# Only backups have these tables. They hold the workspace databases and the private database, in chunks.
+# Only backups have these tables. They store the workspace databases and the private database as chunks.
 PACKED_WORK_FILES = "CREATE TABLE packed_work_file (workspace TEXT NOT NULL, data BLOB NOT NULL) STRICT"
 PACKED_PRIVATE_FILE = "CREATE TABLE packed_private_file (data BLOB NOT NULL) STRICT"
 
 
 def read_memory_id(tx: Tx) -> str:
-    """Return the random ID that a database shares only with its backups, or "" before schema 8."""
+    """Return the random ID that identifies a database and its backups. Return "" before schema 8."""
     return str(query_value(tx, "SELECT hex(name) FROM answer_lock")) if tx.table_exists("main", "answer_lock") else ""
 
 
@@ -54,7 +54,7 @@ def _copy(source: Tx, temporary: Path, extend: Callable[[Tx], None] | None) -> N
 def open_unnamed_copy(source: Tx, folder: Path, extend: Callable[[Tx], None] | None = None) -> Iterator[BinaryIO]:
     """Yield a temporary copy of the database, created in `folder`.
 
-    The file is unlinked while still empty, so a killed process leaves no unencrypted copy behind.
+    The file is unlinked while it is empty, so a killed process leaves no unencrypted copy behind.
     """
     with ExitStack() as stack:
         handle, name = tempfile.mkstemp(prefix=".copy-", dir=folder)
@@ -69,7 +69,7 @@ def open_unnamed_copy(source: Tx, folder: Path, extend: Callable[[Tx], None] | N
             file.write(_ROLLBACK_JOURNAL)
             file.flush()
             if extend:
-                target.release_memory()  # drops the cached header, which specifies a write-ahead log
+                target.release_memory()  # drop the cached header, which still says WAL mode
                 extend(target)
         file.seek(0)
         yield file

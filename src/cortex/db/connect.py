@@ -19,10 +19,10 @@ from cortex.errors import Invalid, Unavailable
 # The write-ahead log is checkpointed after this many 4 KiB pages. A checkpoint writes each changed page only once, so a
 # longer log is cheaper: 4,000 pages instead of the default 1,000 made stores 10% faster, and 8,000 a little more.
 LOG_PAGES = 8_000
-# Size of the prepared statement cache. It is large enough that per-store statements do not evict per-commit ones.
+# The size of the prepared statement cache. The statements for stores and for commits must all fit.
 STATEMENTS = 300
 
-# Domain functions take a transaction, which is simply a connection with an open transaction.
+# Domain functions take a `Tx`: a connection with an open transaction.
 Tx: TypeAlias = apsw.Connection
 
 APPLICATION_ID = 0x43747831  # "Ctx1" in the file header, which identifies a Cortex database
@@ -63,7 +63,7 @@ def connect(
     """
     if not _database_exists(path):
         raise Unavailable(f"database {path} does not exist", "create it with `cortex init`")
-    # A read-only connection fails if the owner creates or removes the write-ahead log at that moment, so retry.
+    # Retry, because a read-only open fails while the file's owner creates or removes the write-ahead log.
     for _ in range(0 if is_writable(path) else _READ_ONLY_RETRIES):
         try:
             return _connect_once(path, busy_timeout_ms, vfs, pages_kib)
@@ -83,7 +83,7 @@ def _connect_once(path: Path, busy_timeout_ms: int, vfs: str | None, pages_kib: 
         connection.config(apsw.SQLITE_DBCONFIG_ENABLE_QPSG, 1)
         connection.execute(
             f"{_PRAGMAS} PRAGMA cache_size = -{pages_kib}; PRAGMA wal_autocheckpoint = {LOG_PAGES}"
-        ).fetchall()  # some pragmas return a row, and the rest run only after it is read
+        ).fetchall()  # if a pragma returns a row, the later pragmas run only after that row is read
     except apsw.Error as error:
         raise translate(error, str(path)) from error
     return connection
@@ -106,7 +106,7 @@ def _database_exists(path: Path) -> bool:
             "pass the path of a file",
         )
     if status.st_nlink > 1:
-        # Each hard link would get its own write-ahead log, and two logs for one file corrupt it.
+        # Each hard link would get its own write-ahead log. Two logs would corrupt the database.
         raise Unavailable(
             f"cannot open {path}: it has {status.st_nlink} hard links", "remove the other hard links, then try again"
         )

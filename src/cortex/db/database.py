@@ -93,10 +93,10 @@ class Database:
         return await self.write_in_scope(nullcontext, run)
 
     async def write_in_scope(self, scope: Scope[S], run: Callable[[S], T]) -> T:
-        """Write like `write`, but pass `run` the context that `scope` builds from the transaction.
+        """Like `write`, but pass `run` the context that `scope` builds from the transaction.
 
-        Consecutive writes with the same scope in one transaction share that context. It is entered before the first of
-        them and exited after the last, before any other write runs.
+        Consecutive writes in one transaction share the context if they have the same scope. The context is entered
+        before the first of these writes. It is exited after the last, before any other write runs.
         """
         with tracing.start_span("database.write"):
             result: T = await self._writer.submit(run, scope)
@@ -119,10 +119,10 @@ class Database:
         return result
 
     def version(self) -> int | None:
-        """Return a number that changes with every commit from any process, or None if reading it would block.
+        """Return a number that changes whenever any process commits. Return None if reading it would block.
 
-        This takes microseconds, so it may be called on the event loop. There it is read once per loop iteration, which
-        is safe because every request handled in an iteration was already waiting when the iteration began.
+        This takes microseconds, so it may be called on the event loop. The value is then cached for one loop iteration.
+        That is safe because all requests handled in an iteration arrived before it began.
         """
         try:
             loop = asyncio.get_running_loop()
@@ -179,16 +179,16 @@ class Database:
         This needs the time and disk space of a full copy. Call it off the event loop.
         """
         with self._open_temporary_connection() as connection:
-            # The database may not fit in memory. A temporary file is safe here because SQLite unlinks it after opening
-            # it, and it holds only data that is being retained.
+            # The database may not fit in memory, so use a temporary file. That is safe here: SQLite unlinks the file
+            # after opening it, and the file holds no deleted data.
             connection.execute("PRAGMA temp_store = FILE")
             connection.execute("VACUUM")
 
     def check_structure(self) -> None:
         """Raise Corrupt if any page or index is damaged. Call this off the event loop.
 
-        The check uses a new connection. On one that has already read the index, FTS5 compares against cached state and
-        reports another connection's change as damage.
+        The check opens a new connection. On a connection that has already read the index, FTS5 uses cached state and
+        would report another connection's change as damage.
         """
         with self._open_temporary_connection() as connection:
             check_integrity(connection, str(self.path))
@@ -275,7 +275,7 @@ def _migrate(tx: Tx, pending: tuple[migrate.Migration, ...], backup: Path | None
 def _back_up_before_migration(open_connection: Callable[[], apsw.Connection], path: Path, version: int) -> Path:
     """Copy the database to the first unused backup name.
 
-    This opens a separate connection, because SQLite cannot back up from one that is in a write transaction.
+    This opens a separate connection, because SQLite cannot back up a connection during its write transaction.
     """
     first = path.with_name(f"{path.name}.schema-{version}.bak")
     names = (first, *(first.with_name(f"{first.name}.{number}") for number in range(1, SCHEMA_COPIES_MAX)))

@@ -41,7 +41,7 @@ class _IdleVfs(apsw.VFS):
         return not pathname.endswith("-wal") and super().xAccess(pathname, flags)
 
 
-_VFS = _IdleVfs(_VFS_NAME, "")  # registered for as long as it is referenced
+_VFS = _IdleVfs(_VFS_NAME, "")  # the VFS stays registered as long as this reference exists
 
 
 class _IdleConnection(apsw.Connection):
@@ -51,7 +51,7 @@ class _IdleConnection(apsw.Connection):
 def open_if_idle(path: Path) -> apsw.Connection | None:
     """Open a read-only connection, or return None if the write-ahead log contains commits."""
     path = path.resolve()
-    # Read the stamp first. A checkpoint in progress then leaves a non-empty log, and a later one changes the stamp.
+    # Read the stamp before the log. A running checkpoint leaves the log non-empty. A later one changes the stamp.
     stamp = _read_stamp(str(path))
     if _has_log(str(path)):
         return None
@@ -62,7 +62,7 @@ def open_if_idle(path: Path) -> apsw.Connection | None:
 
 
 def is_outdated(connection: apsw.Connection) -> bool:
-    """Check whether the connection must be reopened to see the latest commit. Always false for normal ones."""
+    """Check whether an `open_if_idle` connection must be reopened to see the latest commit."""
     return isinstance(connection, _IdleConnection) and (
         _has_log(connection.filename) or _read_stamp(connection.filename) != connection.stamp
     )
@@ -77,7 +77,7 @@ def _has_log(path: str) -> bool:
 
 def _read_stamp(path: str) -> str:
     try:
-        status = os.stat(path)  # noqa: PTH116  # noqa: PTH116 - runs for every page
+        status = os.stat(path)  # noqa: PTH116  # noqa: PTH116  # this runs for every page read
     except OSError:
         return "gone"
     return f"{status.st_ino}-{status.st_size}-{status.st_mtime_ns}"

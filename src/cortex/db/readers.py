@@ -29,7 +29,7 @@ class ReadJob:
 
     def run(self, connection: apsw.Connection, read: Callable[[Tx], Any]) -> Any:
         connection.execute("BEGIN")
-        # `connection.interrupt` would stop only the running statement, not the read's next one.
+        # `connection.interrupt` would stop only the running statement, and the read would start its next one.
         connection.set_progress_handler(lambda: self._stopped, _STEPS_BETWEEN_CHECKS)
         try:
             return read(connection)
@@ -39,7 +39,7 @@ class ReadJob:
                 connection.execute("ROLLBACK")
 
     def interrupt(self) -> None:
-        """Stop the read. A queued read never starts, and a running one raises Unavailable."""
+        """Stop the read. If it is queued, it never starts. If it is running, it raises Unavailable."""
         self.future.cancel()
         self._stopped = True
 
@@ -108,7 +108,7 @@ class Readers:
             future.set_exception(failure)
 
     def _run_throttled(self, reading: ReadJob, read: Callable[[Tx], Any]) -> Any:
-        """Run the read once a core is free, or after a short wait, so that slow reads do not block others."""
+        """Wait briefly for a free core, then run the read. The wait is limited so slow reads cannot block others."""
         acquired = self._turns.acquire(timeout=READ_TURN_SECONDS)
         try:
             return reading.run(self._get_connection(), read)

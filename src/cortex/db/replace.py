@@ -19,10 +19,10 @@ _TRIGGERS = "SELECT name, sql FROM main.sqlite_schema WHERE type = 'trigger'"
 
 
 def replace(target: Tx, source: Path, keep: Callable[[], None]) -> None:
-    """Replace the content of `target` with that of the database `source`, which has the same schema.
+    """Replace the content of `target` with that of `source`. Both databases must have the same schema.
 
-    `keep` is called while the write lock is held, so a copy that it makes through another connection is exactly the
-    content being replaced. It may still modify `source`.
+    `keep` is called while the write lock is held. It can therefore back up exactly the content being replaced, using
+    another connection. It may also modify `source`.
     """
     target.execute("PRAGMA foreign_keys = OFF")
     try:
@@ -53,7 +53,7 @@ def _copy(tx: Tx) -> None:
         tx.execute(f"DELETE FROM main.{name}")
         tx.execute(f"INSERT INTO main.{name} ({columns}) SELECT {columns} FROM source.{name}")
     # Reset the commit token, so that commit recovery cannot match a token from the source database. Keep change_seq
-    # increasing for processes that track it, and change the epoch to invalidate their cached vectors.
+    # increasing, because other processes track it. Change the epoch to invalidate their cached vectors.
     tx.execute("UPDATE file_state SET change_seq = max(change_seq, ?) + 1, commit_token = randomblob(12)", (before,))
     tx.execute("UPDATE vector_epoch SET epoch = randomblob(8)")
     for index in _INDEXES:

@@ -28,7 +28,7 @@ from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError, Unavailable
 
 # A transaction accepts queued writes for at most BATCH_WORK_MS. After a batch of several writes, the writer pauses for
-# up to BATCH_GATHER_MS so that their callers can queue the next ones.
+# up to BATCH_GATHER_MS so that callers can queue more writes.
 BATCH_WORK_MS = 20
 BATCH_GATHER_MS = 1
 
@@ -36,7 +36,7 @@ _OPERATIONS = metrics.COMMIT_OPERATIONS.labels()
 _SECONDS = metrics.COMMIT_SECONDS.labels()
 
 S = TypeVar("S")
-# Builds a context from a transaction, to be shared by consecutive operations.
+# A function that builds a context from a transaction. Consecutive operations share that context.
 Scope: TypeAlias = Callable[[Tx], AbstractContextManager[S]]
 
 
@@ -132,8 +132,8 @@ class Writer:
             if drain.closed:
                 return
             if len(drain.taken) > 1:
-                # The callers that were just answered often send their next write at once. A short pause lets those
-                # writes join the next batch, which saves a commit.
+                # Callers often send their next write as soon as they get a result. A short pause lets those writes join
+                # the next batch, which saves a commit.
                 time.sleep(min(BATCH_GATHER_MS / 1000, (time.monotonic() - started) / 2))
 
     def _run_batch(self, drain: "_Drain") -> list[JobResult]:
@@ -146,7 +146,7 @@ class Writer:
                 return self._run_transaction(list(drain.taken), _run_with_savepoints)
         except Exception as error:  # noqa: BLE001  # noqa: BLE001 - if the thread died, no caller would get a reply
             failure = self._clean_up(error)
-            # If the transaction could not begin, no job was taken yet, so fail the queued jobs instead.
+            # If BEGIN failed, no job has been taken from the queue yet. Fail the queued jobs instead.
             return [JobResult(job, None, failure) for job in drain.taken or list(drain)]
 
     def _run_transaction(
@@ -245,12 +245,12 @@ class Writer:
             try:
                 connection.close()
             except apsw.Error:
-                # Abandon the connection. The callers receive the original error instead of this one.
+                # Abandon the connection and ignore this error. The callers receive the original error.
                 pass
 
 
 class _Drain:
-    """An iterator over the jobs of one batch, which takes queued jobs up to the size and time limits."""
+    """An iterator that takes jobs from the queue until the batch reaches its size or time limit."""
 
     def __init__(self, source: "queue.SimpleQueue[WriteJob | None]", first: WriteJob, max_jobs: int) -> None:
         self._source = source
@@ -281,7 +281,7 @@ def _run_without_savepoints(connection: Tx, jobs: Iterable[WriteJob]) -> Iterato
             with scope(connection) as context:
                 for job in scope_jobs:
                     yield JobResult(job, job.run(context))
-    except Exception as error:  # the retry with savepoints reports it to the caller
+    except Exception as error:  # the batch is retried with savepoints, and that retry reports the error
         if not connection.in_transaction:
             raise _RolledBackError(error) from error
         raise _RefusedError from error

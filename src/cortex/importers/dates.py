@@ -1,4 +1,4 @@
-"""Parsing of dates and times from people, spreadsheets and programs. Ambiguous dates are never guessed."""
+"""Parsing of dates and times written by people, spreadsheets and programs. Ambiguous dates are not guessed."""
 
 import re
 import unicodedata
@@ -59,7 +59,7 @@ class DateReader:
     def __init__(
         self, options: ReadOptions, all_dates: Callable[[], Iterable[object]] = tuple, *, zone: tzinfo | None = None
     ) -> None:
-        """Create a parser. `all_dates` rescans the file if a date is ambiguous. `zone` is the format's default."""
+        """`all_dates` rescans the file to resolve an ambiguous date. `zone` is the format's default time zone."""
         self._date_order = options.date_order
         self._zone = look_up_zone(options.timezone) if options.timezone else zone
         self._all_dates = all_dates
@@ -69,7 +69,7 @@ class DateReader:
         """Return the value as a canonical time. Raises Invalid or AmbiguousDate.
 
         With `end_of_day`, a date without a time means the end of that day. If `local` is false, a time of day must have
-        a known zone.
+        a known time zone.
         """
         written = str(value).strip()
         if times.is_stored(written):

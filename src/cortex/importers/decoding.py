@@ -17,7 +17,7 @@ _CHUNK_BYTES = 1 << 20
 _SAMPLE_BYTES = 8 << 10
 # The best encoding must beat the runner-up by this many bits.
 _MARGIN_MIN = 3.0
-# If the lead is smaller than this, the report also mentions the runner-up.
+# If the best encoding wins by fewer bits than this, the report also mentions the runner-up.
 _MARGIN_SURE = 12.0
 # UTF-32 comes first, because its byte order mark begins with that of UTF-16.
 _MARKS = {
@@ -105,7 +105,7 @@ def _guess_encoding(path: Path) -> FoundEncoding:
     bad = len(_BAD_BYTE.findall(as_utf8))
     good = sum(not char.isascii() for char in as_utf8) - bad
     fits = [] if good > 2 * bad else legacy_encodings.rank_encodings(sample)
-    # A non-ASCII word in a Latin encoding is never valid UTF-8 by chance, so such a word means mixed encodings.
+    # Non-ASCII Latin text is never valid UTF-8 by chance. A valid UTF-8 word thus means mixed encodings.
     mixed = any(not _BAD_BYTE.search(word.decode(UTF8, MARK_BAD_BYTES)) for word in words)
     if not fits or (mixed and fits[0].name == "windows-1252"):
         return FoundEncoding(UTF8, _DAMAGED)

@@ -20,8 +20,8 @@ _OWN_CSV = b'"id","project","content",'
 def detect(path: Path, options: ReadOptions = DETECT_ALL, *, in_folder: bool = False) -> str:
     """Return one of `FORMATS`. Plain-text dialogues are never detected and need an explicit format.
 
-    Raises Invalid, naming the file type, for an unsupported file. With `in_folder`, meaning that the user did not name
-    the file itself, raises NoNotes if it holds settings or data.
+    Raises Invalid, with the file type, for an unsupported file. `in_folder` means that the user specified the folder
+    rather than the file. In that case, a file of settings or data raises NoNotes.
     """
     files.check_size(path)
     start = files.read_head(path)

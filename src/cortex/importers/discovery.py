@@ -45,11 +45,11 @@ _USER_FILES = (
     ("Windsurf", "home", ".codeium/windsurf/memories/global_rules.md"),
     ("Copilot", "copilot", "instructions/**/*.instructions.md"),
 )
-# Claude Code's automatic memory, stored per main checkout or per starting folder.
+# Claude Code's automatic memory. There is one per main checkout, or per folder that it was started in.
 _NOTES = ("Claude Code's memory", "claude", "projects/*/memory/*.md")
 _LEFT_OUT = PROGRAM_FOLDERS | {"vendor", "target", "dist", "build"}
 
-# A line that only refers to another file: `@AGENTS.md` or `- [Tests](tests.md)`. In an index, a summary may follow.
+# Matches a line that only refers to a file: `@AGENTS.md` or `- [Tests](tests.md)`. An index may add a summary.
 _REFERENCE = re.compile(r"@\S+|(?:[-*] )?\[[^\]]*\]\([^)\s]+\.md\)")
 _INDEX = "MEMORY.md"
 
@@ -64,7 +64,7 @@ class Discovered(Struct, frozen=True, kw_only=True):
 
 
 def discover(here: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
-    """Return the importable files for this user and folder in a stable order, and the skipped files."""
+    """Return the files to import for this user and folder, in a stable order. Also return the skipped files."""
     candidates, skipped = (
         [each for own in _USER_FILES for each in _find_user_files(here.home, *own, project_detection.USER)],
         list[SkippedFile](),
@@ -82,7 +82,7 @@ def discover(here: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
 def find_vanished_documents(
     known: Iterable[str], skipped: Iterable[SkippedFile], here: NamingContext
 ) -> dict[str, Path]:
-    """Map name to path for previously discovered documents that are now missing or skipped."""
+    """Find previously discovered documents that are now missing or skipped. Return their paths by name."""
     skipped_paths = {each.path for each in skipped if not each.unread}
     # Worktrees share a project, so a file that exists in another worktree has not vanished.
     trees = [] if here.root is None else [here.root, *project_detection.list_worktrees(here.root)]
@@ -220,7 +220,7 @@ def _find_skip_reason(candidate: Discovered, known: dict[Path | bytes, Path]) ->
 
 
 def _has_only_references(lines: list[str], *, is_index: bool) -> bool:
-    """Check whether the lines are only references and the headings above them. Any other heading may be a rule."""
+    """Check whether the lines hold only references and their headings. Any other heading may state a rule."""
     refers = [bool((_REFERENCE.match if is_index else _REFERENCE.fullmatch)(line)) for line in lines]
     return refers[-1] and all(
         refers[number] or (line.startswith("#") and (number == 0 or refers[number + 1]))

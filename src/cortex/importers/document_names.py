@@ -22,7 +22,7 @@ def find_path(name: str, here: NamingContext) -> Path | None:
 
 
 def find_document(key: str | None, source: str | None) -> str | None:
-    """Return the document that a fact is a section of, or None.
+    """Return the document that a fact was imported from, or None.
 
     The fact key and the source must agree, since a user may store an unrelated fact under a key like `README.md#owner`.
     """

@@ -47,7 +47,7 @@ _MEDIA = {
     rb"(?s)RIFF.{4}(?:WEBP|WAVE|AVI )|\0.{3}ftyp|OggS\0|ID3[\2-\4]": "an image, a sound or a video",
     rb"\x7fELF": "a program",
 }
-# ZIP-based document formats, each identified by a member that only it has.
+# ZIP-based document formats. Each is identified by an archive member that is unique to the format.
 _ZIPPED = {
     "word/document.xml": ("a Word document", _AS_TEXT),
     "ppt/presentation.xml": ("a PowerPoint presentation", _AS_TEXT),
@@ -71,7 +71,7 @@ _CONTROL = re.compile(rb"[\x00-\x08\x0e-\x19\x1c-\x1f\x7f]")
 
 
 class NoNotes(Invalid):
-    """A file without notes, such as an image or settings. Skipping it in a folder import is not a loss."""
+    """A file without notes, such as an image or settings. A folder import skips it and still succeeds."""
 
 
 def list_zip_members(path: Path) -> list[str] | None:

@@ -17,7 +17,7 @@ SQLITE_MAGIC = b"SQLite format 3\0"
 
 
 def check_size(path: Path) -> int:
-    """Return the size of a regular file within the limit. Pipes and devices are rejected, as they may never end."""
+    """Return a file's size if it is within the limit. Reject pipes and devices, which may never end."""
     try:
         status = path.stat()
     except (FileNotFoundError, NotADirectoryError):
@@ -96,7 +96,7 @@ def read_text_lines(path: Path, codec: str | None = None) -> Iterator[tuple[int,
             else:
                 # Files joined with `cat` have a byte order mark at the start of each part.
                 yield number, line.removesuffix("\n").removeprefix("\ufeff")
-            # Otherwise a file that is still being written might never end.
+            # Check the size again, because a file that is still being written might never end.
             _enforce_size_limit(path, total, limits.IMPORT_FILE_BYTES_MAX)
 
 

@@ -44,14 +44,14 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     earlier: tuple[Item, ...] = ()
     retracted: bool = False
-    # True for a retracted fact embedded in another fact's line. It is history, and not counted as an entry of the file.
+    # True for a retracted fact nested in another fact's JSON line. It is not counted as an entry of the file.
     nested: bool = False
 
 
 class Skip(msgspec.Struct, frozen=True):
     """An entry that is not imported, with a printable location and reason.
 
-    `loss` makes the import exit with 1. It is false for intended omissions such as a deleted memory or a tool call.
+    If `loss` is true, the import exits with 1. It is false for intended omissions: a deleted memory, a tool call.
     """
 
     where: str

@@ -8,7 +8,7 @@ from cortex.importers.memories import sqlite_tables
 from cortex.importers.records import columns
 from cortex.importers.records.json_keys import MESSAGE_LISTS, SPEAKERS, UTTERANCES, JsonKeys
 
-# Signatures for each format. A signature matches if the top-level objects have all its keys. `a.b` is key b inside a.
+# Signatures for each format. One matches if the top-level objects have all its keys. `a.b` is a nested key.
 _KEYS = {
     "jsonl": ("content recorded_at", "content valid_from"),
     "chatgpt": ("mapping title", "mapping current_node", "mapping create_time", "conversations.mapping"),

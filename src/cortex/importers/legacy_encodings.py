@@ -46,7 +46,7 @@ _ALPHABETS = {
 _KANA = "".join(map(chr, [*range(0x3041, 0x3094), *range(0x30A1, 0x30F7)])) + "ー"
 _HAN = "的一是不了在人有我他中大上到要以和用日月年每天下出生作文件可能行成定使名前法目新本分"
 _HANGUL = "이다는의에을를하가고지서한로기은니사합습수일리자시도정있없어대스트인해용매"
-# For each two-byte encoding: a rarity penalty, the code range of everyday characters, and the most frequent ones.
+# For each two-byte encoding: a rarity penalty, the code range of common characters, and the most frequent ones.
 _TWO_BYTES = {
     "shift-jis": (4, 0x889F, 0x9872, _KANA),
     "euc-jp": (7, 0xB0A1, 0xCFD3, _KANA),
@@ -54,7 +54,7 @@ _TWO_BYTES = {
     "big5": (6, 0xA440, 0xC67E, _HAN + "這個們來為國說時會發數無後對"),
     "euc-kr": (6, 0xB0A1, 0xC8FE, _HANGUL),
 }
-# Windows writes these supersets under the common names.
+# Windows programs write these supersets but label them with the base encoding's name.
 SUPERSETS = {"shift-jis": "cp932", "gbk": "gb18030", "big5": "cp950", "euc-kr": "cp949"}
 
 _LetterCost = Callable[[str, str, str], float]

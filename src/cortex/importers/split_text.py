@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-# At most three closing marks are matched, because an unbounded repetition could take quadratic time.
+# Match at most three closing quotes or brackets. Unbounded repetition could take quadratic time.
 _SENTENCE_END = re.compile(r"[.!?…][\"'”’»)\]]{0,3}\s|[。！？]")
 _SPACE = re.compile(r"\s")
 

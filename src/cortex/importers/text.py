@@ -19,7 +19,7 @@ class _Paragraph(msgspec.Struct, frozen=True):
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Item | Skip]:
-    """Yield the paragraphs, which end at blank lines. A piece with NUL or invalid bytes is skipped."""
+    """Yield the paragraphs, split at blank lines. Skip any piece that contains NUL or invalid bytes."""
     for paragraph in _read_paragraphs(path, options.encoding):
         if isinstance(paragraph, Skip):
             yield paragraph

@@ -1,6 +1,6 @@
 """The tags and ids of the facts that hooks capture.
 
-An id is derived from the captured text. A forgotten fact keeps its id, which prevents it from being captured again.
+An id is derived from the captured text. A forgotten fact keeps its id, so its text is not captured again.
 """
 
 import itertools
@@ -13,15 +13,15 @@ from cortex.memory.time_view import compute_effective_now
 
 LESSON_TAG = "unconfirmed"
 RULE_TAG = "from-prompt"
-# Tags a sentence from a prompt that may be a rule. The fact is stored as already ended, until a person accepts it.
+# Tags a prompt sentence that may be a rule. Its fact is stored as expired until a person accepts it.
 CANDIDATE_TAG = "candidate"
 FOLLOWED_CLIENTS = ("claude-code", "codex")
-# The `meta` key that names the source file of a fact imported from a client's note.
+# For a fact imported from a client's note, this `meta` key holds the source file.
 ORIGIN_KEY = "memory_note"
-# The `meta` key of a lesson that holds the fact key of its session's episode.
+# For a lesson, this `meta` key holds the fact key of its session's episode.
 SESSION_KEY = "lesson_of"
 
-# A condition on a revision aliased `r`. The one-second validity excludes facts that a user tagged "candidate".
+# An SQL condition on revision `r`. Requiring one second of validity excludes facts that a user tagged "candidate".
 IS_CANDIDATE = (
     f"""(r.valid_until IS NOT NULL AND instr(r.tags, '"{CANDIDATE_TAG}"') > 0"""
     " AND unixepoch(r.valid_until) - unixepoch(r.valid_from) <= 1)"
@@ -49,7 +49,7 @@ class CapturedLesson(NamedTuple):
 
 
 class SharedLesson(NamedTuple):
-    """The link from a shared lesson to its episode. It has no text, which a forget elsewhere could not erase."""
+    """The link from a shared lesson to its episode. It holds no text, since forgetting elsewhere could not erase it."""
 
     private_id: str
     shared_id: str
@@ -63,7 +63,7 @@ def list_lessons(tx: Tx) -> list[CapturedLesson]:
 
 
 def is_forgotten_lesson(tx: Tx, project: str, text: str) -> bool:
-    """Check whether the project had this lesson and it was forgotten. A lesson erased by sharing does not count."""
+    """Check whether this lesson was forgotten in the project. Moving it to the shared database does not count."""
     fact_id = choose_lesson_id(tx, project, text)
     has_text = query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND content IS NOT NULL", (fact_id,))
     return is_used(tx, fact_id) and not has_text and not query_value(tx, _IS_SHARED, (_SHARED + fact_id,))
@@ -81,7 +81,7 @@ def add_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
 
 
 def remove_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
-    """Drop the record, after which the lesson counts as forgotten."""
+    """Drop the record of a shared lesson. The lesson then counts as forgotten."""
     tx.execute("DELETE FROM hub_state WHERE name = ?", (_SHARED + lesson.private_id,))
 
 
@@ -111,7 +111,7 @@ def make_memory_tag(client: str) -> str:
 
 
 def find_own_tag(agent: str) -> str | None:
-    """Return the tag of the notes that the client of an agent such as `codex@laptop` already loads itself."""
+    """Return the tag for notes that an agent's client already loads itself. `agent` is e.g. `codex@laptop`."""
     return next((make_memory_tag(client) for client in FOLLOWED_CLIENTS if agent.startswith(client)), None)
 
 
@@ -128,7 +128,7 @@ def choose_candidate_id(tx: Tx, project: str, text: str) -> str:
 
 
 def _choose_id(tx: Tx, kind: str, project: str, text: str) -> str:
-    """Derive an id from the text. Projects can be renamed, so the project is included only to avoid a collision."""
+    """Derive an id from the text. Include the project only to resolve a collision, since it may be renamed."""
     fact_id = ids.uuid8(f"{kind}\n{_normalize(text)}")
     if query_value(tx, _PROJECT, (fact_id,)) in (None, project):
         return fact_id
@@ -136,7 +136,7 @@ def _choose_id(tx: Tx, kind: str, project: str, text: str) -> str:
 
 
 def choose_rule_id(tx: Tx | None, project: str, text: str) -> str:
-    """Return the id that a rule has or will get. A rule that the user states again after it has ended gets a new id.
+    """Return a rule's existing or future id. If the user restates a rule that has ended, it gets a new id.
 
     `tx` is None if there is no private database yet.
     """

@@ -13,10 +13,10 @@ from cortex.db.connect import Tx, query_value
 if TYPE_CHECKING:
     from cortex.retrieval.index.fuse import Fused
 
-# Up to this many revisions, or this fraction of all, are sorted. Larger sets are read through the index on `rev`.
+# Sort a set of up to this many revisions, or this fraction of all. Read larger sets through the index on `rev`.
 SORTED_ROWS = 500
 SORTED_ONE_IN = 20
-# The number of extra results with a tied score that a search reads, so that every node picks the same ones.
+# A search reads up to this many extra results with a tied score, so that every node picks the same results.
 TIES_MAX = 5_000
 
 BY_REV = "FROM revision AS r INDEXED BY sqlite_autoindex_revision_1 CROSS JOIN project AS p ON p.id = r.project_id"

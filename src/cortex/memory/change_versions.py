@@ -7,18 +7,18 @@ import msgspec
 
 from cortex.db.connect import Tx
 
-# The cache secret (forgetting replaces it), then the database-wide versions, then one version for each project.
+# Holds the cache secret, the database-wide versions, and one version per project. Forgetting replaces the secret.
 Versions: TypeAlias = tuple[Any, ...]
 
 _PROJECT = "(SELECT id || ' ' || altered || ' ' || version FROM project WHERE name = ?)"
-# A search of all projects depends on the entire database, whose token changes with every commit.
+# A search of all projects depends on the entire database, so it uses the token that every commit changes.
 _FILE = "(SELECT commit_token FROM file_state)"
 
 
 def read_versions(tx: Tx, names: tuple[str, ...] | None) -> Versions:
-    """Return the versions of the data that a search in these projects (None: all) reads. Takes microseconds.
+    """Return the data versions that a search in these projects (None: all) depends on. Takes microseconds.
 
-    The epoch changes when vectors or indexes are rebuilt, and the head of the votes log changes with every event.
+    The epoch changes when vectors or indexes are rebuilt. The head of the votes log changes with every event.
     """
     parts = _FILE if names is None else ", ".join([_PROJECT] * len(names)) or "0"
     row = tx.execute(

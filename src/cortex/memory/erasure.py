@@ -27,7 +27,7 @@ _VECTORS_MAX = 64
 class Sample:
     """Bytes that a fact left in the database file.
 
-    A salt is unique to its fact. A piece of text or a vector may also belong to other facts.
+    A salt is unique to its fact. A text fragment or a vector may also belong to other facts.
     """
 
     found: bytes
@@ -89,14 +89,14 @@ def scan(path: Path, wanted: Iterable[Sample]) -> tuple[Sample, ...]:
 def _read_chunks(file: Path) -> Generator[bytes, None, None]:
     """Read a file through SQLite, which keeps the descriptor open while the process has locks on the file.
 
-    Closing a descriptor of our own would drop all those locks (sqlite.org/howtocorrupt.html, 2.2).
+    Opening and closing the file directly would drop all those locks (sqlite.org/howtocorrupt.html, 2.2).
     """
     try:
         raw = apsw.VFSFile("", str(file), [apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_MAIN_DB, 0])
         try:
             for offset in range(0, size := raw.xFileSize(), _CHUNK_BYTES):
                 wanted = min(_CHUNK_BYTES, size - offset)
-                # If the log was truncated in the meantime, the read comes up short, which marks the end.
+                # If the log was truncated in the meantime, this is a short read, which marks the end of the file.
                 yield raw.xRead(wanted, offset)
         finally:
             raw.xClose()
@@ -135,7 +135,7 @@ def _build_contains_sql(table: str, columns: tuple[str, ...]) -> str:
 
 
 def list_unscrubbed(tx: Tx) -> list[str]:
-    """Return the erased facts whose traces may remain in the raw files, because scrubbing failed or found some."""
+    """Return the erased facts that may still have traces in the raw files: scrubbing failed or left residue."""
     return [row[0] for row in tx.execute(f"SELECT id FROM fact WHERE {UNSCRUBBED} ORDER BY id")]
 
 

@@ -13,7 +13,7 @@ from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
 
 _SUFFIX_DIGITS = 13
-# Computed numbers range from this value to 2**53, which is above all old numbers and still exact in JSON.
+# Computed numbers range from this value to 2**53. They exceed all CORTEX 4 numbers and are exact in JSON.
 _COMPUTED_FROM: int = 16**_SUFFIX_DIGITS
 # Eight digits without `#` are a short id, not a number.
 _NUMBER = re.compile(r"#[0-9]{1,16}|[1-9][0-9]{0,6}")
@@ -30,7 +30,7 @@ def get_fact_number(fact: Fact) -> int:
 def expand_number(tx: Tx, name: str, reach: ProjectAccess) -> str:
     """Resolve a fact number to an id or id suffix. Any other name is returned unchanged.
 
-    If any fact has an old number, an unknown number raises NotFound. It is never tried as part of an id, because
+    If any fact has a CORTEX 4 number, an unknown number raises NotFound. It is never tried as a partial id, because
     repeating `forget 1234` could then erase a second fact.
     """
     if not _NUMBER.fullmatch(name):

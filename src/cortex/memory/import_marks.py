@@ -1,7 +1,7 @@
 """Recognition of previously imported parts of a file, even after the fact was forgotten or the file was moved.
 
-A forgotten part leaves a mark: an HMAC under a key derived from the signing key. That key is not in any database, plain
-backup or export, so their readers cannot test a guess against a mark. Marks never leave the database.
+Forgetting a part leaves a mark, which is an HMAC. The HMAC key is derived from the signing key and is not in any
+database, plain backup or export. Reading those is thus not enough to test a guess. Marks never leave the database.
 """
 
 import hmac
@@ -16,7 +16,7 @@ from cortex.ledger.mark_entries import PREFIX as MARK_PREFIX
 if TYPE_CHECKING:
     from cortex.ledger.node_key import NodeKey  # hooks import this module but never sign
 
-# A shorter text, such as "ok", is so common that it is identified together with its position.
+# A shorter text, such as "ok", is too common to identify a part. Its position is then included.
 DISTINCT_CHARS_MIN = 24
 _MARK_BYTES = 16
 _IS_IMPORT = f"e.kind = 'import' AND e.subject NOT LIKE '{MARK_PREFIX}%'"
@@ -58,7 +58,7 @@ def compute_mark(secret: bytes, part: FilePart) -> bytes:
 
 
 def hide_digest(key: "NodeKey", digest: bytes) -> bytes:
-    """Return a file's digest in its stored, keyed form. A plain digest would confirm a guess at a small file."""
+    """Return the keyed hash under which a file's digest is stored. A plain digest could confirm a guessed file."""
     return hmac.digest(key.read_seed(""), b"cortex-import-digest/v1" + digest, "sha256")
 
 
@@ -78,7 +78,7 @@ def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
 
 
 def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
-    """Return the project's forgotten facts with this mark. A fact that a restore dropped counts for every project."""
+    """Return the project's forgotten facts with this mark. Facts dropped by a restore match in every project."""
     rows = tx.execute(
         "SELECT m.fact_id FROM forgotten_part AS m LEFT JOIN fact AS f ON f.id = m.fact_id WHERE m.mark = ? AND"
         " (f.erased_at IS NOT NULL AND f.project_id = (SELECT id FROM project WHERE name = ?)"
@@ -89,7 +89,7 @@ def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
 
 
 def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
-    # Storing one fact can also write extra entries, for the facts that it replaces and for a pin. These do not count.
+    # Storing one fact can write extra entries for replaced facts and for a pin. These do not make it a batch.
     query = (
         "SELECT 1 FROM transactions AS t JOIN transactions AS e ON e.log = t.log AND e.idx >= t.batch"
         " AND e.idx < t.batch + t.batch_n AND e.idx <> t.idx WHERE t.log = ? AND t.idx = ?"

@@ -1,4 +1,4 @@
-"""Agent sessions saved by hooks. These facts record activity, and are filtered so they do not crowd out knowledge.
+"""Agent sessions saved by hooks. These facts only record activity, so queries filter them to favour knowledge.
 
 They are recognised by their type and key, which also works in older databases.
 """
@@ -10,7 +10,7 @@ from typing import Literal, TypeAlias
 TYPE = "episode"
 KEY_PREFIX = "session "
 
-# A condition on a revision aliased `r`.
+# An SQL condition on a revision aliased `r`.
 IS_SAVED_SESSION = f"(r.type = '{TYPE}' AND ifnull(r.key, '') GLOB '{KEY_PREFIX}*')"
 
 # Selects whether a query includes saved sessions, excludes them, or returns only them.
@@ -19,7 +19,7 @@ Sessions: TypeAlias = Literal["with", "without", "only"]
 # The labels that start the lines of a saved session.
 FILES = "Files written"
 COMMITS = "Commits"
-# Each turn has one such line, earliest first. FOUND is used if the session changed nothing.
+# Each turn has one line with this label, in order. FOUND is used instead if the session changed nothing.
 OUTCOME = "Outcome"
 FOUND = "Found"
 # Replaces a sentence that the user asked to forget.
@@ -41,7 +41,7 @@ def make_session_key(session: str) -> str:
 
 
 def is_idle(key: str | None, content: str) -> bool:
-    """Check whether a fact is a session that wrote and committed nothing. Only older hooks saved those."""
+    """Check whether a fact is a saved session without file writes or commits. Only older hooks saved those."""
     if not (key or "").startswith(KEY_PREFIX) or not _OLDER.match(content):
         return False
     return not any(f"\n{label}: " in content for label in (FILES, COMMITS))
@@ -53,7 +53,7 @@ def drop_files(content: str) -> str:
 
 
 def remove_sentences(text: str, sentences: Iterable[str]) -> str:
-    """Replace these sentences in `text` with FORGOTTEN. Either copy of a sentence may be truncated with "…"."""
+    """Replace these sentences in `text` with FORGOTTEN. They also match if either copy is truncated with "…"."""
     for sentence in sentences:
         words = sentence.removesuffix("…").split()
         pattern = r"\s+".join(map(re.escape, words))

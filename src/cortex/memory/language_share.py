@@ -38,7 +38,7 @@ def estimate_foreign_share(tx: Tx) -> float:
 
 
 def is_foreign(text: str) -> bool:
-    """Check whether a text's script, stop words or accents indicate a language other than English."""
+    """Check whether a text's alphabet, stop words or accents indicate a language other than English."""
     prose = _CODE.sub(" ", text) if _CODE_SIGN.search(text) else text
     words = prose.translate(_NOT_LETTERS).split() if prose.isascii() else _WORD.findall(prose)
     letters = "".join(words)

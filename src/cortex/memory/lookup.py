@@ -31,7 +31,7 @@ _HEX = re.compile(r"[0-9a-f]{1,32}")
 _SUMS = "v.verdict || ' ' || v.resolved || ' ' || v.sigma_e6 || ' ' || ifnull(v.tenths, '')"
 # The vote tally of a revision aliased `r`, in the format of `tally.parse_tally`. NULL if there are no votes.
 STANDING = select_tally(_SUMS)
-# The objection of a tally aliased `v`, as JSON. Resolving a fact as true overrules earlier objections.
+# SQL that builds the objection of tally `v` as JSON. Resolving a fact as true overrules earlier objections.
 OBJECTION = (
     f"(SELECT json_array(c.agent, e.reason, v.counted_con - 1, {build_unvouched_sql('c.agent')}) FROM vote_current AS c"
     " CROSS JOIN vote_ledger AS b ON b.id = c.leaf + 1 CROSS JOIN vote_reason AS e ON e.event_id = b.event_id"
@@ -63,7 +63,7 @@ COLUMNS = (
 
 
 def build_columns(chars: int) -> str:
-    """Return COLUMNS with the content truncated to `chars`. Texts with a NUL are not, since substr stops there."""
+    """Return COLUMNS with the content cut to `chars`. Text with a NUL is not cut, since substr stops at NUL."""
     short = f"octet_length(r.content) <= {chars} OR instr(r.content, char(0))"
     return COLUMNS.replace("r.content", f"CASE WHEN {short} THEN r.content ELSE substr(r.content, 1, {chars}) END")
 
@@ -104,7 +104,7 @@ def _redact_secrets(reason: str) -> str:
 
 
 def read_nearby(tx: Tx, fact_ids: Iterable[str]) -> list[NearbyFact]:
-    """Return those of the facts that are current and not resolved as false, with shortened texts."""
+    """Return these facts with shortened texts. Omit any that are not current or were resolved as false."""
     read = (
         f"SELECT p.name, substr(r.content, 1, {NEARBY_CHARS_MAX + 1}) {FROM}"
         f" WHERE r.fact_id = ? AND r.retired_at IS NULL AND {_NOT_FALSE}"
@@ -124,7 +124,7 @@ def get_revision(tx: Tx, row_id: int) -> Fact:
 
 _ID_DIGITS = 32
 _BY_FULL_ID = "SELECT id, erased_at, project_id FROM fact WHERE id = :first"
-# Recent facts have no tail yet. Without INDEXED BY, SQLite would scan all facts for them.
+# Recent facts have no `tail` (id suffix) yet. Without INDEXED BY, SQLite would scan all facts to find them.
 _BY_PARTIAL_ID = (
     "SELECT id, erased_at, project_id FROM fact WHERE id >= :first AND id < :past UNION"
     " SELECT id, erased_at, project_id FROM fact_by_tail WHERE tail >= :tail AND tail < :past_tail UNION"
@@ -199,9 +199,9 @@ def list_by_key_prefix(tx: Tx, project: str, prefix: str, view: TimeView) -> lis
 class Filters(msgspec.Struct, frozen=True, kw_only=True):
     """Filters for lists and searches. If `projects` is None, all projects in `reach` are included.
 
-    `vouched` excludes facts that a briefing sets apart, `hide_false` facts that a person resolved as false, and
-    `without_documents` the unrevised sections imported from those documents. `agent` matches the author, ignoring case.
-    Without an `@` it matches that agent on every machine.
+    `vouched` excludes facts that a briefing sets apart. `hide_false` excludes facts that a person resolved as false.
+    `without_documents` excludes the unrevised sections of those documents. `agent` matches the author, ignoring case.
+    Without an `@`, it matches that agent on every machine.
     """
 
     projects: tuple[str, ...] | None
@@ -284,7 +284,7 @@ def _bind_placeholders(stem: str, values: Iterable[str], bindings: dict[str, Any
 def list_ranked_facts(
     tx: Tx, filters: Filters, view: TimeView, *, ranks: Mapping[str, int], other: int, limit: int, chars: int
 ) -> list[Fact]:
-    """Return facts ordered by the rank of their type, then most recently changed, truncated to `chars`.
+    """Return facts ordered by type rank, then by most recent change. Their content is truncated to `chars`.
 
     `ranks` maps types to ranks, and `other` is the rank of all other types.
     """

@@ -1,10 +1,10 @@
 """Marks, which record a user's decision about a fact, such as a pin, without changing the fact.
 
-A revision would give the fact a new author and reset its votes, so a mark is only a ledger entry. Its kind is `import`,
-which every version syncs and verifies without touching a fact.
+A revision would give the fact a new author and reset its votes, so a mark is only a ledger entry. The entry has the
+kind `import`, because every Cortex version syncs and verifies that kind without touching a fact.
 
-The entry's subject is the fact's id with the first eight digits replaced by the kind of mark. The index on subjects,
-which every schema has, can therefore find one fact's marks and all marks of a kind.
+The entry's subject is the fact's id, with the first eight digits replaced by the kind of mark. The existing index on
+subjects can therefore find both one fact's marks and all marks of one kind.
 
 The entry's digest holds the fact's id, a counter and a value. The greatest digest wins, so all nodes agree without a
 clock. Marks by unvouched agents are ignored.
@@ -46,7 +46,7 @@ def write_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str
 
 
 def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, project: str, state: int) -> None:
-    """Write a mark under an explicit subject, for kinds of marks that have several subjects per fact."""
+    """Write a mark under an explicit subject. Some kinds of mark have several subjects per fact."""
     last = query_value(tx, "SELECT max(digest) FROM transactions WHERE subject = ?", (subject,))
     # Entries of the same transaction are not in the table yet.
     digests = [last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)]
@@ -64,7 +64,7 @@ def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
 
 
 def build_is_marked_sql(mark: str) -> str:
-    """Return SQL that tests whether a revision aliased `r` has this mark. It is free if no fact has one."""
+    """Return SQL that tests whether revision `r` has this mark. The test costs nothing if no fact has the mark."""
     latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = '{mark}' || substr(r.fact_id, 9)"
     return (
         f"iif(EXISTS (SELECT 1 FROM transactions AS m WHERE {mark_entries.is_of_kind_sql(mark)}),"

@@ -10,7 +10,7 @@ from cortex.base.anchors import Anchor
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.votes.tally import Verdict
 
-# The number of similar facts that the response to a store request lists.
+# The response to a store request lists up to this many similar facts.
 NEAREST_MAX = 3
 
 Confidence = Literal["stated", "inferred"]
@@ -41,7 +41,7 @@ class FactFields(Struct, Generic[Tags, Data], frozen=True, kw_only=True):
 
 # Returns the FACT_FIELDS of a fact or request as a tuple.
 get_fact_fields = attrgetter(*FACT_FIELDS)
-# The fields that views show as a name and a value if set. Others, such as `type`, have their own place in the layout.
+# Views show these fields as name and value, if set. Other fields, such as `type`, have a fixed place in the layout.
 NAMED_FIELDS = tuple(name for name in list_fields_of_type("line", "number") if name != "type")
 
 
@@ -135,7 +135,7 @@ class NearbyFact(Struct, frozen=True, kw_only=True):
 
 
 ComparedBy = Literal["meaning", "words"]
-# The start of the note that is added if storing a fact counted as a vote.
+# The prefix of the note that is added when storing a fact counts as a vote.
 CONFIRMS_NOTE = "Your store confirms"
 
 
@@ -154,7 +154,7 @@ class StoredFact(WrittenFact, frozen=True, kw_only=True):
 class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
     """The final content of a revision, which `apply` writes.
 
-    `dated` is true if the caller passed `valid_from`. Otherwise duplicates are looked for among the facts that are
+    `dated` is true if the caller passed `valid_from`. If it is false, the duplicate check covers the facts that are
     valid now. `personal` is reported in the response but not stored. `replaces` holds the ids of the facts to end.
     `pinned` is set by imports.
     """

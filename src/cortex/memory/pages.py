@@ -11,7 +11,7 @@ from cortex.memory import change_order, lookup
 from cortex.memory.model import Fact
 from cortex.memory.time_view import LogSizes, TimeView
 
-# The number of logs that a cursor lists, and the number of characters by which it identifies their origins.
+# A cursor lists at most this many logs. It identifies each log's origin by this many characters.
 NAMED_LOGS_MAX = 8
 _NAME_CHARS = 8
 

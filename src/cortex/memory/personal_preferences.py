@@ -1,7 +1,7 @@
 """Detection of a user's lasting preferences and traits, which apply in every repository.
 
-Detection relies on how the text starts, in English, German, Spanish, French, Russian, Chinese, Japanese and Korean.
-Doubtful cases are rejected, because showing one repository's fact everywhere does more harm than confining a preference
+Detection relies on how the text starts. It supports English, German, Spanish, French, Russian, Chinese, Japanese and
+Korean. Doubtful cases are rejected: showing one repository's fact everywhere does more harm than confining a preference
 to one repository.
 """
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 # True if a revision aliased `r` is the current revision of a pinned fact.
 IS_PINNED = f"(r.retired_at IS NULL AND {marks.build_is_marked_sql(PIN)})"
-# The ids of the pinned facts of all projects, including those that were ended, retracted or forgotten since.
+# SQL for the ids of pinned facts in all projects. It includes facts that were later ended, retracted or forgotten.
 PINNED_IDS = marks.select_marked_sql(PIN)
 
 _PREVIOUS_VALUE = (
@@ -48,7 +48,7 @@ def add_pin(tx: Tx, log: "LogAppender", fact_id: str, project: str) -> None:
 
 
 def pass_pin(tx: Tx, log: "LogAppender", old_id: str, new_id: str, project: str) -> None:
-    """Pin a fact if the one that it replaces is pinned. The old fact keeps its pin, in case it is restored."""
+    """Pin the new fact if the fact that it replaces is pinned. The old fact keeps its pin, in case it is restored."""
     if is_pinned(tx, log, old_id):
         add_pin(tx, log, new_id, project)
 
@@ -59,7 +59,7 @@ def pass_pin_by_key(tx: Tx, log: "LogAppender", new_id: str, project: str) -> No
 
 
 def mark_for_export(fact: Fact) -> Fact:
-    """Return the fact with its pin recorded in `meta`, which the import of every version preserves."""
+    """Return the fact with its pin recorded in `meta`. Every Cortex version preserves `meta` on import."""
     if not fact.pinned and PIN_EXPORT_KEY not in (fact.meta or ()):
         return fact
     meta = {name: item for name, item in (fact.meta or {}).items() if name != PIN_EXPORT_KEY}

@@ -12,7 +12,7 @@ from cortex.settings.project_detection import USER
 
 
 def has_private_user_project(tx: Tx) -> bool:
-    """Check whether the project `user` is in this private database. Shared `user` facts are then other people's."""
+    """Check whether this private database holds the project `user`. If so, shared `user` facts are other people's."""
     return query_value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
 
 
@@ -26,7 +26,7 @@ def set_keeps_user(tx: Tx, *, keeps: bool) -> None:
 def merge_facts(
     shared: list[Fact], private: list[Fact], *, apart: Collection[str], by_type: bool, wants_sessions: bool = False
 ) -> list[Fact]:
-    """Interleave both lists without duplicates. Pinned facts and preferences come first, and those in `apart` last.
+    """Interleave both lists without duplicates. Put pinned facts and preferences first and `apart` facts last.
 
     Lessons and episodes follow the other facts, unless `wants_sessions` is true.
     """

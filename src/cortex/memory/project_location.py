@@ -35,7 +35,7 @@ class ProjectLocation(Struct, frozen=True):
 
     @property
     def notice(self) -> str | None:
-        """A line that says where the folder's earlier facts are, or None if none were left behind."""
+        """A message that says which projects still hold the folder's earlier facts, or None."""
         return known_folders.describe_former_names(self.name, self.elsewhere)
 
 
@@ -61,9 +61,9 @@ def locate_project(settings: Settings, folder: Path, tx: Tx | None = None) -> Pr
 
 
 class RenameWatcher:
-    """A detector that lets a running process notice when another process renames its folder's project.
+    """Lets a running process notice when another process renames the project of its folder.
 
-    The record of known folders is rewritten after each such rename, so a check usually costs one `stat`.
+    Each such rename rewrites the file of known folders, so a check usually costs one `stat`.
     """
 
     def __init__(self, settings: Settings, folder: Path) -> None:
@@ -140,7 +140,7 @@ def _would_change_access(tx: Tx, old: str, new: str) -> bool:
 
 
 def _guess_names(tx: Tx, settings: Settings, checkout: Checkout) -> list[str]:
-    """Guess which projects hold the facts of a folder with no recorded former names. Guesses are only reported."""
+    """Guess the former projects of a folder that has none on record. The guesses are only shown to the user."""
     # Another clone of the same remote may have renamed the project.
     names = [projects.follow_renames(tx, checkout.project)] if "/" in checkout.project else []
     if checkout.read_clone_url() is None:

@@ -10,9 +10,9 @@ from cortex.memory.project_access import ProjectAccess
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender  # only for typing, to keep read-only commands fast
 
-# This hint is only for people and programs. A model should not decide to merge two projects permanently.
+# This hint is not shown to models. A model should not decide to merge two projects permanently.
 TO_JOIN = ", or merge the two permanently with `join` (`--join`)"
-# A project's row (aliased `p`) outlives its last fact, because erased facts refer to it. Such a project is not listed.
+# A project's row (`p`) outlives its last fact, because erased facts refer to it. This condition hides such projects.
 IN_USE = "EXISTS (SELECT 1 FROM revision WHERE project_id = p.id)"
 
 
@@ -50,7 +50,7 @@ def find_or_create(tx: Tx, name: str) -> int:
 
 
 def create(tx: Tx, name: str) -> int:
-    # The version is random, because the id may be reused from a merged project whose cached results must not match.
+    # Start with a random version. The id may be reused from a merged project, and its cached results must not match.
     tx.execute("INSERT INTO project (name, altered) VALUES (?, random())", (name,))
     return tx.last_insert_rowid()
 

@@ -1,7 +1,7 @@
 """Chains of replaced facts. The revision that ends a fact names its successor in `meta`.
 
-The successor is not changed. The link therefore reaches the ledger, exports and devices of every version, and is
-forgotten together with the older fact.
+The successor is not changed. Because the link is in `meta`, every Cortex version carries it into the ledger, exports
+and devices. It is forgotten together with the older fact.
 """
 
 from collections.abc import Mapping
@@ -16,12 +16,12 @@ from cortex.memory.project_access import ProjectAccess
 REPLACED_BY = "cortex.replaced_by"
 # A shared fact stores this instead of the id of a private successor.
 PRIVATE = "private"
-# The `meta` key of a private fact that lists the shared facts that it replaced.
+# In a private fact's `meta`, this key lists the shared facts that it replaced.
 REPLACES_SHARED = "cortex.replaces"
-# The number of facts of a chain that are read in each direction.
+# A chain is followed for at most this many facts in each direction.
 CHAIN_MAX = 50
 
-# An import gives a fact a new id, with the original's ending if possible. `meta.imported.id` holds the original id.
+# An imported fact gets a new id, with the original's suffix if possible. `meta.imported.id` holds the original id.
 ENDING_DIGITS = 12
 _LINK = f"""r.meta ->> '$."{REPLACED_BY}"'"""
 _ENDED = (
@@ -68,7 +68,7 @@ def find_successor(tx: Tx, fact: Fact, reach: ProjectAccess) -> Fact | None:
     if fact.project not in candidates.values() and "imported" in (fact.meta or {}):
         candidates |= _map_accessible(tx, _BY_ORIGIN, {"project": fact.project, "id": link}, reach)
     candidates.pop(fact.id, None)
-    # If a chain was imported into another project of the same database, it continues with the copies.
+    # If a chain was imported into another project of the same database, prefer the successor's copy in that project.
     best = min(candidates, key=lambda one: (candidates[one] != fact.project, one != link, one), default=None)
     return None if best is None else lookup.get_current(tx, best)
 

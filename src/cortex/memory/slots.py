@@ -26,7 +26,7 @@ def list_values(tx: Tx, project: str, key: str, known_at: str | None = None) -> 
 
 
 def find_current_id(tx: Tx, project: str, key: str | None, now: str, known_at: str | None = None) -> str | None:
-    """Return the id of a key's value now or at `known_at`: the latest fact to start, unless it has ended."""
+    """Return the id of a key's value now or at `known_at`. That is the fact that started last, unless it has ended."""
     if key is None:
         return None
     known, bindings = TimeView(None, known_at).build_known_sql("r")

@@ -8,7 +8,7 @@ from cortex.memory.tally_sql import select_tally
 
 
 class Staleness(msgspec.Struct, frozen=True):
-    """A filter for facts whose cited code changed, or that date from before `recorded_by` with no revision or vote."""
+    """Selects facts whose cited code changed, and facts with no revision or vote since `recorded_by`."""
 
     outdated_ids: frozenset[str]
     recorded_by: str

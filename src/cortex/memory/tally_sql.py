@@ -1,4 +1,4 @@
-"""SQL for a revision's vote tally, from the local votes log or, on a device, from its copy of the hub's tallies."""
+"""SQL for a revision's vote tally. It reads the local votes log, or on a device the copy of the hub's tallies."""
 
 # Matches the revisions (aliased `same`) that make the same statement as `r`. A revision that only ends or reopens a
 # replaced fact reuses the previous salt. It inherits that revision's author and votes, unless it extends the validity.
@@ -13,11 +13,11 @@ _TALLY = (
     " CROSS JOIN transactions AS t ON t.log = same.log AND t.idx = same.idx AND t.digest = v.digest"
     " WHERE v.fact = r.fact_id ORDER BY same.number DESC"
 )
-# On a device the hub's tally has priority. SQLite evaluates the EXISTS once per statement, so it costs others nothing.
+# On a device, the hub's tally has priority. SQLite runs the EXISTS once per statement, so other databases lose no time.
 _HUB_TALLY = _TALLY.replace("vote_tally", "hub_verdict")
 
 
 def select_tally(local: str, from_hub: str | None = None) -> str:
-    """Return SQL that evaluates an expression on the tally `v` of a revision `r`, or gives NULL without a tally."""
+    """Return SQL that evaluates an expression on `v`, the tally of revision `r`. It is NULL if there is no tally."""
     copy = f"iif(EXISTS (SELECT 1 FROM hub_verdict), (SELECT {from_hub or local}{_HUB_TALLY}), NULL)"
     return f"ifnull({copy}, (SELECT {local}{_TALLY}))"

@@ -25,7 +25,7 @@ class Period(Struct, frozen=True, kw_only=True):
 
 
 class LogSizes(Struct, frozen=True):
-    """A snapshot of a merged database: (log, size) for some logs, and the entries up to `horizon` for the rest."""
+    """A snapshot of a merged database. Some logs are listed as (log, size). The others are read up to `horizon`."""
 
     sizes: tuple[tuple[int, int], ...]
     horizon: str
@@ -38,10 +38,10 @@ class LogSizes(Struct, frozen=True):
 
 
 class TimeView(Struct, frozen=True):
-    """A point in recorded and valid time. `known_at` None means now, and `as_of` None does not filter by validity.
+    """A point in recorded and valid time. `known_at` None means now. `as_of` None disables the validity filter.
 
-    `before` is the end of the ledger (log, index) in the snapshot that pagination continues from. A timestamp would not
-    work, because later changes can have the same timestamp. A merged database has one end for each log.
+    For pagination, `before` is the ledger position (log, index) at which the snapshot ends. A timestamp would not work,
+    because later changes can have the same timestamp. A merged database has one position for each log.
     """
 
     as_of: str | None
@@ -87,9 +87,9 @@ class TimeView(Struct, frozen=True):
 
 
 def compute_effective_now(tx: Tx, now: str) -> str:
-    """Return the time that reads treat as now: the wall clock, or the last ledger entry if that is slightly ahead.
+    """Return the time that reads treat as now: the wall clock, or the last entry's time if that is slightly ahead.
 
-    A clock that stepped back, or a process or node that is slightly ahead, must not hide a newly stored fact.
+    A newly stored fact must stay visible if the clock was set back, or if its writer's clock is slightly ahead.
     """
     [(last, seen)] = tx.execute(
         "SELECT (SELECT ts FROM ledger_log WHERE active = 1 AND log = 'transactions'), (SELECT seen FROM member)"

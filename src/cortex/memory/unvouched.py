@@ -1,6 +1,6 @@
-"""Facts by unvouched agents, which briefings set apart until the agent or the fact is vouched for.
+"""Facts by unvouched agents. Briefings set them apart until the agent or the fact is vouched for.
 
-trust/DESIGN.md explains which agents are unvouched. An author that the votes log does not know is never unvouched.
+trust/DESIGN.md explains which agents are unvouched. An author that is not in the votes log is never unvouched.
 """
 
 from collections.abc import Iterable
@@ -18,8 +18,8 @@ def find_unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
 
 
 def build_unvouched_sql(name: str) -> str:
-    # Agent names are case-insensitive. The level "untrusted" is ignored if it only results from a first vote for which
-    # Cortex created the key. It counts if the agent brought its own key or the admin key lowered the level. The
+    # Agent names are case-insensitive. If Cortex created an agent's key on its first vote, the default level
+    # "untrusted" is ignored. The level counts if the agent brought its own key or the admin key lowered it. The
     # redundant `kind <> 'vote'` lets SQLite use the partial index of non-vote events.
     return (
         f"(EXISTS (SELECT 1 FROM hub_unvouched) AND EXISTS (SELECT 1 FROM hub_unvouched AS u WHERE u.name = {name})"
@@ -30,8 +30,8 @@ def build_unvouched_sql(name: str) -> str:
     )
 
 
-# True if an unvouched agent wrote the current content, type or key. Changing only a tag neither vouches for another
-# agent's text nor takes over its authorship.
+# True if an unvouched agent wrote the current content, type or key. An agent that changes only a tag does not become
+# the author and does not vouch for the text.
 _WROTE = (
     "EXISTS (SELECT 1 FROM revision AS w LEFT JOIN revision AS b ON b.fact_id = w.fact_id AND b.number = w.number - 1"
     " WHERE w.fact_id = r.fact_id AND w.number <= r.number AND w.number > ifnull("
@@ -39,7 +39,7 @@ _WROTE = (
     " ORDER BY o.number DESC LIMIT 1), 0)"
     f" AND (w.content, w.type, w.key) IS NOT (b.content, b.type, b.key) AND {build_unvouched_sql('w.actor')})"
 )
-# True if votes on this revision or a person's resolution vouch for it. Its unvouched author's vote does not count.
+# True if votes or a person's resolution vouch for this revision. The vote of its unvouched author does not count.
 _VOUCHED = select_tally(
     "CASE WHEN v.resolved THEN v.resolved > 0"
     " WHEN v.verdict IN ('verified', 'disputed') THEN v.verdict = 'verified' ELSE v.vouched_sum > 0 END"

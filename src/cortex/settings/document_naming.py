@@ -1,8 +1,8 @@
 """The names of imported documents, as used in the fact keys and sources of their sections (`name#heading`).
 
-A file is named by its path in its repository. If it is imported into a different project, the repository's project
-comes first: `owner/repo:AGENTS.md`. Outside repositories, the name is the path in the project's folder, or else the
-absolute path. A path in a home folder begins with `~/`, and in a shared memory also with its owner:
+A file is named by its path in its repository. If it is imported into a different project, the name starts with the
+repository's project: `owner/repo:AGENTS.md`. Outside repositories, the name is the path in the project's folder, or
+else the absolute path. A path in a home folder begins with `~/`. In a shared memory, its owner comes first:
 `ann@laptop:~/.claude/CLAUDE.md`.
 """
 
@@ -51,15 +51,15 @@ def build_naming_context(folder: Path, project: str, *, shared: bool) -> NamingC
 
 
 def name_document(path: Path, context: NamingContext) -> str:
-    """Return a file's document name, which is the same from any working directory. Two READMEs get two names."""
+    """Return a file's document name. It does not depend on the working directory and is unique to the file."""
     path = project_detection.resolve_path(path)
     return list_folder_prefixes(path.parent, context)[0] + escape_name(path.name)
 
 
 def list_folder_prefixes(folder: Path, context: NamingContext) -> list[str]:
-    """Return the name prefix for the files in a resolved folder, followed by the prefixes of earlier versions.
+    """Return the name prefix for the files in a resolved folder, then the prefixes that older Cortex versions used.
 
-    Earlier versions named a file outside repositories after the folder from which it was imported.
+    For a file outside repositories, older versions based the name on the folder from which it was imported.
     """
     root = project_detection.find_repository_root(folder, home=context.home)
     if root is not None:

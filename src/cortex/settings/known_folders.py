@@ -26,9 +26,9 @@ RECORD_LOCK_SECONDS = 0.5
 
 
 class KnownFolder(Struct, frozen=True):
-    """A folder as it was last seen, with its former project names, the latest first.
+    """A folder as it was last seen, with its former project names (latest first).
 
-    The identity of a repository is that of its git directory. The path is in bytes because it need not be UTF-8.
+    A repository is identified by its git directory. The path is in bytes because it may not be UTF-8.
     """
 
     identity: FolderIdentity
@@ -47,7 +47,7 @@ def find_checkout(folder: Path) -> Checkout | None:
 
 
 def list_folders(settings: Settings) -> list[KnownFolder]:
-    """Return the recorded folders. A missing or damaged file gives none, and fills again as folders are used."""
+    """Return the recorded folders. A missing or damaged file counts as empty and is refilled as folders are used."""
     try:
         return _decode(files.read_start(locate_record(settings), KNOWN_FOLDERS_BYTES_MAX))
     except OSError:
@@ -62,7 +62,7 @@ def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | Non
     known = {entry.identity: entry for entry in list_folders(settings)}
     before = known.get(identity)
     if before is None and (plain := identify_folder(checkout.root)) in known and checkout.read_clone_url() is None:
-        before = known[plain]  # `git init` in a folder that was used before
+        before = known[plain]  # `git init` was run in a folder that is already recorded
     names = () if before is None else (before.project, *before.former)
     former = tuple(name for name in names if name != checkout.project)[:FORMER_NAMES_MAX]
     entry = KnownFolder(identity, os.fsencode(checkout.root), checkout.project, former)
@@ -72,7 +72,7 @@ def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | Non
 
 
 def record_folder(settings: Settings, folder: Path) -> KnownFolder | None:
-    """Like `record_checkout`, for any folder in a checkout. Return None if a setting names the project."""
+    """Like `record_checkout`, for any folder in a checkout. Return None if a setting specifies the project."""
     checkout = find_checkout(folder) if settings.project is None else None
     return None if checkout is None else record_checkout(settings, checkout)
 
@@ -86,10 +86,10 @@ def prune_former_names(settings: Settings, entry: KnownFolder, in_use: Collectio
 
 
 def describe_former_names(project: str, former: Sequence[str]) -> str | None:
-    """Return the notice about where a folder's earlier facts are, or None without former names."""
+    """Return a notice that says where a folder's earlier facts are, or None if it has no former names."""
     if not former:
         return None
-    import shlex  # hooks rarely need it
+    import shlex  # imported lazily, since hooks rarely need it
 
     return (
         f"This folder is now the project {project!r}; earlier facts are in the project "
@@ -112,7 +112,7 @@ def _decode(data: bytes) -> list[KnownFolder]:
 
 
 def _save(settings: Settings, entry: KnownFolder, *, replaces: KnownFolder) -> None:
-    """Write an entry. A read-only or busy file must not fail the command: the next use writes it."""
+    """Write an entry. Ignore a read-only or busy file, because the next command writes the entry again."""
     path = locate_record(settings)
     with suppress(OSError, Unavailable):
         path.parent.mkdir(mode=0o700, exist_ok=True)

@@ -1,6 +1,6 @@
-"""The user's consent for a repository to open the project that its `.cortex.toml` names.
+"""The user's consent for a repository to open the project set in its `.cortex.toml`.
 
-The file comes with cloned code. It may start a new project, but an existing one needs the user's consent, once.
+The file comes with cloned code. It may start a new project, but opening an existing project needs one-time consent.
 """
 
 import os
@@ -25,7 +25,7 @@ CONSENTS_BYTES_MAX = 8 << 20
 CONSENT_LOCK_SECONDS = 2.0
 
 _HAS_FACTS = "SELECT 1 FROM project p JOIN fact f ON f.project_id = p.id WHERE p.name = ?1 LIMIT 1"
-# Versions before schema 15 asked for no consent. A project that was written to while the file named it stays allowed.
+# Versions before schema 15 did not ask for consent. A project stays allowed if it was used while the file set it.
 _WAS_IN_USE = """
 SELECT 1 FROM project p JOIN fact f ON f.project_id = p.id JOIN revision r ON r.fact_id = f.id
 WHERE p.name = ?1 AND r.recorded_at >= ?2
@@ -36,7 +36,7 @@ AND r.recorded_at < coalesce((SELECT applied_at FROM migration WHERE number = 15
 class ProjectConsent(Struct, frozen=True):
     """A repository that may open a project. Its clones have `remote` or `raw_path` as their remote.
 
-    `is_provisional` is true if the repository only named the project while the project had no facts.
+    `is_provisional` is true if consent was implied only because the project had no facts at the time.
     """
 
     project: str
@@ -68,12 +68,12 @@ def require_consent(settings: Settings, file: Path, root: Path) -> None:
             )
         own = structs.replace(own, is_provisional=not has_facts and settings.url is None)
     if own not in consents:
-        with suppress(OSError, Unavailable):  # a read-only memory stays usable; the next use records it
+        with suppress(OSError, Unavailable):  # a read-only memory must stay usable, and the next command retries
             _save(settings, own)
 
 
 def release_project(settings: Settings, folder: Path) -> None:
-    """Claim a project that the user named explicitly. If it is empty, other repositories' provisional consents end."""
+    """Claim a project that the user chose explicitly. If it is empty, end other repositories' provisional consents."""
     if any(each.is_provisional and each.project == settings.project for each in _list_consents(settings)):
         checkout = known_folders.find_checkout(folder)
         if not _query(settings, _HAS_FACTS):
@@ -82,7 +82,7 @@ def release_project(settings: Settings, folder: Path) -> None:
 
 
 def record_consent(settings: Settings, root: Path) -> None:
-    """Let the repository at `root`, its worktrees and its clones open the project of the settings."""
+    """Allow the repository at `root`, its worktrees and its clones to open the configured project."""
     if checkout := known_folders.find_checkout(root):
         try:
             _save(settings, _describe(settings, checkout))
@@ -102,7 +102,7 @@ def _is_same_repository(own: ProjectConsent, other: ProjectConsent) -> bool:
 
 
 def _is_taken(own: ProjectConsent, consents: list[ProjectConsent], folders: list[KnownFolder]) -> bool:
-    """Check whether another existing repository has this project, through its `.cortex.toml` or its own name."""
+    """Check whether another existing repository uses this project, through its `.cortex.toml` or its own name."""
     checkouts = (known_folders.find_checkout(each.path) for each in folders if each.path.is_dir())
     remotes = [project_detection.locate_remote(checkout) for checkout in checkouts if checkout]
     has_same_name = any(remote is None or remote != own.remote for remote in remotes)
@@ -116,7 +116,7 @@ def _read_change_time(file: Path) -> str:
 def _query(settings: Settings, sql: str, *values: str) -> bool:
     if not settings.db.is_file():
         return False
-    from cortex.db.connect import connect  # most commands get here without needing SQLite
+    from cortex.db.connect import connect  # imported lazily, since most commands do not need SQLite here
 
     with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         return tx.table_exists("main", "fact") and bool(tx.execute(sql, (settings.project, *values)).fetchall())
@@ -127,7 +127,7 @@ def _locate_record(settings: Settings) -> Path:
 
 
 def _list_consents(settings: Settings) -> list[ProjectConsent]:
-    """Read the consents. A missing or damaged record gives none, so the user is asked again."""
+    """Read the consents. A missing or damaged file counts as empty, so the user is asked again."""
     try:
         content = files.read_start(_locate_record(settings), CONSENTS_BYTES_MAX)
         return msgspec.json.decode(content, type=list[ProjectConsent])

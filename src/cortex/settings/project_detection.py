@@ -23,7 +23,7 @@ GIT_POINTER_BYTES_MAX = 16 << 10
 # The project for facts about the user, which apply in every project.
 USER = "user"
 
-# C0 and C1 controls, line and paragraph separators, marks that reorder text on a screen, lone surrogates.
+# Matches C0 and C1 controls, line and paragraph separators, bidirectional text controls and lone surrogates.
 _UNFIT = re.compile("[\x00-\x1f\x7f-\x9f\\u2028\\u2029\\u202a-\\u202e\\u2066-\\u2069\\ud800-\\udfff]")
 _EDGES = re.compile(r"^[\s-]+|\s+$")
 _DIGEST_CHARS = 6
@@ -67,10 +67,10 @@ def find_user_home(environ: Mapping[str, str] = ENVIRON) -> Path | None:
         return None
 
 
-@lru_cache(limits.CLEAN_NAMES_MAX)  # each fact of a batch names its project
+@lru_cache(limits.CLEAN_NAMES_MAX)  # cached, since this is called for each fact of a batch
 def check_name(name: str) -> str:
     """Return a project name in its stored form (NFC). Raises Invalid or TooLarge for an invalid name."""
-    if len(name) <= 4 * limits.NAME_CHARS_MAX:  # normalizing is not linear in time, so check a rough limit first
+    if len(name) <= 4 * limits.NAME_CHARS_MAX:  # normalization can take superlinear time, so check a rough limit first
         name = unicodedata.normalize("NFC", name)
     if len(name) > limits.NAME_CHARS_MAX:
         raise TooLarge(
@@ -90,8 +90,8 @@ def check_name(name: str) -> str:
 def detect(cwd: Path, *, home: Path) -> str:
     """Return the project of a folder, given the user's `home`. This never fails, whatever the folder contains.
 
-    The name comes from the git remote, else the repository's folder, else the folder itself. The file system's root and
-    the home folder belong to USER.
+    The name comes from the git remote. The fallbacks are the repository's folder and then the folder itself. The file
+    system's root and the home folder belong to USER.
     """
     checkout = find_checkout(cwd, home=home)
     return USER if checkout is None else checkout.project
@@ -104,7 +104,7 @@ def find_checkout(cwd: Path, *, home: Path) -> Checkout | None:
         return None
     root, common = _find_repository(folder, home)
     if common is None:
-        # A checkout with a broken .git pointer is still one project for all its folders.
+        # Even if the .git pointer is broken, all folders of the checkout belong to one project.
         return Checkout(_name_after_folder(root or folder), root or folder, None)
     return Checkout(
         _name_after_remote(common) or _name_after_folder(_find_naming_folder(common)),
@@ -137,7 +137,7 @@ def locate_remote(checkout: Checkout) -> str | None:
 def list_earlier_names(cwd: Path, *, home: Path) -> list[str]:
     """Return the names that `detect` may have given a folder before its repository got its current remote.
 
-    These are the name from the URL that it was cloned from, and the name without a remote.
+    One name comes from the URL that the repository was cloned from. The other is its name without a remote.
     """
     checkout = find_checkout(cwd, home=home)
     if checkout is None or checkout.git_dir is None:
@@ -148,7 +148,7 @@ def list_earlier_names(cwd: Path, *, home: Path) -> list[str]:
 
 
 def find_repository_root(folder: Path, *, home: Path) -> Path | None:
-    """Return the nearest folder upward that contains `.git`.
+    """Return the nearest folder at or above `folder` that contains `.git`.
 
     The home folder and the file system's root never count. A repository there, such as for dotfiles, is not the project
     of everything below it.
@@ -170,9 +170,9 @@ def list_worktrees(root: Path) -> list[Path]:
 
 
 def parse_remote_name(url: str, base: Path) -> str | None:
-    """Return `owner/repo` (with any groups between) from a git remote's URL, or None if it has only one level.
+    """Return `owner/repo` from a git remote's URL, including any subgroups. Return None if it has only one level.
 
-    Relative paths start at `base`. The result never contains part of a user name or password: everything up to the last
+    Relative paths start at `base`. The result never contains part of a user name or password. Everything up to the last
     `@` is dropped, because passwords may contain unescaped `/`, `?` and `@`.
     """
     if len(url) > limits.SOURCE_CHARS_MAX:
@@ -216,7 +216,7 @@ def _split_network_url(text: str, start: int) -> list[str]:
         host, path = (host, path) if separator else ("", rest)
     parts = _clean_parts(path.split("/"))
     if len(parts) == 1 and host:
-        # For a repository at the top of its host, use the host without its port as the owner.
+        # If the URL has no owner, use the host name (without the port) as the owner.
         host = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]
         return _clean_parts([host]) + parts
     return parts
@@ -272,8 +272,8 @@ def _walk_upward(folder: Path, home: Path) -> Iterator[Path]:
 def _find_naming_folder(common: Path) -> Path:
     """Return the folder that a repository is named after.
 
-    For `.git` or `.bare`, that is the parent folder. Any other git directory, such as a bare repository or a
-    submodule's, is stored among others of its kind and uses its own name.
+    For `.git` or `.bare`, that is the parent folder. Any other git directory uses its own name, because it may share
+    its parent with others. Examples are bare repositories and submodules.
     """
     return common.parent if common.name.startswith(".") else common
 
@@ -305,7 +305,7 @@ def _find_remote_url(config: str) -> str | None:
         if header := _SECTION().match(line):
             remote, setting = _parse_remote_header(header), line[header.end() :]
         if remote is not None and (matched := _URL_KEY().match(setting)) and (url := _parse_value(matched[1])):
-            urls.setdefault(remote, url)  # git fetches from the first
+            urls.setdefault(remote, url)  # git fetches from a remote's first URL
     if "origin" in urls:
         return urls["origin"]
     return next(iter(urls.values())) if len(urls) == 1 else None
@@ -341,7 +341,7 @@ def _read_text(file: Path, max_bytes: int) -> str | None:
 def resolve_path(path: Path) -> Path:
     try:
         return path.resolve()
-    except (OSError, RuntimeError, ValueError):  # a loop of links, a NUL, a deleted working directory
+    except (OSError, RuntimeError, ValueError):  # a symlink loop, a NUL in the path, or a deleted working directory
         return Path(os.sep) / path
 
 

@@ -15,8 +15,8 @@ from cortex.settings import placeholders, project_detection, toml_file, value_ty
 from cortex.settings.table import ENVIRONMENT_PREFIX, SETTINGS, Setting, Settings
 from cortex.settings.value_types import RawSetting, Value
 
-# A repository's file has a low limit, because it comes with cloned code and parse time is quadratic in the dots of a
-# key: 64 KiB of dots take 9 s.
+# A repository's file has a low limit, because it comes with untrusted code. Parse time is quadratic in the number of
+# dots in a key: 64 KiB of dots take 9 s.
 SETTINGS_FILE_BYTES_MAX = 1 << 20
 REPOSITORY_SETTINGS_BYTES_MAX = 8 << 10
 
@@ -43,7 +43,7 @@ def load(
     cwd: Path | None = None,
     written: Mapping[str, str] = MappingProxyType({}),
 ) -> Settings:
-    """Return the settings that apply in `cwd`. `flags` are keyed by setting name, and None means not passed."""
+    """Return the settings that apply in `cwd`. `flags` are keyed by setting name. None means not passed."""
     return resolve(flags=flags, environ=environ, cwd=cwd, written=written).settings
 
 
@@ -58,8 +58,8 @@ def resolve(
     """Like `load`, but also return each value's origin and the warnings.
 
     `written` has the label of each flag that is not spelled `--name`. Every value is validated, even if a later source
-    overrides it. Raises Forbidden if a repository's file names another folder's project, unless the user `consents` now
-    or has done so before.
+    overrides it. Raises Forbidden if a repository's file sets another folder's project without consent. The user gives
+    consent with `consents`, or may have given it earlier.
     """
     folder, user_home = _resolve_working_folder(cwd), project_detection.find_user_home(environ)
     from_environment = _from_environment(environ, folder, user_home, _list_set_variables(environ))
@@ -68,7 +68,7 @@ def resolve(
     assert isinstance(home, Path), "the home setting is a path"
     defaults = {name: home / s.default if isinstance(s.default, Path) else s.default for name, s in _BY_NAME.items()}
     if (cache := _find_cache_folder(environ, user_home)) is not None:
-        # Models can be downloaded again, so they are kept out of the Cortex home and its copies.
+        # Models can be downloaded again, so they are stored outside the Cortex home and are not copied with it.
         defaults["embedder_folder"] = cache / "cortex" / "models"
     resolved: ResolvedValues = {name: (value, "default") for name, value in defaults.items()}
     repository_file = _find_repository_file(folder, user_home)
@@ -84,7 +84,7 @@ def resolve(
         }
     resolved["home"] = home, home_origin
     values: dict[str, Any] = {name: value for name, (value, _) in resolved.items()}
-    # The signing key and other files are located by the database's name, so a link must resolve to the same ones.
+    # Resolve symlinks, because the signing key and other files are found from the database's path.
     values["db"] = project_detection.resolve_path(values["db"])
     origins = {name: origin for name, (_, origin) in resolved.items()}
     settings = Settings(**values)
@@ -98,7 +98,7 @@ def resolve(
 
 
 def _check_consent(settings: Settings, folder: Path, named_by: tuple[Path, Path] | None, *, consents: bool) -> None:
-    """Check or record the consent. `named_by` is the repository's file and root, if that sets the project."""
+    """Check or record the consent. If a repository's file sets the project, `named_by` holds that file and root."""
     if consents and named_by is None:
         raise Invalid(f"nothing to allow: the project is not set by a {REPOSITORY_FILE}", "see `cortex config show`")
     if settings.project is None:
@@ -176,7 +176,7 @@ def _resolve_working_folder(cwd: Path | None) -> Path:
 
 
 def _list_set_variables(environ: Mapping[str, str]) -> list[Setting]:
-    """Return the settings whose variables are set, in table order. Few are, and a hook loads settings repeatedly."""
+    """Return the settings whose environment variables are set, in table order. Hooks call this repeatedly."""
     names = set(environ)
     return [setting for variable, setting in _BY_VARIABLE.items() if variable in names]
 
@@ -188,7 +188,7 @@ def _from_environment(
     for setting in wanted:
         variable, is_path = setting.environment, setting.kind is value_types.PATH
         if text := placeholders.read_variable(environ.get(variable, ""), environ, user_home, is_path=is_path):
-            if setting.secret:  # often a whole file, as with `kubectl create secret --from-file`
+            if setting.secret:  # a secret is often a file's whole content, as with `kubectl create secret --from-file`
                 text = text.removeprefix("\ufeff").rstrip("\r\n")
             values[setting.name] = _parse_value(
                 setting, RawSetting(text, variable, folder, user_home, text=True, environ=environ)
@@ -216,16 +216,16 @@ def _from_flags(
 
 
 def _clear_url_if_db_set(layer: ResolvedValues) -> ResolvedValues:
-    """Let a source that sets `db` override a `url` from a source of lower precedence."""
+    """If this source sets `db`, clear any `url` from a source with lower precedence."""
     return {"url": (None, layer["db"][1])} if "db" in layer and "url" not in layer else {}
 
 
 def _list_unknown_variables(environ: Mapping[str, str]) -> tuple[str, ...]:
-    """Warn of `CORTEX_` variables that are not settings. This is no error, since container platforms set their own."""
+    """Warn about `CORTEX_` variables that are not settings. Container platforms set such variables, so do not fail."""
     warnings = []
     for variable in sorted(environ):
         if variable.startswith(ENVIRONMENT_PREFIX) and variable not in _BY_VARIABLE:
-            # Those platforms' names often resemble a setting, so suggest only for a likely typo.
+            # Variables set by container platforms often resemble a setting, so suggest a name only for a likely typo.
             near = _find_nearest(variable.removeprefix(ENVIRONMENT_PREFIX).lower(), _BY_NAME, cutoff=0.8)
             hint = f"; did you mean {_BY_NAME[near].environment}?" if near else ""
             warnings.append(f"the environment variable {variable[:_SHOWN_CHARS]!r} is not a setting{hint}")
@@ -233,7 +233,7 @@ def _list_unknown_variables(environ: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _list_placeholder_warnings(environ: Mapping[str, str], read: ResolvedValues, folder: Path) -> list[str]:
-    """Warn of ignored placeholders, and of files that earlier versions created under a placeholder's literal name."""
+    """Warn about ignored placeholders, and about files that older versions created under an unexpanded name."""
     warnings = []
     for setting in _list_set_variables(environ):
         variable, text = setting.environment, environ[setting.environment]

@@ -140,7 +140,7 @@ class Settings(Struct, frozen=True, kw_only=True):
 
     @property
     def roster_path(self) -> Path:
-        """The list of a cluster's members, in the member's private folder. It exists only on a member."""
+        """The file that lists a cluster's members. Only members have it, in their private folder."""
         return self.db.with_name(self.db.name + ".cluster") / "roster.json"
 
     @property
@@ -176,7 +176,7 @@ class Settings(Struct, frozen=True, kw_only=True):
         return self.hub_folder / "hub.json"
 
 
-# The source of config keys, variables, `cortex config show` and docs/reference/settings.md (run `make lists`).
+# The definition of all settings. docs/reference/settings.md is generated from it (run `make lists`).
 SETTINGS: tuple[Setting, ...] = (
     Setting("home", "environment", value_types.PATH, Path(),
             "The folder for Cortex's own files.", fallback="`~/.cortex`"),

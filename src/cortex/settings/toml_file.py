@@ -42,7 +42,7 @@ def parse(text: str, file: Path) -> dict[str, object]:
         return tomllib.loads(text)
     except RecursionError:
         raise Invalid(f"{file}: nested too deeply", "use only keys and top-level tables") from None
-    except ValueError as error:  # TOMLDecodeError, and what int() raises for a number of thousands of digits
+    except ValueError as error:  # TOMLDecodeError, or the error from int() for a number with thousands of digits
         place, last = _PARSER_PLACE.search(str(error)), text.rstrip().count("\n") + 1
         line = f", line {place[1] or last}" if place else ""
         reason = _PARSER_PLACE.sub("", str(error))[: 2 * _SHOWN_CHARS]
@@ -59,7 +59,7 @@ def flatten(document: dict[str, object], tables: Container[str]) -> list[tuple[s
 
 
 def describe_line(key: str, text: str) -> str:
-    """Return `, line N` for a key, or "" if the text has multi-line strings, whose lines may look like keys."""
+    """Return `, line N` for a key. Return "" if the text has multi-line strings, whose lines may look like keys."""
     if '"""' in text or "'''" in text:
         return ""
     table = ""

@@ -44,7 +44,7 @@ LOG_LEVELS = ("debug", "info", "warning", "error")
 AGENT_PATTERN = rf"[A-Za-z0-9._@-]{{1,{limits.AGENT_CHARS_MAX}}}"
 
 _INTEGER = compile_lazily(r"-?[0-9]{1,18}")
-# A single letter is a Windows drive, not a scheme. Path collapses a URL's two slashes to one.
+# A single letter is a Windows drive, not a scheme. One slash is enough, since Path collapses `//`.
 _URL = compile_lazily(r"([a-z][a-z0-9+.-]+):/|(file):", re.IGNORECASE)
 _ENDPOINT = compile_lazily(r"https?://[!-~]+", re.IGNORECASE)
 _WITNESS_FILE = compile_lazily(r"(file|git):(.+)", re.DOTALL)
@@ -73,13 +73,13 @@ class RawSetting(Struct, frozen=True):
     origin: str
     base: Path  # where relative paths start
     person: Path | None  # what `~` means
-    text: bool = False  # from the environment or a flag, so a number may be digits
-    within: Path | None = None  # from a repository's file: the root of that repository
+    text: bool = False  # true for the environment or a flag, where a number is given as text
+    within: Path | None = None  # the repository's root, if the value comes from a repository's file
     environ: Mapping[str, str] = {}  # the values of placeholders in a path
 
 
 class SettingType(Struct, frozen=True):
-    """A description of the accepted values, and the function that reads one. It returns None for an invalid value."""
+    """A description of the accepted values, and a function that parses a value or returns None if it is invalid."""
 
     accepts: str
     read: Callable[[RawSetting], Value]
@@ -165,7 +165,7 @@ def _read_endpoint(raw: RawSetting) -> Value:
     except ValueError:  # unclosed brackets, or an invalid port
         return None
     if "@" in parts.netloc:
-        # URLs are shown in places where secrets are not.
+        # URLs are not hidden in output, so they must not contain secrets.
         raise Invalid("the URL contains a user name or password", "remove it; API keys have their own setting")
     return value if usable else None
 
@@ -204,7 +204,7 @@ def _read_redis(raw: RawSetting) -> Value:
 
 def _read_surreal_urls(raw: RawSetting) -> Value:
     value = raw.value
-    if isinstance(value, str) and ("@" in value or "?" in value):  # the usual message would quote it
+    if isinstance(value, str) and ("@" in value or "?" in value):  # the usual error message would show the secret
         raise Invalid("the URL contains a user, a password or a query", "use surreal.user and surreal.password")
     urls = [url.strip() for url in value.split(",")] if isinstance(value, str) else value
     if not isinstance(urls, list | tuple) or len(urls) > limits.HOSTS_MAX:
@@ -222,7 +222,7 @@ def _is_network(name: str) -> bool:
 
 
 def _make_list_type(fits: Callable[[str], object], accepts: str) -> SettingType:
-    """Return the type for a TOML or comma-separated list of at most HOSTS_MAX strings that pass `fits`."""
+    """Return the setting type for a list of up to HOSTS_MAX strings that pass `fits` (TOML or comma-separated)."""
 
     def read(raw: RawSetting) -> Value:
         value = raw.value

@@ -68,7 +68,7 @@ class _Session:
             self._raw.add(position)
 
     def choose_title(self) -> object:
-        """Return the title, unless the session has private text that the model may have used in it."""
+        """Return the session's title. Omit it if the session has private text, which the title might quote."""
         return None if self._private else self._title
 
     def finish(self) -> Iterator[ChatTurn | Entry]:
@@ -135,7 +135,7 @@ class _Session:
             self.add_line(where, message)
 
     def _drop_replaced_prompts(self) -> None:
-        """Drop edited prompts and their replies. In Claude Code, an edit has the same parent as the original."""
+        """Drop prompts that an edit replaced, and their replies. In Claude Code, both versions share a parent."""
         prompts = [position for position, _ in self._list_turns("user") if position in self._parents]
         replaced = set(prompts) - set({self._parents[position]: position for position in prompts}.values())
         for position, parent in self._parents.items():

@@ -13,7 +13,7 @@ from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, chec
 from cortex.importers.records import json_records
 from cortex.importers.transcripts.messages import list_objects
 
-# Citations and names are wrapped in private-use characters, which only ChatGPT's own page renders.
+# ChatGPT wraps citations and names in private-use characters. Only its own web page renders them.
 _NAME = re.compile('\ue200entity\ue202\\["[^"\ue200]*", ?"([^"\ue200]*)"[^\ue200\ue201]*\ue201')
 _CITATION = re.compile("\ue200[^\ue200\ue201]*\ue201|[\ue203\ue204\ue206]")
 _WORKINGS = ("thoughts", "reasoning_recap", "execution_output", "system_error")
@@ -59,7 +59,7 @@ def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[
     kind, parts = content.get("content_type"), get_first(content, "parts", "text")
     text = _CITATION.sub("", _NAME.sub(r"\1", turns.join_text(parts)))
     if kind == "user_editable_context" or metadata.get("user_context_message_data"):
-        # These are custom instructions, which every conversation repeats. Omitting the date lets them be deduplicated.
+        # Every conversation repeats the custom instructions. Omit their date so that they can be deduplicated.
         for key, instruction in (get_object(metadata, "user_context_message_data") or content).items():
             if key != "content_type" and isinstance(instruction, str) and instruction.strip():
                 yield check_item(Item(content=instruction.strip(), where=where, type="preference", source=source))

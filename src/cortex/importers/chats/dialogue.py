@@ -33,7 +33,7 @@ _TOOLS = frozenset({"tool", "function", "function_call", "observation"})
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """Yield one item per turn. The thread is named after the file, with `#2` and so on for later conversations."""
+    """Yield one item per turn. Threads are named after the file. Later conversations add `#2`, `#3`, etc."""
     dates = DateReader(options)
     head = files.read_text_head(path, options.encoding)
     if json_keys.is_json(head) or path.suffix.lower() in {".json", ".jsonl"}:

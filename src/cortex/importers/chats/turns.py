@@ -25,7 +25,7 @@ class ChatTurn(msgspec.Struct):
 
 
 class ChatThread(msgspec.Struct, frozen=True):
-    """Fields shared by the turns of a thread. `time` applies until the first turn that has its own time."""
+    """Fields shared by the turns of a thread. `time` is the default until a turn has its own time."""
 
     thread: str
     source: str

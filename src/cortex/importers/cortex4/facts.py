@@ -62,7 +62,7 @@ def read(path: Path, name: str) -> Iterator[Item | Skip]:
 
 
 def _find_duplicates(connection: apsw.Connection, columns: list[str]) -> dict[int, list[int]]:
-    """Map a row's position to the IDs of its later duplicates, which are merged into one fact."""
+    """Map each row's position to the IDs of its later duplicates. A row and its duplicates become one fact."""
     first: dict[bytes, int] = {}
     duplicates: dict[int, list[int]] = {}
     with suppress(apsw.Error):  # the main pass reports damage, after yielding the intact rows
@@ -98,7 +98,7 @@ def open_file(path: Path) -> apsw.Connection:
 
 
 def make_read_error(path: Path, reached: str, error: apsw.Error) -> Corrupt | Unavailable:
-    """Translate an SQLite error. `reached` names the last part that was read."""
+    """Translate an SQLite error. `reached` names the last part of the file that was read."""
     if isinstance(error, apsw.CorruptError | apsw.NotADBError | apsw.SQLError):
         return Corrupt(
             f"{str(path)!r} is damaged after {reached}: {error}", "repair it with `sqlite3 FILE .recover` and try again"
@@ -144,7 +144,7 @@ def read_rows(
     """Yield each row with the size of its largest value. Values over `bytes_max` are replaced by None.
 
     Sizes are checked in SQL so that a huge value is never loaded. `rest` is appended to the query. Raises
-    apsw.CorruptError if the rows exceed the file size, since a cycle of pages would yield rows forever.
+    apsw.CorruptError if the rows add up to more than the file size. Otherwise a page cycle would loop forever.
     """
     names = [_quote_identifier(column) for column in columns]
     largest = ", ".join(f"ifnull(octet_length({name}), 0)" for name in names)
@@ -188,7 +188,7 @@ def parse_time(raw: str | None) -> str | None:
 
 
 def _decode_name(written: bytes | None) -> str:
-    # A damaged schema may have names that are not UTF-8. Those never match a name that we look for.
+    # A damaged schema may have names that are not UTF-8. Such names never match the expected ones.
     return (written or b"").decode(errors="replace")
 
 
@@ -238,7 +238,7 @@ def _find_skip_reason(row: _Row) -> str | None:
 def _parse_validity(row: _Row) -> tuple[str | None, str | None]:
     start, end = parse_time(row["valid_from"]) or parse_time(row["created_at"]), parse_time(row["valid_until"])
     if end is not None and end == start:
-        end = end.replace(".000000Z", ".000001Z")  # stored and deprecated within one second
+        end = end.replace(".000000Z", ".000001Z")  # the fact was stored and deprecated in the same second
     return start, end
 
 

@@ -20,7 +20,7 @@ from cortex.base import limits
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.items import sanitize_label
 
-# The limit on leaves applies to the total under all roots.
+# IMPORT_OLD_LEAVES_MAX limits the total number of leaves under all Merkle roots.
 IMPORT_OLD_CHAIN_ROWS_MAX = 1_000_000
 IMPORT_OLD_TENANTS_MAX = 10_000
 IMPORT_OLD_ROOTS_MAX = 10_000
@@ -49,7 +49,7 @@ class ChainFinding:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _HashFormat:
-    """One version's hash input. If `of_tenant` is true, each tenant has its own chain."""
+    """The hash input format of one version. If `of_tenant` is true, each tenant has its own chain."""
 
     name: str
     of_tenant: bool
@@ -58,7 +58,7 @@ class _HashFormat:
 
 @dataclass(frozen=True, slots=True)
 class _Log:
-    """A chained table and its table of Merkle roots, whose column names begin with `prefix`."""
+    """A hash-chained table and its table of Merkle roots. The root table's column names begin with `prefix`."""
 
     table: str
     needed: frozenset[str]
@@ -202,7 +202,7 @@ def _find_link_fault(prev: str, before: str | None) -> str:
 
 @dataclass(slots=True)
 class _Tree:
-    """An incremental Merkle tree. For each level it holds the left node that has no right sibling yet."""
+    """An incremental Merkle tree. Each level stores the left node that is still waiting for its right sibling."""
 
     waiting: list[str | None] = field(default_factory=list)
     leaves: int = 0
@@ -264,7 +264,7 @@ def _check_roots(connection: apsw.Connection, log: _Log, columns: set[str], chai
 
 
 def _check_root(connection: apsw.Connection, log: _Log, row: _Row, remaining: int) -> tuple[int, str]:
-    """Return the number of rows read for a root, and its problem or "" if it is valid."""
+    """Verify one Merkle root. Return the number of rows read and the problem ("" if the root is valid)."""
     first, last = row[f"{log.prefix}_start_id"], row[f"{log.prefix}_end_id"]
     if not isinstance(first, int) or not isinstance(last, int) or first > last:
         return 0, "it has no valid range of rows"
@@ -319,7 +319,7 @@ def _encode_tenant_transaction(row: _Row) -> list[bytes]:
 
 def _encode_plain_vote(row: _Row) -> list[bytes]:
     names = ("prev_hash", "fact_id", "agent_id", "vote", "vote_weight", "timestamp")
-    # A weight hashed as 1 was stored as 1.0, and JSON tools write 1.0 as 1.
+    # SQLite stores a weight of 1 as 1.0, and JSON tools write 1.0 as 1. The hash may have used either form.
     weight = row["vote_weight"]
     weights: list[cortex4_facts.Value] = [weight]
     if isinstance(weight, int | float) and abs(weight) <= limits.SEQ_MAX and weight == int(weight):

@@ -45,7 +45,7 @@ _VOTES: dict[str, Literal[-1, 0, 1]] = {"1": 1, "-1": -1, "0": 0, "1.0": 1, "-1.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OldAgent:
-    """An imported agent, with unverified attributes. `name` is sanitized, and `old_name` is for display.
+    """An imported agent. Its attributes are unverified. `name` is sanitized, and `old_name` is for display.
 
     `id` is None if the agent appears only in votes.
     """
@@ -76,7 +76,7 @@ class OldVote:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OldTrust:
-    """The agents and votes of a database. `notes` describe, for the user, what was changed while reading."""
+    """The agents and votes of a database. `notes` tell the user what the reader had to change."""
 
     agents: list[OldAgent]
     votes: list[OldVote]
@@ -264,7 +264,7 @@ def _read_rows(
     needed: set[str],
     rows_max: int,
 ) -> Iterator[tuple[str, dict[str, str | None]]]:
-    """Yield each row with its location. Record a skip for unreadable rows, views and virtual tables."""
+    """Yield each row with its location. Report unreadable rows, views and virtual tables as skipped."""
     existing = set(cortex4_facts.list_columns(connection, table))
     if not existing:
         if connection.execute("SELECT 1 FROM main.sqlite_schema WHERE name = ?", (table,)).fetchone():

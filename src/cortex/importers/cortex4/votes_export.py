@@ -53,7 +53,7 @@ def read_log(path: Path) -> EarlierVotesLog | None:
             raise Invalid(f"the CORTEX 4 votes log is too large: {size} bytes, and the limit is {EXPORT_BYTES_MAX}")
         return msgspec.json.decode(read_start(path, size).removeprefix(BOM), type=EarlierVotesLog)
     except OSError:
-        return None  # a folder, or a file that the offline verifier reports as unreadable
+        return None  # the path is a folder or is unreadable, and the offline verifier reports that
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Invalid(f"the CORTEX 4 votes log is damaged or truncated: {error}") from None
 
@@ -76,7 +76,7 @@ def find_faults(log: EarlierVotesLog) -> Iterator[tuple[str, str, str]]:
 
 
 def describe_checks(log: EarlierVotesLog) -> Iterator[str]:
-    """Describe what was and was not checked in a valid log, in the offline verifier's output format."""
+    """Describe which checks a valid log did and did not get. Use the offline verifier's output format."""
     yield "ok  CORTEX 4 votes log: every vote matches its hash and links to the previous vote"
     if log.export.merkle_root is UNSET:
         yield "--  no merkle_root: votes may be missing at the end"

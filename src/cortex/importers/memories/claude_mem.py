@@ -63,7 +63,7 @@ def _build_item(record: Record, source: str, dates: DateReader) -> Entry:
         Item(
             content="\n".join(dict.fromkeys(lines)),
             where=record.where,
-            # Concepts are model-written and can be whole sentences. Those too long for a tag remain in meta.
+            # A model writes the concepts, and some are whole sentences. Those too long for a tag stay in meta.
             tags=tuple(dict.fromkeys(tag for tag in tags if tag.isprintable() and len(tag) <= limits.TAG_CHARS_MAX))[
                 : limits.TAGS_MAX
             ],

@@ -20,7 +20,7 @@ from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.fact_fields import FACT_FIELDS
 
 _COPIED = (*FACT_FIELDS, "recorded_at", "retired_at", "actor")
-# Order facts by their last revision. If dates are equal, this order decides the current value of a fact key.
+# Order facts by their last revision. If dates tie, this order decides which fact is current for a key.
 _HISTORY_ORDER = "ORDER BY max(rev) OVER (PARTITION BY fact_id), retired_at IS NULL, number"
 
 
@@ -69,7 +69,7 @@ def _add_marks(meta: Any, decided: FactDecisions | None, *, is_pinned: bool) -> 
     try:
         stored = msgspec.json.decode(meta or "{}", type=dict[str, Any])
     except (msgspec.DecodeError, TypeError):
-        return meta  # it is reported when the record is read
+        return meta  # the error is reported later, when the record is read
     return carried_decisions.add_to_meta(stored | {mark_entries.PIN_EXPORT_KEY: True} if is_pinned else stored, decided)
 
 

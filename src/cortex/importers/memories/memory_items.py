@@ -17,7 +17,7 @@ _CAMEL_HUMP = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
 def build_memory(record: Record, source: str, program: str, dates: DateReader) -> Item | Skip:
-    """Build an item whose meta is the memory's metadata, with all other keys nested under `program`."""
+    """Build an item. Its meta holds the memory's metadata, plus all other keys nested under `program`."""
     # JavaScript clients write the same names in camel case.
     rest = {_CAMEL_HUMP.sub("_", key).lower(): value for key, value in record.value.items() if value is not None}
     meta = _take_metadata(rest)

@@ -1,4 +1,4 @@
-"""OpenMemory: the `memories.json` and `memories.jsonl` of its export, pages of its API, and `openmemory.db`."""
+"""Reader for OpenMemory's exports (`memories.json`, `memories.jsonl`), API responses and `openmemory.db`."""
 
 from collections.abc import Iterator
 from datetime import UTC

@@ -4,7 +4,7 @@ DECISION = (
     r"\b(?:decisions?|entscheidung(?:en)?|beschluss|décisions?|decisión|decisiones|decisão|decisões|decision[ei]"
     r"|besluit(?:en)?|beslissing(?:en)?|beslut(?:ning)?|decyzj[ae]|решени[ея]|рішення|karar)\b|決定|决策|决定|決策|결정"
 )
-# Headings above several decisions, or about how to decide.
+# Matches headings that introduce several decisions or describe a decision process.
 DECISIONS = (
     r"\b(?:decisions|entscheidungen|décisions|decisiones|decisões|decisioni|besluiten|beslissingen|decyzje|решения"
     r"|decision[ -](?:log|records|history|making|tree|framework|matrix|guide|rules|process))\b"
@@ -26,7 +26,7 @@ SUPERSEDES = (
     r"super[sc]ee?des|replaces|obsoletes|ersetzt|remplace|(?:reemplaza|sustituye)(?: al?)?"
     r"|substitui|sostituisce|vervangt|заменяет"
 )
-# For each status: a pattern for scripts that separate words with spaces, and one for scripts that do not.
+# Two patterns per status: one for writing systems with spaces between words, and one for those without.
 ENDED = {
     "superseded": (
         (

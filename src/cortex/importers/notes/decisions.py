@@ -83,7 +83,7 @@ def find_ended(
     if folder := _ENDED_FOLDER().search(name):
         return {(): EndedDecision(folder[1], 1)}
     tops = [section.path for section in sections if len(section.path) == 1]
-    # The first top-level heading is the title if it is the only one, or if its siblings are parts such as "Decision".
+    # The first top-level heading is the title if it is the only one, or if a heading such as "Decision" is next to it.
     titled = len(tops) == 1 or any(_DECISION().fullmatch(top[0].text.lower()) for top in tops)
     title = tops[0] if titled else ()
     stated: dict[tuple[Heading, ...], list[tuple[int, str]]] = {(): list(_find_property_statuses(properties))}
@@ -94,13 +94,13 @@ def find_ended(
         statuses = _find_section_statuses(section, prose, is_top=section.path in {(), title})
         stated.setdefault(() if owner == title else owner, []).extend(statuses)
     if _INDEX_NAME().search(name):
-        stated[()] = []  # an index only explains the possible statuses
+        stated[()] = []  # in an index of records, the status words are only a legend
     if ended := _resolve_status(stated[()]):
         return {(): ended}
     return {
         owner: ended
         for owner, lines in stated.items()
-        # A rejected option is part of the reasons for an accepted decision.
+        # An accepted decision may list rejected options. They do not end the decision.
         if (ended := _resolve_status(lines)) and (not stated[()] or ended.status == "superseded")
     }
 
@@ -158,7 +158,7 @@ def _find_section_statuses(section: NoteSection, prose: Sequence[str], *, is_top
         yield from _find_title_statuses(section.line, heading)
     all_status = _STATUS_HEADING().fullmatch(heading) is not None
     lines = [_normalize(line) for line in blank_comments(prose[section.start : section.end])]
-    # Several status labels with text between them indicate a list of decisions. One status must not end them all.
+    # Several status labels with text between them indicate a list of decisions. Each has its own status.
     runs = groupby(_STATUS_LINE().match(line) is not None for line in lines if line)
     if all_status or sum(is_label for is_label, _ in runs) <= 1:
         yield from _find_line_statuses(section.start + 1, lines, all_status=all_status, is_top=is_top)
@@ -182,13 +182,13 @@ def _find_line_statuses(
 
 
 def _is_banner(line: str) -> bool:
-    """Check whether a line states a status without a label. "Deprecated in Java 9, it has to go" does not."""
-    status = None if re.match(r"\W*+\d", line) else _read_status(line)  # a leading number means a list of records
+    """Check whether a line is an unlabelled status banner. "Deprecated in Java 9, it has to go" is not."""
+    status = None if re.match(r"\W*+\d", line) else _read_status(line)  # numbered lines list other records
     return status == "superseded" or (status is not None and _BANNER().match(line) is not None)
 
 
 def blank_comments(lines: Iterable[str]) -> Iterator[str]:
-    """Yield the lines without HTML comments, in which templates often list the possible statuses."""
+    """Yield the lines with HTML comments removed. Templates often list the possible statuses in a comment."""
     inside = False
     for line in lines:
         yield "" if inside else line.partition("<!--")[0]
@@ -206,7 +206,7 @@ def _find_table_status(rows: Sequence[str]) -> str | None:
 
 
 def _resolve_status(lines: Sequence[tuple[int, str]]) -> EndedDecision | None:
-    """Reduce a history of statuses to its outcome. Later acceptance undoes "rejected" but not "superseded"."""
+    """Return the final status in a status history. A later "accepted" undoes "rejected" but not "superseded"."""
     ended = None
     for index, (number, line) in enumerate(lines):
         clauses = _CLAUSE_END().split(line)
@@ -223,7 +223,7 @@ def _resolve_status(lines: Sequence[tuple[int, str]]) -> EndedDecision | None:
 
 
 def _read_status(clause: str, *, is_first: bool = False) -> str | None:
-    """Return the final status that a clause states. With `is_first`, any text may follow the status word."""
+    """Return the status in a clause if it ends a decision. With `is_first`, any text may follow the status word."""
     for status, (spaced, unspaced) in _ENDED.items():
         if unspaced().search(re.sub(r"^\W+", "", clause)):
             return status

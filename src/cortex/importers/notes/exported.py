@@ -1,6 +1,6 @@
 """Writer and reader for the Markdown of `cortex export`: one list item per fact, with its ID in a comment.
 
-The other fields are in a comment at the end of the file, with checksums that distinguish an edit from an outdated copy.
+The other fields are in a comment at the end of the file. Checksums there distinguish an edit from an outdated copy.
 """
 
 import hashlib
@@ -22,7 +22,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 
 FORMAT = "cortex-markdown"
-# A file is filled up to 1 MB, and its last fact may add another 1 MB in which every character needs escaping.
+# A file is filled up to 1 MB. Its last fact may add another 1 MB, and escaping may expand every character.
 EXPORTED_BYTES_MAX = 4 * limits.IMPORT_MARKDOWN_BYTES_MAX
 # The fields that are compared together, in the order of their checksums.
 FIELD_GROUPS = (("content",), ("tags",), tuple(name for name in FACT_FIELDS if name not in {"content", "tags"}))
@@ -127,7 +127,7 @@ def parse_file(path: Path, options: ReadOptions) -> ExportedFile:
 def _read_blocks(
     blocks: list[tuple[int, list[str]]], project: str, details: Mapping[str, Mapping[str, Any]]
 ) -> Iterator[Entry]:
-    """Convert blocks to entries. A type heading applies to new items below it. Any other new heading is text."""
+    """Convert blocks to entries. A type heading sets the type of new items. Other new headings are text."""
     types = FACT_TYPES | {str(fields.get("type")).strip() for fields in details.values()}
     threads = {str(fields.get("thread")).strip() for fields in details.values()}
     kind = "knowledge"
@@ -144,7 +144,7 @@ def _read_blocks(
 
 
 def _take_details(lines: list[str]) -> tuple[dict[str, dict[str, Any]], list[Entry]]:
-    """Blank out comments and front matter. Return the details by fact ID, and skips for lines not imported."""
+    """Blank out comments and front matter. Return the fact details by ID, and a Skip for each ignored line."""
     details: dict[str, dict[str, Any]] = {}
     skips: list[Entry] = []
     if lines[0].rstrip() == "---" and "---" in lines[1:]:
@@ -221,7 +221,7 @@ def _read_item(item: Item, details: Mapping[str, Mapping[str, Any]]) -> Item | S
 
 
 def _separate_copies(entries: list[Entry]) -> list[Entry]:
-    """Turn copied and edited items into new facts. The unedited item keeps the ID."""
+    """If an item was copied and edited, make the copy a new fact. The unedited item keeps the ID."""
     originals: dict[str, ExportedItem] = {}
     for entry in entries:
         if isinstance(entry, ExportedItem) and (

@@ -27,7 +27,7 @@ _LIST_ENTRY = re.compile(r"""\s*+(?:"([^"]*+)"\s*+(?=,|$)|'([^']*+)'\s*+(?=,|$)|
 _WORD = re.compile(r"[^\W_]+")
 _ESCAPED_WORD = re.compile(r"\\\w+")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#+ .*", re.MULTILINE)
-# YAML reads `#tag` as a comment and `[[Note]]` as a nested list, so private-use characters mask them during parsing.
+# YAML reads `#tag` as a comment and `[[Note]]` as a nested list. Mask both with private-use characters.
 _TAG_OR_LINK = re.compile(r"#(?=[^\s#])|\[\[[^\[\]\n]*+\]\]")
 _STAND_INS = "\U0010fff0\U0010fff1\U0010fff2\U0010fff3"
 _MASK, _UNMASK = str.maketrans("#[],", _STAND_INS), str.maketrans(_STAND_INS, "#[],")
@@ -66,7 +66,7 @@ def extract(lines: list[str]) -> FrontMatter:
         return FrontMatter(properties, [*comments] if _has_dropped_comment("\n".join(block), table) else [])
     if opening[1] == "{" or any(line.startswith(("```", "~~~")) for line in block):
         return FrontMatter([], [])
-    lines[start] = lines[end] = ""  # or the closing --- would turn the text above it into a heading
+    lines[start] = lines[end] = ""  # otherwise the closing --- would turn the text above it into a heading
     if opening[1] != "---":
         return FrontMatter([], [Notice("the front matter is not valid, and was read as text")])
     return _take_yaml(lines, start + 1, end) if _is_yaml(block) else FrontMatter([], [])
@@ -147,7 +147,7 @@ def _contains_all_words(value: Value, text: str) -> bool:
 
 def _read_value(text: str) -> Value:
     value = _parse_yaml(text) if len(text) <= _PARSED_CHARS_MAX else None
-    # Anchors, tags and repeated keys are valid YAML but lose words when parsed, so fall back to the raw text.
+    # Parsing YAML anchors, tags or repeated keys loses words. Use the raw text if any word was lost.
     if value is not None and (text.startswith('"') or _contains_all_words(value, _COMMENT.sub("", text))):
         return value
     text = text.strip()

@@ -17,7 +17,7 @@ _AFTER_TARGET = re.compile(r"\\?[|#^]")
 _ATTACHMENT = re.compile(
     r"\.(?:png|jpe?g|gif|svg|webp|avif|bmp|pdf|mp[34]|m4a|wav|ogg|mov|webm|base|canvas)$", re.IGNORECASE
 )
-# Matches Dataview's `owner:: [[Ann]]` and `- depends_on [[Billing]]`. In basic-memory, any leading words name the link.
+# Matches Dataview's `owner:: [[Ann]]` and `- depends_on [[Billing]]`. In basic-memory, any prefix is the predicate.
 _NAMED_LINK = re.compile(r"\s*+(?:[-*+] )?(\w[\w -]{0,40}(?=::)|[a-z]{1,20}(?:_[a-z]{1,20}){1,4})(?:::)? *\[\[")
 _RELATION = re.compile(r"\s*+[-*+] \"?(\w[\w -]{0,40}?)\"?:? \[\[[^\[\]]*+\]\](?: \(.*\))?\s*$")
 _TAG = re.compile(r"(?<!\S)#(\w[\w/-]*+)")

@@ -25,7 +25,7 @@ IMPORT_MARKDOWN_LINES_MAX = 200_000
 # The formats whose facts are sections of a document.
 FORMATS = frozenset({"markdown", "obsidian", "decisions"})
 
-# The graph stores at most 64 names per fact, so further links go into separate facts.
+# The graph stores at most 64 entity names per fact, so extra links go into separate facts.
 _LINKS_PER_FACT = 48
 _SUFFIX_CHARS = 24
 _OWN_MARK = re.compile(r"\s*+<!--\s*+cortex: ?(begin|end)(?:\s|-->)")
@@ -35,7 +35,7 @@ _RULE_FILES = frozenset({"AGENTS", "CLAUDE", "GEMINI"})
 
 
 class SkippedSection(Skip, frozen=True, kw_only=True):
-    """Sections that are not imported. Facts imported earlier under `keys` remain current unless `end` is true."""
+    """Sections that are not imported. Facts already stored under `keys` remain current unless `end` is true."""
 
     keys: tuple[str, ...]
     end: bool = False
@@ -115,7 +115,7 @@ class _Note:
                 yield from map(_check_entry, entries)
                 continue
             status, line = self.ended[owner]
-            # An empty key stands for the whole document, so that sections since removed from it also end.
+            # An empty key selects the whole document. This also ends the facts of sections that were removed earlier.
             keys = tuple(str(entry.key) for entry in entries if isinstance(entry, Item)) if owner else ("",)
             where = sanitize_label(f"line {line} ({_describe_path(owner) if owner else 'the whole record'})")
             yield SkippedSection(where, f"its decision is {status}", loss=False, keys=keys, end=True)
@@ -151,7 +151,7 @@ class _Note:
         return _Part(line, body, suffix, tuple(note_links), tuple(tags))
 
     def _take_observations(self, section: NoteSection) -> Iterator[_Part]:
-        """Yield a section's observations and blank their lines. They are keyed by text, so keys stay stable."""
+        """Yield a section's observations and blank their lines. Each key is a hash of the text, so it stays stable."""
         for start in range(section.start, section.end):
             category = links.parse_observation_category(self._prose[start])
             if category is None:

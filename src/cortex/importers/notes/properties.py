@@ -14,7 +14,7 @@ IMPORT_FRONT_BYTES_MAX = limits.META_BYTES_MAX // 16
 _TITLE_CHARS_MAX = 300
 
 FACT_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "pattern"})
-# These types, including those of Claude Code and basic-memory, say nothing about a note's subject.
+# These types are too generic to describe a note's subject. Some come from Claude Code and basic-memory.
 _PLAIN_TYPES = FACT_TYPES | {"note", "user", "project", "feedback", "reference"}
 # Cursor, Copilot and Claude Code use these properties to list the files that a rule applies to.
 _SCOPES = ("globs", "applyto", "paths")
@@ -31,7 +31,8 @@ _NOT_TEXT = re.compile("[\\x00\\ud800-\\udfff]")
 class NoteProperties:
     """The properties of a note, grouped by purpose.
 
-    Those in `unsafe` contain a secret or invalid bytes. Each becomes a separate entry, so it cannot block a section.
+    The `unsafe` properties contain a secret or invalid bytes. Each becomes a separate entry, so that it cannot block
+    the import of a section.
     """
 
     def __init__(self, properties: Iterable[Property]) -> None:

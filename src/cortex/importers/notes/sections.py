@@ -49,7 +49,7 @@ class NoteSection(msgspec.Struct, frozen=True):
 
 
 def find_sections(lines: list[str]) -> tuple[list[NoteSection], set[int]]:
-    """Return the sections, starting with the text before the first heading, and the line numbers of code."""
+    """Return the sections and the line numbers of code blocks. The first section is the text before any heading."""
     tokens = _load_parser(blocks=True).parse("\n".join(lines))
     sections: list[NoteSection] = []
     code: set[int] = set()
@@ -68,7 +68,7 @@ def find_sections(lines: list[str]) -> tuple[list[NoteSection], set[int]]:
         sections.append(NoteSection(path, line, start, blocks, token.map[0]))
         written = tokens[index + 1].content
         path = _extend_path(path, int(token.tag[1]), _strip_markup(written), taken)
-        # The path omits link targets and truncates long headings, so such a heading is also kept in the body.
+        # The heading path drops link targets and truncates long headings. Keep such headings in the body too.
         in_body = "](" in written or len(written) > _HEADING_CHARS_MAX
         line, start, blocks = token.map[0] + 1, token.map[0 if in_body else 1], []
     return [*sections, NoteSection(path, line, start, blocks, len(lines))], code
@@ -131,7 +131,7 @@ def _load_parser(*, blocks: bool) -> "MarkdownIt":
 def _extend_path(
     path: tuple[Heading, ...], level: int, text: str, taken: dict[tuple[str, ...], int]
 ) -> tuple[Heading, ...]:
-    """Return the path of a new heading, nested under the nearest heading of a lower level and with a unique slug.
+    """Return a new heading's path. Nest it under the nearest outer heading and give it a unique slug.
 
     `taken` maps each slug path in use to the last number assigned to its duplicates.
     """

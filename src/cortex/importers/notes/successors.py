@@ -19,7 +19,7 @@ _LINK = compile_lazily(rf"\[[^\[\]]*\]\((?:\./)?{_NUMBER}[^()/#]*\)")
 _CLAIM = compile_lazily(
     rf"(?:^\W*+|(?:{words.ACCEPTED})[\W\d]++)(?:this (?:adr |decision |record )?)?(?:{words.SUPERSEDES})[ :|]++(.*)"
 )
-# Only a file name or title may follow the number, so "ADR 3, section 2" and "3 servers" supersede nothing.
+# Only a file name or title may follow the number. This excludes "ADR 3, section 2" and "3 servers".
 _REFERENCE = compile_lazily(rf"\W*+{_NUMBER}(?:-[\w.-]++|: .*+| \([^()]*+\))?\W*+")
 
 
@@ -32,7 +32,7 @@ def find_superseded(paths: Mapping[str, Path], options: ReadOptions) -> dict[str
     superseded = {}
     for (folder, number), names in records.items():
         for name in names:
-            with suppress(CortexError, OSError):  # reported when this file is imported
+            with suppress(CortexError, OSError):  # the error is reported when this file is imported
                 for earlier in _read_predecessors(paths[name], options):
                     candidates = records.get((folder, earlier), [])
                     if earlier < number and len(candidates) == 1:

@@ -1,1 +1,1 @@
-"""Lists of notes: JSON, YAML, CSV and Excel files, whose keys or columns are matched to the fields of a fact."""
+"""Readers for lists of notes in JSON, YAML, CSV and Excel. Keys or columns are mapped to fact fields."""

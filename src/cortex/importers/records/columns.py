@@ -40,7 +40,7 @@ _NAMES = {
     "seq": "seq",
 }
 _RANKED = {name: (field, rank) for field, names in _NAMES.items() for rank, name in enumerate(names.split())}
-# Content names from this rank on are also common in settings files.
+# Content column names from this rank on are weak evidence, because settings files use them too.
 _WEAK_CONTENT_RANK = _RANKED["description"][1]
 # Keys under which JSON and YAML files commonly store their list of notes.
 NOTE_LISTS = frozenset({"notes", "facts", "memories", "entries", "records", "decisions", "activeNotes"})

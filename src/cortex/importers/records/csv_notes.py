@@ -16,7 +16,7 @@ from cortex.importers.items import Entry, ReadOptions, Skip
 from cortex.importers.records import record_items, tables
 from cortex.importers.records.tables import TableRow
 
-# A Unicode noncharacter never occurs in text, so each line becomes a single cell.
+# This noncharacter never occurs in text. Using it as the separator makes each line a single cell.
 _NO_SEPARATOR = "\uffff"
 _NAMES = {"tab": "\t", "\\t": "\t", "semicolon": ";", "comma": ",", "pipe": "|", "none": _NO_SEPARATOR}
 _SEP_LINE = re.compile(r'"?sep=([^"\r\n])"?[,;\t ]*(?:[\r\n]|$)', re.IGNORECASE)
@@ -63,7 +63,7 @@ def _find_separator(head: str, options: ReadOptions) -> str:
 
 
 def _rate_rows(rows: list[list[str]], options: ReadOptions) -> tuple[int, float]:
-    """Return the number of known header names, and the share of rows with the most common width above one."""
+    """Return the number of known header names, and the share of rows with the most common multi-column width."""
     at = tables.find_header(rows, options)
     if at is not None and len(rows[at]) == 1:
         return 0, 0.0
@@ -116,7 +116,7 @@ def _split_rows(file: TextIO, separator: str) -> Iterator[TableRow | Skip]:
 
 
 def _split_typed_line(line: str, separator: str) -> list[str]:
-    """Split a hand-written line that has spaces after a quoted cell, or a cell that starts with a quotation."""
+    """Split a hand-written line that is not valid CSV: it has spaces or more text after a closing quote."""
     mark = re.escape(separator)
     cells = re.findall(rf'(?: *+"((?:[^"]|""|(?!))*+)"[ \t]*?|([^{mark}]*+)){mark}', line + separator)
     return [plain or quoted.replace('""', '"') for quoted, plain in cells]

@@ -16,7 +16,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 IMPORT_REVISIONS_MAX = 1_000
 IMPORT_HISTORY_CHARS_MAX = 32 << 20
 
-# In a full export, this key holds a line's earlier revisions and retracted facts.
+# In a full export, this key of a JSON line holds earlier revisions and retracted facts.
 RETIRED = "retired"
 CSV_COLUMNS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "verdict")
 VOTES_STAY = Notice(
@@ -25,7 +25,7 @@ VOTES_STAY = Notice(
 
 # Kept in meta under "imported".
 _ORIGIN = ("id", "recorded_at", "actor")
-# These fields are computed by the source database or apply only there.
+# The source database computed these fields, or they are meaningful only there.
 _COMPUTED = (
     "revision",
     "verdict",
@@ -60,7 +60,7 @@ def unguard_cell(cell: str) -> str:
 
 
 def take_origin(values: dict[str, Any]) -> dict[str, Any]:
-    """Remove the fields specific to the source database, and return those that record the fact's origin."""
+    """Remove the fields that are specific to the source database. Return those that record the fact's origin."""
     origin = {key: values.pop(key) for key in _ORIGIN if key in values}
     if "recorded_at" in origin:
         for key in _COMPUTED:

@@ -13,7 +13,7 @@ _TOKEN = re.compile(r'"(?:[^"\\\n]|\\.|(?!))*+"?|[{}\[\]:]')
 
 
 class JsonKeys(NamedTuple):
-    """The keys of the first top-level object, of all top-level objects, and of the objects directly inside them.
+    """The keys of the first top-level object (`first`), of all of them (`outer`), and of their children (`inner`).
 
     `lists` holds the top-level keys whose value is a list.
     """

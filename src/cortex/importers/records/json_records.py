@@ -15,7 +15,7 @@ from cortex.importers.items import Skip, sanitize_label
 
 # Each value, such as a conversation, is loaded into memory whole. The file itself is streamed.
 IMPORT_VALUE_CHARS_MAX = 64 << 20
-# The group of the record that holds a wrapper object's remaining keys, after its lists are removed.
+# The `group` of the record that holds what is left of a wrapper object after its lists are removed.
 WRAPPER_REST = ""
 
 _CHUNK_CHARS = 1 << 20
@@ -33,7 +33,7 @@ class Record(msgspec.Struct, frozen=True):
 
 
 def build_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Build an object from pairs. The last value of a repeated key wins, and the others get numbered keys."""
+    """Build an object from pairs. If a key repeats, its last value wins. Earlier values get numbered keys."""
     built = dict(pairs)
     if len(built) < len(pairs):
         built |= {f"{key} ({n})": value for n, (key, value) in enumerate(pairs, start=1) if built[key] != value}
@@ -54,7 +54,7 @@ def decode_cell(value: object) -> Any:
 
 
 def read(path: Path, codec: str | None, wrappers: Container[str] = ()) -> Iterator[Record | Skip]:
-    """Yield the objects of a file. An object with lists named in `wrappers` is replaced by their elements."""
+    """Yield the objects of a file. If an object has lists named in `wrappers`, yield their elements instead."""
     for record in read_values(path, codec, wrappers):
         if isinstance(record, Skip):
             yield record
@@ -69,7 +69,7 @@ def read(path: Path, codec: str | None, wrappers: Container[str] = ()) -> Iterat
 
 
 def read_values(path: Path, codec: str | None, wrappers: Container[str] = ()) -> Iterator[Record | Skip]:
-    """Yield values of any type like `read`, plus the rest of each wrapper object in the group WRAPPER_REST."""
+    """Like `read`, but yield values of any type. Also yield each wrapper's other keys in group WRAPPER_REST."""
     if _has_one_value_a_line(path, codec):
         for number, line in files.read_text_lines(path, codec):
             yield from _read_line(f"line {number}", line, wrappers)

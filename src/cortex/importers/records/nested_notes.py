@@ -47,7 +47,7 @@ def find_notes(
 def find_in_group(
     where: str, group: dict[str, Any], options: ReadOptions, path: tuple[str, ...] = (), depth: int = 0, *, wraps: bool
 ) -> Iterator[Record | Entry]:
-    """Yield the notes under each key. If the object `wraps` a list of notes, one-word values are file metadata."""
+    """Yield the notes under each key. If the object `wraps` a list of notes, skip one-word values as metadata."""
     for key, value in group.items():
         name = columns.normalize_name(key)
         if name in {"trashednotes", "trash", "deleted"} and isinstance(value, list):

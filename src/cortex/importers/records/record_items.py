@@ -14,7 +14,7 @@ from cortex.importers.records.json_records import Record, decode_cell
 _NAMES_SHOWN = 12
 _DATE_FIELDS = ("valid_from", "date", "valid_until")
 _DELETED_FLAGS = frozenset({"deleted", "isdeleted", "trashed", "istrashed"})
-# Memory programs use `state`. A paused `status` usually belongs to a task, which is still worth importing.
+# Memory programs use `state`. `status: paused` usually describes a task, which should still be imported.
 _ENDED_STATES = {"state": ("deleted", "trashed", "archived", "paused"), "status": ("deleted", "trashed", "archived")}
 _CLOCK = re.compile(r"\d\d?:\d\d(?::\d\d)?(?: ?[AaPp][Mm])?")
 # Placeholders that databases and spreadsheets write for an empty cell.
@@ -124,7 +124,7 @@ class _ItemBuilder:
         if rest:
             fields["meta"] = self._add_to_meta(fields.get("meta", {}), rest)
         if origin:
-            # Keep the earliest origin across repeated imports. Omit it if it would push meta over its limit.
+            # Keep the earliest origin across repeated imports. Omit the origin if meta would exceed its size limit.
             with_origin: dict[str, Any] = {**fields, "meta": {"imported": origin, **fields.get("meta", {})}}
             item = check_item(Item(content=content, where=record.where, **with_origin))
             if isinstance(item, Item):

@@ -33,7 +33,7 @@ def count_filled(cells: Sequence[str]) -> int:
 
 
 def count_known(cells: Sequence[str], options: ReadOptions) -> int:
-    """Score a row by the fields that its cells name. Columns that the user specified add two each."""
+    """Score a row by how many cells are field names. Each column that the user specified adds two points."""
     chosen = [column for _, column in columns.parse_choices(options.columns) if not column.isdecimal()]
     named = sum(columns.find_column(cells, column) is not None for column in chosen)
     return len({columns.find_field(cell) for cell in cells} - {None}) + 2 * named
@@ -45,9 +45,9 @@ def find_header(rows: Sequence[list[str]], options: ReadOptions) -> int | None:
     for number, cells in enumerate(rows):
         known, width = count_known(cells, options), count_filled(cells)
         better = known >= max(1, best_known) if width > widest else (best is None and known > 1 and 2 * known > width)
-        # Once a header is found, a later row replaces it only if it names more fields.
+        # Once a header is found, a later row replaces it only if that row has more field names.
         settled = best is not None and count_filled(rows[best]) > 1 and known <= best_known
-        # In a table without a header, a type column ("note", "task") has such a word in consecutive rows.
+        # If the next row has a field name in the same column, these are type values ("note", "task"), not a header.
         kinds = known == 1 < width and _have_field_names_in_same_column(cells, rows[number + 1 : number + 2])
         if better and not (settled or kinds or any(map(_is_date, cells))):
             best, best_known = number, known
@@ -62,7 +62,7 @@ def read_records(
 ) -> Iterator[Record | Entry]:
     """Yield a record for each row below the header. Raises UnknownColumns first if no column holds the notes.
 
-    A `ragged` table may have cells beyond its header. In CSV, such cells indicate an unquoted separator.
+    In a `ragged` table, a row may have more cells than the header. In CSV, extra cells indicate an unquoted separator.
     """
     rows = (row for row in all_rows if isinstance(row, Skip) or count_filled(row.cells))
     first: list[TableRow] = []
@@ -126,7 +126,7 @@ def _name_columns(header: list[str]) -> list[str]:
 
 
 def _guess_columns(rows: list[TableRow], options: ReadOptions) -> list[str]:
-    """Name the columns of a headerless table that has one column, a date column, or columns chosen by number."""
+    """Name the columns of a headerless table. It must have one column, a date column, or columns chosen by number."""
     widest = max(rows, key=lambda row: count_filled(row.cells))
     width = max(len(row.cells) for row in rows)
     choices = columns.parse_choices(options.columns)

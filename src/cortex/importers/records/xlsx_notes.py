@@ -36,7 +36,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             f"{str(path)!r} unpacks to {size} bytes, more than {IMPORT_WORKBOOK_BYTES_MAX}", "save it as CSV"
         )
     yield from _report_unread_parts(path)
-    # openpyxl warns about styles and extensions that it would drop when saving, which we never do.
+    # openpyxl warns about styles and extensions that it would drop on saving. This reader never saves.
     warnings.filterwarnings("ignore", module=r"openpyxl\.")
     with path.open("rb") as file:
         with _translate_errors():

@@ -64,7 +64,7 @@ def _report_comments(text: str) -> Iterator[Skip]:
     for token in yaml.scan(text, _LOADER) if "#" in text else ():
         end = token.start_mark.index
         if getattr(token, "style", None) in {"|", ">"}:
-            end = text.find("\n", end)  # the header of a block may have a comment too
+            end = text.find("\n", end)  # the header line of a block scalar may also have a comment
         for offset, between in enumerate(text[start:end].split("\n")):
             if not (comment := _COMMENT.search(between)):
                 continue
@@ -84,7 +84,7 @@ def _drop_lines(value: Any) -> Any:
 
 
 class _Builder:
-    """A builder of values from parser events, which limits depth and aliases and never constructs tagged objects."""
+    """Builds values from parser events. It limits depth and aliases, and never constructs tagged objects."""
 
     def __init__(self, text: str) -> None:
         self._events: Iterator[Any] = yaml.parse(text, _LOADER)

@@ -1,4 +1,4 @@
-"""Extraction of zip archives into a private folder, with limits that are checked before anything is written."""
+"""Extraction of zip archives into a private folder. Limits are checked before anything is written."""
 
 import shutil
 import stat
@@ -28,7 +28,7 @@ class Unpacker:
         self._packed = self._bytes = self._entries = 0
 
     def unpack(self, path: Path, target: Path, *, nested: bool) -> list[SkippedFile]:
-        """Extract into `target` and return the skipped members. Members that cannot hold notes become empty files."""
+        """Extract into `target` and return the skipped members. Members that cannot hold notes are written empty."""
         try:
             self._packed += 0 if nested else path.stat().st_size
             with zipfile.ZipFile(path) as archive:
@@ -77,7 +77,7 @@ def _unpack_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo, target: Pa
     elif member.flag_bits & _ENCRYPTED:
         reason = "it is encrypted: unpack the archive yourself"
     elif member.compress_type not in {zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED}:
-        # With other methods, zipfile does not limit how much memory one block can expand to.
+        # With other compression methods, zipfile does not limit how far one block can expand in memory.
         reason = "it is not compressed with deflate: unpack the archive yourself"
     else:
         reason = _write_member(archive, member, path, is_folder=not parts[-1])

@@ -34,7 +34,7 @@ _BLOCK_BYTES = 1 << 20
 
 
 class SourceFile(Struct, frozen=True, kw_only=True):
-    """A file to read: its path, its name in the report, and its name in fact keys. It is not read if `error` is set."""
+    """A file to read, with its name in the report (`shown`) and in fact keys (`name`). Skipped if `error` is set."""
 
     path: str
     shown: str

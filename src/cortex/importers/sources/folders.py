@@ -27,7 +27,7 @@ _CORTEX_RULE = re.compile(r"cortex(?:\.instructions)?\.mdc?")
 
 
 class SkippedFile(Struct, frozen=True, kw_only=True):
-    """A skipped file or folder and the reason. `unread` means that it may hold notes, which counts as a loss."""
+    """A skipped file or folder and the reason. If `unread` is true, it may hold notes, so the import is incomplete."""
 
     path: str
     reason: str
@@ -52,9 +52,9 @@ def find_boilerplate_reason(path: Path) -> str | None:
 
 
 class FolderListing:
-    """The `files` under a folder in a stable order, and the skipped ones in `passed_over`. Paths are absolute.
+    """A folder's `files` in a stable order, and the skipped files in `passed_over`. Paths are absolute.
 
-    In an `unpacked` archive, nested archives are listed as files, and `.gitignore` is assumed to be applied already.
+    In an `unpacked` archive, nested archives are listed as files. `.gitignore` is assumed to be applied already.
     """
 
     def __init__(self, folder: Path, *, unpacked: bool = False) -> None:

@@ -45,9 +45,9 @@ def parse_ignore_file(folder: Path, content: bytes) -> IgnoreFile:
 
 
 def inherit_ignore_files(folder: Path) -> list[IgnoreFile]:
-    """Return the rules of a folder's ancestors in its repository.
+    """Return the ignore rules of a folder's ancestors in its repository.
 
-    If they ignore the folder itself, none are returned, because the user explicitly asked for it.
+    Return none if they ignore the folder itself, because the user explicitly asked to import it.
     """
     root = project_detection.find_repository_root(folder, home=project_detection.find_user_home() or Path("/"))
     above = [parent for parent in reversed(folder.parents) if root and parent.is_relative_to(root)]

@@ -3,7 +3,7 @@
 Any text that those expressions match must contain one of these cues.
 """
 
-# A prompt that is still longer than this without its pasted blocks is mostly pasted text or a template.
+# If a prompt exceeds this length after pasted blocks are removed, it is probably pasted text or a template.
 TYPED_PROMPT_CHARS = 2_500
 _BLOCK_MARKS = ("```", "~~~", '"""', "<")
 

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 # Claude Code records a prompt that starts with this text when the user interrupts it.
 INTERRUPTED = "[Request interrupted"
 
-# Only these line types are messages. Claude Code also has `message` in logged API requests, which repeat prompts.
+# Only these line types are messages. Claude Code's API request logs also have `message`, but repeat prompts.
 _SPEAKER_KINDS = frozenset({"user", "assistant", "gemini", "model"})
 
 _CODEX_ROLES = {
@@ -45,11 +45,11 @@ def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
         # Gemini CLI sets `displayContent` if it expanded file contents into the prompt.
         content = next(filter(None, map(line.get, ("displayContent", "content", "text", "message"))), None)
         return TranscriptMessage("user" if kind == "user" else "assistant", content)
-    return _find_codex_message(line)  # early Codex versions wrote no envelope
+    return _find_codex_message(line)  # early Codex versions did not wrap their messages
 
 
 def _read_queued_prompt(queued: Mapping[str, Any], *, is_sidechain: bool) -> TranscriptMessage:
-    """Read a prompt typed while Claude Code was busy. It is stored as an attachment, as notifications are."""
+    """Read a prompt typed while Claude Code was busy. Like notifications, it is stored as an attachment."""
     origin = queued.get("origin")
     sender = origin.get("kind", "human") if isinstance(origin, Mapping) else "human"
     is_typed = sender == "human" and queued.get("commandMode", "prompt") == "prompt"

@@ -1,4 +1,4 @@
-"""Pattern-based detection of an agent session's outcome: test results, and lessons in the agent's replies."""
+"""Pattern-based detection of an agent session's test results and of lessons stated in the agent's replies."""
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 
@@ -36,7 +36,7 @@ def is_test_command(command: str) -> bool:
 
 
 def read_test_result(output: str) -> bool | None:
-    """Return whether the output says that the tests passed, or None. The exit status is unreliable after a pipe."""
+    """Return whether the tests passed, or None if the output does not say. A pipe can hide the exit status."""
     tail = _COLOUR().sub("", output[-_OUTPUT_TAIL_CHARS:])
     if _FAILED().search(tail):
         return False

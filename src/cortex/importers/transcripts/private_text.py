@@ -1,4 +1,4 @@
-"""Removal of text that must not be stored: `<private>…</private>`, echoes of it, and text added by the client."""
+"""Removal of text that must not be stored: `<private>…</private>`, quotes from it, and text the client added."""
 
 import re
 from collections.abc import Iterable
@@ -22,7 +22,7 @@ _ADDED = compile_lazily(rf"<({_TAGS})>(?:(?!<\1>).)*?</\1>", re.DOTALL)
 _TAG = compile_lazily(r"<\s*(/?)\s*private\b(?:([^<>\n]{0,200})>)?", re.IGNORECASE)
 _WORD = compile_lazily(r"[^\W_]{2,}")
 _SENTENCE = compile_lazily(r"(?<=[.!?])\s+|(?<=[。！？])|\n+")
-# Words of at least this length also match inside other words, such as file names.
+# A private word of at least this length also matches inside a longer word, such as a file name.
 _WITHIN_CHARS = 4
 
 
@@ -42,7 +42,7 @@ def split_private(text: str, gap: str = " ") -> tuple[str, str]:
     depth = start = 0
     for tag in _TAG().finditer(text):
         parts[depth > 0].append(text[start : tag.start()])
-        parts[1].append(tag[2] or "")  # apparent attributes may be private text followed by a >
+        parts[1].append(tag[2] or "")  # what looks like attributes may be private text that ends in ">"
         start = tag.end()
         if not tag[1]:
             depth += 1
@@ -73,7 +73,7 @@ class PrivateWords:
 
 
 def list_words(text: str) -> set[str]:
-    """Return the words other than stop words. Scripts without spaces yield pairs of characters."""
+    """Return the words, without stop words. For languages written without spaces, return character pairs."""
     grams = (full_text.build_unspaced_grams(text) or "").casefold().split()
     words = {*_WORD().findall(text.casefold()), *(gram for gram in grams if len(gram) > 1)}
     return words - full_text.STOP_WORDS

@@ -9,7 +9,7 @@ from cortex.importers.transcripts.private_text import list_words
 
 RULE_WORDS = range(4, 61)
 CANDIDATE_WORDS = range(3, 51)
-# Marks text that was removed from a prompt. A sentence that contains it is incomplete and yields no rule.
+# Marks where text was removed from a prompt. A sentence with this marker is incomplete, so it is not a rule.
 GAP = "\0"
 # A sentence in a reply repeats a rule if it contains this share of the rule's words.
 _ECHO_SHARE = 0.6
@@ -21,7 +21,7 @@ _REMEMBER = (
     r"(?:(?:i (?:want|need) you to )?remember|keep in mind|bear in mind|(?:don't|dont|do not|never) forget)"
     r"(?: that\b(?! (?:thing|time|one|bug)\b)|[:,]| (?=(?:we|you|to (?:always|never))\b)"
     r"| (?:this|(?:these|the following)(?: \w+)?|for (?:next time|later|the future)):"
-    # Without "that", only a full statement counts: "remember the expiry time" is a task.
+    # Without "that", a full statement must follow "remember". "Remember the expiry time" is a task.
     r"| (?=(?:i|our|my|the)\b.* (?:is|are|must|should|always|never|prefer|needs?|uses?|runs|requires)\b))"
 )
 _HENCEFORTH = (
@@ -31,7 +31,7 @@ _HENCEFORTH = (
     rf"|{_CLAUSE}going forward\b|\bgoing forward(?=[,:.!]|$)"
 )
 _EXPLICIT = compile_lazily(rf"(?i){_CLAUSE}{_REMEMBER}|{_HENCEFORTH}")
-# Matches wording that states a rule only about half of the time.
+# Matches wording that indicates a rule in only about half of its uses.
 _CANDIDATE = compile_lazily(
     # An instruction, but not a report such as "always fails" or "never worked".
     rf"(?i){_CLAUSE}(?:always|never) (?!(?:mind|\w+(?:[^e]ed|[^s]s)|\w{{3,}}ing)\b)\w"
@@ -42,7 +42,7 @@ _CANDIDATE = compile_lazily(
     r"(?:we|i) (?:(?:don'?t|do not|only) use|use|prefer|always (?:use|prefer))\b(?! to\b)"
     r"|\b(?:our|the project'?s?) (?:convention|policy|rule|standard) is\b"
 )
-# Matches a reaction to the model's last action, which makes sense only in that conversation.
+# Matches a reaction to the model's last action. Such a reaction makes sense only in its conversation.
 _CORRECTION = compile_lazily(
     r"(?i)^\W*(?:no+|nope|wrong|actually|wait|stop|again|ugh)\b(?:[,.!:]| [-–—]| (?:we|i|you|always|never)\b)"
     r"|\bi(?:'ve| have)? (?:already |just )?told you\b|\byou (?:forgot|keep|broke|ignored)\b"
@@ -66,7 +66,7 @@ _ONE_OFF = compile_lazily(
     r"|i (?:said|asked|showed|mentioned)|earlier|in a hurry|finish this|(?:you|we|i) haven't"
     r"|(?:still|currently) (?:needs?|ha(?:ve|s) to|fail(?:s|ing)|broken|missing|down|open|running|working))\b"
 )
-# A request for how the code should behave "from now on" is the current task, not a rule for later tasks.
+# "From now on" may describe how the code should behave. That is the current task, not a lasting rule.
 _PROGRAM_PART = (
     r"the (?:function|method|class|constructor|endpoint|route|handler|callback|loop|variable|parameter|argument|query"
     r"|component|button|checkbox|field|form|page|screen|modal|dialog|popup|menu|list|link|counter|timer)"
@@ -133,7 +133,7 @@ _HINT = compile_lazily(
 
 
 def find_rules(prompt: str) -> list[str]:
-    """Return, verbatim, the sentences in which the user explicitly states a rule for future tasks.
+    """Return the sentences in which the user explicitly states a rule for future tasks. The text is unchanged.
 
     Each list item under a line such as "From now on:" is a separate rule, prefixed with that line.
     """
@@ -169,7 +169,8 @@ def strip_framing(rule: str) -> str:
 class StatedRules:
     """The rules stated in an agent session. They are private, so the shared episode must not repeat them.
 
-    `notes` are texts that the model saved in the client's own memory. Only sentences that acknowledge them are removed.
+    `notes` are texts that the model saved in the client's own memory. For a note, only the sentences that acknowledge
+    it are removed from replies.
     """
 
     def __init__(self, prompts: Iterable[str], notes: Iterable[str] = ()) -> None:
@@ -199,14 +200,14 @@ class StatedRules:
 
     def _is_echo(self, sentence: str) -> bool:
         words = list_words(sentence)
-        # The hook asks the model to confirm a rule, and "Noted: pnpm it is" reveals the rule in a single word.
+        # The hook asks the model to confirm a rule. In "Noted: pnpm it is", a single word reveals the rule.
         if _ACKNOWLEDGES().search(sentence) and words & self._saved_words:
             return True
         return self.are_quoted_in(sentence) or any(len(words & rule) >= _ECHO_SHARE * len(rule) for rule in self._words)
 
 
 def _list_prompt_variants(prompt: str) -> set[str]:
-    """Return the prompt and its prefix, since transcripts truncate long prompts, possibly inside a pasted element."""
+    """Return the prompt and its truncated form. Transcripts cut long prompts, possibly inside a pasted element."""
     return {prompt, prompt[:TYPED_PROMPT_CHARS]}
 
 
@@ -238,7 +239,7 @@ def _is_candidate(sentence: str) -> bool:
 
 
 def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
-    """Yield each typed sentence, with a copy that has quotations blanked. List items get their heading as a prefix."""
+    """Yield each typed sentence, and a copy with quotations masked. List items are prefixed with their heading."""
     heading = ("", "")
     for sentence, unquoted, begins_line in _split_sentences(prompt):
         if sentence.startswith(_ITEM):
@@ -254,7 +255,7 @@ def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
 
 
 def _split_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
-    """Yield each typed sentence, its blanked copy, and whether it starts a line. List items start with _ITEM."""
+    """Yield each typed sentence, its masked copy, and whether it starts a line. List items start with _ITEM."""
     if _SLASH_COMMAND().match(prompt):
         return
     typed = _remove_blocks(prompt.replace("\r\n", "\n")).replace("**", "")
@@ -277,7 +278,7 @@ def _split_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
 
 
 def _blank_quotation(match: re.Match[str]) -> str:
-    """Return filler of the same length, so both texts split at the same offsets. A sentence ending is preserved."""
+    """Mask a quotation with filler of the same length, so that offsets still match. Keep a sentence ending."""
     return "x" * (len(match[0]) - 1) + ("." if match[0][-2] in ".!?" and match[0][0] != "`" else "x")
 
 

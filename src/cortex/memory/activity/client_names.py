@@ -3,7 +3,7 @@
 import re
 from functools import lru_cache
 
-# Maps each name that `cortex install --client` accepts to the prefixes of its names in the MCP handshake.
+# Maps each `cortex install --client` name to the name prefixes that the client sends in the MCP handshake.
 KNOWN_CLIENTS = {
     "claude-code": ("claude-code",),
     "claude-desktop": ("claude-desktop", "claude-ai"),

@@ -1,4 +1,4 @@
-"""The events of the activity record. They hold ids, counts and times, and never a prompt, a query or a fact's text."""
+"""The events of the activity record. They hold ids, counts and times, but no prompts, queries or fact text."""
 
 from typing import Literal, Protocol, TypeAlias
 
@@ -31,10 +31,10 @@ def make_fact_ref(fact: Revised) -> FactRef:
 
 
 class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One reply of a hook or a tool, or one save by a hook.
+    """One event: a hook or a tool replied, or a hook saved something.
 
-    `source` is a digest of the client's session id for a hook, and the id of the connection for a tool. `processes` are
-    the ids of the processes that may be the client's. `has_key` is true for a caller with an API key.
+    For a hook, `source` is a digest of the client's session id. For a tool, it is the connection id. `processes` lists
+    the candidates for the client's process id. `has_key` is true if the caller used an API key.
     """
 
     at: str

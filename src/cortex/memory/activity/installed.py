@@ -18,7 +18,7 @@ from cortex.settings import Settings
 
 # Relative to Cortex's home folder.
 INSTALL_RECORDS_FOLDER = "hosts"
-# Identifies the client if the agent's name does not, for example if the API key dictates the agent's name.
+# Identifies a client by its config file. The agent's name may not, for example if an API key sets that name.
 CLIENT_BY_FILE = {
     ".claude.json": "claude-code",
     ".mcp.json": "claude-code",

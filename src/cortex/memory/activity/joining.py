@@ -7,17 +7,17 @@ from dataclasses import dataclass, field
 from cortex.base import ids, times
 from cortex.memory.activity.events import RecordedEvent
 
-# After this long without an event, a tool call starts a new session, unless its process id matches an existing one.
+# After this much idle time, a tool call starts a new session unless its process id matches an existing session.
 IDLE_SECONDS = 2 * 3_600
 # Process ids are reused, so a match is trusted only for this long.
 SAME_PROCESS_SECONDS = 24 * 3_600
-# The number of a client's latest sessions in a project that a tool call is matched against.
+# A tool call is matched against this many of the client's latest sessions in the project.
 _CANDIDATES_MAX = 20
 
 
 @dataclass
 class JoinedSession:
-    """The events of one session, oldest first. `processes` are the ancestors of its last hook."""
+    """The events of one session, oldest first. `processes` are the ancestor processes of its last hook."""
 
     id: str
     events: list[RecordedEvent] = field(default_factory=list)
@@ -55,8 +55,8 @@ def join_sessions(events: Sequence[RecordedEvent]) -> list[JoinedSession]:
 
 
 def _find_hook_session(call: RecordedEvent, candidates: list[JoinedSession]) -> JoinedSession | None:
-    """Return the session whose hooks ran in the caller's process, or else the latest unclaimed session."""
-    # A caller with an API key may be on another machine, whose client has the same name.
+    """Return the session whose hooks ran in the caller's process. Fall back to the latest unclaimed session."""
+    # A caller with an API key may be the same client on another machine, so the agent must match too.
     latest_first = [one for one in reversed(candidates) if not call.has_key or one.events[0].agent == call.agent]
     for session in latest_first:
         if set(call.processes) & set(session.processes) and _is_recent(session, call, SAME_PROCESS_SECONDS):

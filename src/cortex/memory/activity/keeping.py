@@ -1,4 +1,4 @@
-"""Marks for clients installed with --no-keep. Their MCP servers do not get that option and check the mark instead."""
+"""Marker files that tell a client's MCP server about --no-keep, since only the hooks receive that option."""
 
 from collections.abc import Collection
 
@@ -11,7 +11,7 @@ def is_recording(record: ActivityRecord, client: str, project: str) -> bool:
 
 
 def apply_hook_option(record: ActivityRecord, client: str, project: str, *, keep: bool) -> None:
-    """Pass a hook's --no-keep option on to the client's MCP server. Older versions of `install` set no mark."""
+    """Pass a hook's --no-keep option on to the client's MCP server. Older `install` versions set no marker."""
     name = make_project_mark_name(client, project)
     if not keep:
         record.mark("off", name)
@@ -35,7 +35,7 @@ def stop_recording(record: ActivityRecord, clients: Collection[str], project: st
 def resume_recording(record: ActivityRecord, clients: Collection[str], project: str | None) -> None:
     """Undo `stop_recording`. Raises Unavailable.
 
-    Hooks of other projects that still use --no-keep set their marks again when they next run.
+    If another project's hooks still use --no-keep, they set their markers again on their next run.
     """
     try:
         for name in record.read_marks("off"):

@@ -1,6 +1,6 @@
-"""The files of the activity record: lines of JSON in a private folder next to the database.
+"""Storage of the activity record, as JSON Lines files in a private folder next to the database.
 
-Hooks import this module, so it imports only what they load anyway.
+Hooks import this module, so it imports only modules that hooks load anyway.
 """
 
 import os
@@ -26,12 +26,12 @@ SEGMENT_BYTES_MAX = 512 << 10
 # A fact that was shown this long ago may still be in the agent's context.
 CONTEXT_SECONDS = 24 * 3_600
 MARKS_MAX = 1_000
-# An append blocks the client. If getting the lock takes longer, the event is dropped and a gap is marked.
+# An append blocks the client. After waiting this long for the lock, drop the event and set the `gap` marker.
 APPEND_WAIT_SECONDS = 0.05
-# The name used for a mark that applies to every client.
+# The client name of a marker that applies to every client.
 EVERYONE = "all.clients"
 
-# For more ids than this, decoding a file is faster than searching it for each.
+# With more ids than this, decoding a file is faster than searching it for each id.
 _SEARCHED_IDS_MAX = 20
 _DAY_SECONDS = 24 * 3_600
 _SUFFIX = ".activity"
@@ -47,9 +47,9 @@ _Change: TypeAlias = Callable[[RecordedEvent], RecordedEvent | None]
 class ActivityRecord:
     """The activity record of one database on this machine.
 
-    Each day has one file of events, which is renamed when it is full. Marks are empty files whose modification time is
-    the data: `used` for a client's last use, `gap` for facts that were shown but not recorded, `off` for --no-keep, and
-    `remote` for an agent or API key that is also shown facts on another machine.
+    Each day has one file of events, which is renamed when it is full. Markers are empty files that record a time in
+    their mtime. `used` is a client's last use. `gap` means that facts were shown but not recorded. `off` means
+    --no-keep. `remote` means that an agent or API key is also shown facts on another machine.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -63,7 +63,7 @@ class ActivityRecord:
         return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}{node}"))
 
     def append(self, event: RecordedEvent) -> None:
-        """Add an event. Never raises: if the event cannot be written, a gap is marked."""
+        """Add an event. If it cannot be written, set the `gap` marker instead of raising."""
         path = f"{self._prefix}{event.at[:10]}{_SEGMENT}"
         # The newline comes first, so that a line truncated by a full disk does not corrupt the next one.
         line = b"\n" + _encode(event)
@@ -101,7 +101,7 @@ class ActivityRecord:
             return [path.read_bytes() for path in self._list_segments()]
 
     def remove_facts(self, fact_ids: Collection[str]) -> None:
-        """Remove all references to these facts, and events that are left empty. Raises OSError, Unavailable."""
+        """Remove all references to these facts. Drop any event that becomes empty. Raises OSError, Unavailable."""
         removed_ids = frozenset(fact_ids)
 
         def strip_refs(event: RecordedEvent) -> RecordedEvent | None:
@@ -122,7 +122,7 @@ class ActivityRecord:
         self._rewrite(lambda event: None if is_unwanted(event) else event, lambda _data: True)
 
     def mark(self, kind: str, name: str) -> bool:
-        """Set a mark to the current time. Return False if it cannot be written."""
+        """Set a marker to the current time. Return False if it cannot be written."""
         path = f"{self._prefix}{name}.{kind}"
         try:
             try:
@@ -137,11 +137,11 @@ class ActivityRecord:
         return os.access(f"{self._prefix}{name}.{kind}", os.F_OK)
 
     def unmark(self, kind: str, name: str) -> None:
-        """Remove a mark. Raises OSError."""
+        """Remove a marker. Raises OSError."""
         Path(f"{self._prefix}{name}.{kind}").unlink(missing_ok=True)
 
     def read_marks(self, kind: str) -> dict[str, float]:
-        """Return the Unix time of each mark of this kind, by name. Raises OSError."""
+        """Return the Unix time of each marker of this kind, by name. Raises OSError."""
         marks = {}
         for path in self._list_files(f".{kind}"):
             with suppress(FileNotFoundError):
@@ -197,12 +197,13 @@ class ActivityRecord:
     def _rewrite(self, change: _Change, is_affected: Callable[[bytes], bool]) -> None:
         """Apply `change` to every event. The lock is released after each file, so that appends can continue."""
         done: set[Path] = set()
-        # The current file goes first. If it is renamed before its turn, the second pass finds it.
+        # Process the current file first. If it is renamed before that happens, the second pass finds it.
         for _ in range(2):
             for path in reversed([path for path in self._list_segments() if path not in done]):
                 done.add(path)
                 with self._lock(None), suppress(FileNotFoundError):
-                    (self.folder / _DRAFT).unlink(missing_ok=True)  # a draft left by a crash contains fact ids
+                    # a temporary file left by a crash may contain fact ids
+                    (self.folder / _DRAFT).unlink(missing_ok=True)
                     if is_affected(path.read_bytes()):
                         self._rewrite_segment(path, change)
 
@@ -230,7 +231,7 @@ def decode_lines(data: bytes) -> Iterator[RecordedEvent]:
 
 
 def list_records(settings: Settings) -> list[ActivityRecord]:
-    """Return the database's activity record, and the records of the remote servers that share its private database."""
+    """Return the activity records of the database and of the remote servers that use the same private database."""
     prefix = f"{_get_shared_db_name(settings)}{_SUFFIX}"
     try:
         return [ActivityRecord(path) for path in settings.db.parent.iterdir() if _is_record(path, prefix)]

@@ -1,4 +1,4 @@
-"""Lookup of the facts that an agent was shown, to distinguish an independent statement from an echo.
+"""Lookup of the facts that an agent was shown. Repeating such a fact is not an independent statement.
 
 Both functions read files, so call them outside the writer's transaction. If in doubt, a fact counts as shown.
 """
@@ -14,7 +14,7 @@ from cortex.settings import Settings
 
 
 def list_shown(settings: Settings, agent: str, fact_ids: Iterable[str]) -> set[str]:
-    """Return the `fact_ids` that the agent's client was recently shown by a hook or tool, or that it changed.
+    """Return the `fact_ids` that the agent's client recently changed, or received from a hook or tool.
 
     Any revision, session and project counts. If the record cannot be read, all ids are returned.
     """
@@ -32,11 +32,11 @@ def list_shown(settings: Settings, agent: str, fact_ids: Iterable[str]) -> set[s
 
 
 def has_complete_record(settings: Settings, agent: str, api_key: str | None = None) -> bool:
-    """Check whether everything that hooks and tools show to the agent is recorded on this machine.
+    """Check whether this machine records everything that hooks and tools show to the agent.
 
-    The result is False with --no-keep, after an event was lost, and for an agent whose hooks run on another machine.
-    `api_key` is the id of the caller's API key, which is needed because hooks name no agent. Reads on the command line,
-    in Python and over REST are never recorded.
+    Return False with --no-keep, after an event was lost, or if the agent's hooks run on another machine. `api_key` is
+    the id of the caller's API key. It is needed because hooks do not identify the agent. Reads through the command
+    line, Python and REST are never recorded.
     """
     record = ActivityRecord.locate(settings)
     try:

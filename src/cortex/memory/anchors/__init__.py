@@ -1,1 +1,1 @@
-"""The memory side of anchors: their storage in facts, code names mentioned in a text, and display."""
+"""Anchors, which link facts to code: storing them, finding code names in text, and displaying them."""

@@ -1,4 +1,4 @@
-"""Anchors as text, the same for people and models."""
+"""Text formatting of anchors. People and models get the same output."""
 
 from collections.abc import Iterator, Sequence
 

@@ -1,4 +1,4 @@
-"""Detection of words that look like code identifiers. A plain word never counts, even if the code defines it."""
+"""Detection of words that look like code identifiers. Plain words are ignored, even if they name a symbol."""
 
 import re
 

@@ -59,7 +59,7 @@ def collect_records(facts: Iterable[Fact]) -> list[AnchorRecord]:
 
 
 def attach_states(fact: F, states: AnchorStates) -> F:
-    """Return the fact with `anchors` filled in. `meta` is unchanged, since voters recompute the digest from it."""
+    """Return the fact with `anchors` filled in. Leave `meta` unchanged, since voters compute the digest from it."""
     if not (records := read_records(fact.meta)):
         return fact
     anchors = [
@@ -69,7 +69,7 @@ def attach_states(fact: F, states: AnchorStates) -> F:
 
 
 def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
-    """Return the facts that have an anchor in `states`, each with only those anchors. Outdated facts come first."""
+    """Return the facts with an anchor in `states`, outdated facts first. Attach only the anchors in `states`."""
     selected = [
         structs.replace(fact, anchors=anchors)
         for fact in facts
@@ -93,7 +93,7 @@ def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | 
 
 
 def find_unprompted(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
-    """Return the anchored facts that may be shown unprompted, which excludes false, faded and unvouched facts.
+    """Return the anchored facts that may be shown unprompted. Exclude false, faded and unvouched facts.
 
     Faded facts do not count towards the `limit`.
     """
@@ -106,7 +106,7 @@ def find_unprompted(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int 
 
 
 def _scan_rows(tx: Tx, filters: lookup.Filters) -> Iterable[int]:
-    """Yield the ids of revisions with anchors. An index would need a new schema, which older versions cannot open."""
+    """Scan for revisions with anchors. An index would need a schema change that older versions cannot open."""
     scan = f"""SELECT id FROM revision WHERE instr(meta, '"{META_KEY}"')"""
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     if numbers is None:

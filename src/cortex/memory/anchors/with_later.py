@@ -1,4 +1,4 @@
-"""Lines for facts that are shown next to code. A fact is preceded by its updates, even if they have no anchors."""
+"""Formatting of facts shown next to code. A fact's updates are listed before it, even if they have no anchors."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
@@ -22,9 +22,9 @@ class FactLine(NamedTuple):
 def group_lines(
     facts: Sequence[Fact], later: Mapping[str, Sequence[Fact]], now: datetime, chars_max: int | None = None
 ) -> Iterator[list[FactLine]]:
-    """Yield a group for each fact: the lines of its later facts, then its own line.
+    """Yield a group of lines for each fact: first the later facts that update it, then the fact itself.
 
-    Show a group completely or not at all. A fact that is listed as a later fact appears only in that group.
+    Show a group completely or not at all. A fact that is listed as an update appears only in that group.
     """
     by_id = {fact.id: fact for fact in facts}
     later_ids = {one.id for fact in facts for one in later.get(fact.id, ())}

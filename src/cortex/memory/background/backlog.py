@@ -1,7 +1,8 @@
-"""Work that follows a commit, in small rounds: entity extraction, then embedding of passages and dialogue windows.
+"""Work that follows a commit: extracting entities, then embedding passages and dialogue windows.
 
-A round reads pending tasks, does the slow part outside any transaction, and writes the results. It skips revisions that
-changed in between, which are then pending again or deleted. Rounds of several processes may therefore overlap.
+The work runs in small rounds. A round reads pending tasks, does the slow part outside any transaction, and writes the
+results. If a revision changed meanwhile, it was queued again or deleted, so the round skips it. Rounds of several
+processes may therefore overlap.
 """
 
 import json
@@ -43,8 +44,8 @@ def has_few_pending(tx: Tx) -> bool:
 def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAccess) -> tuple[int, bool]:
     """Count the facts in `projects` (None: all accessible projects) that still need embedding.
 
-    Also return whether the count is limited to `projects`. If more than PENDING_LOOKED facts are pending, they are not
-    inspected individually, and all accessible ones are counted, up to PENDING_COUNTED_MAX.
+    Also return whether the count is limited to `projects`. If more than PENDING_LOOKED facts are pending, the project
+    filter is skipped. All accessible facts are then counted, up to PENDING_COUNTED_MAX.
     """
     total = _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach, limits.PENDING_COUNTED_MAX)
     if projects is None or not 0 < total <= PENDING_LOOKED:
@@ -87,7 +88,7 @@ def _count_tasks(tx: Tx, tasks: tuple[int, ...], reach: ProjectAccess, limit: in
 
 
 def find_other_embedder(tx: Tx, name: str, dimension: int | None) -> str | None:
-    """Return the embedder of the stored vectors if its name or dimension differs from the arguments, else None."""
+    """Return the embedder of the stored vectors if it has a different name or dimension. Otherwise return None."""
     stored_name = query_value(
         tx,
         "SELECT name FROM embedder AS e WHERE (name <> ? OR dimension <> ?)"
@@ -195,7 +196,7 @@ def store_vectors(tx: Tx, name: str, embedded: Sequence[Vectored]) -> int:
 
     Raises Conflict if the stored vectors come from another embedder, because the two kinds cannot be compared.
     """
-    dimension = next((len(rows[0][3]) for _, rows in embedded if rows), None)  # the codes have one byte per dimension
+    dimension = next((len(rows[0][3]) for _, rows in embedded if rows), None)  # one byte per dimension
     other = find_other_embedder(tx, name, dimension)
     if other is not None:
         message = (
@@ -207,7 +208,7 @@ def store_vectors(tx: Tx, name: str, embedded: Sequence[Vectored]) -> int:
         if dimension is not None and (vectors := {row_id: rows for row_id, rows in done.items() if rows}):
             vector_store.insert(tx, vector_store.ensure_embedder(tx, name, dimension), task, vectors)
             if task == EMBED_PASSAGES and name in weights.LINKS:
-                updates.queue_again(tx, list(vectors))  # they may have been linked without vectors so far
+                updates.queue_again(tx, list(vectors))  # these facts may have been linked before they had vectors
         tx.execute(
             "DELETE FROM pending WHERE task = ? AND revision_id IN (SELECT value FROM json_each(?))",
             (task, json.dumps(list(done))),
@@ -217,7 +218,7 @@ def store_vectors(tx: Tx, name: str, embedded: Sequence[Vectored]) -> int:
 
 
 def _select_still_pending(tx: Tx, task: int, embedded: Sequence[Vectored]) -> dict[int, list[Any]]:
-    """Return the vectors by revision, except those that another process has stored or whose text has changed."""
+    """Return the vectors by revision. Omit a revision if its text changed or another process stored its vectors."""
     rows: Any = tx.execute(
         "SELECT r.id, r.rev FROM pending AS p CROSS JOIN revision AS r ON r.id = p.revision_id"
         " WHERE p.task = ? AND p.revision_id IN (SELECT value FROM json_each(?))",
@@ -232,7 +233,7 @@ def _select_still_pending(tx: Tx, task: int, embedded: Sequence[Vectored]) -> di
 
 
 def delete_other_vectors(tx: Tx, name: str, dimension: int | None) -> None:
-    """Delete the vectors of every embedder except `name` with this dimension, and queue their revisions again."""
+    """Delete all vectors that do not match this embedder and dimension. Queue their revisions again."""
     others = tx.execute("SELECT id FROM embedder WHERE name <> ? OR dimension <> ?", (name, dimension)).fetchall()
     for (number,) in others:
         vector_store.forget_embedder(tx, number)

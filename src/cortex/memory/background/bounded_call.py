@@ -1,4 +1,4 @@
-"""Calls that may hang, run in daemon threads so that they cannot block the exit of the process."""
+"""Timeouts for calls that may hang. The calls run in daemon threads, so they cannot block process exit."""
 
 import asyncio
 import contextvars
@@ -83,7 +83,7 @@ def _serve(inbox: "SimpleQueue[Callable[[], None]]") -> None:
 async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) -> T:
     """Call `run` in a daemon thread. Raises Unavailable after `seconds`, or if all threads stay busy.
 
-    The event loop's executor is not used, because the process waits for its threads at exit.
+    The event loop's executor is not used, because its threads would block process exit.
     """
     try:
         await _slots.acquire(APART_WAIT_SECONDS if seconds is None else seconds)
@@ -97,7 +97,7 @@ async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) 
     def work() -> None:
         try:
             future.set_result(context.run(run))
-        except BaseException as error:  # noqa: BLE001  # the future passes it on to the caller
+        except BaseException as error:  # noqa: BLE001  # the future passes the error to the caller
             future.set_exception(error)
         finally:
             _slots.release()

@@ -45,8 +45,8 @@ class EmbedResult(Struct, frozen=True):
 def embed_tasks(units: Sequence[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool]) -> EmbedResult:
     """Embed the tasks, shortest first. Return early with fewer results once `stopped` returns True.
 
-    If a group fails but the embedder handles a test text, one of the texts is at fault, and each task is retried
-    separately. Raises the embedder's error if the embedder is down and nothing was embedded.
+    If a group fails, a test text is embedded. If that works, one of the group's texts is at fault, so each task is
+    retried separately. Raises the embedder's error if the embedder is down and nothing was embedded.
     """
     result = EmbedResult([], [])
     for group in _split_into_groups(sorted(units, key=lambda unit: len(unit.parts))):

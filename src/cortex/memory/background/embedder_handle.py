@@ -1,4 +1,4 @@
-"""The process's embedder, which is opened on first use and paused after a failure."""
+"""The process's embedder. It is opened on first use and paused after a failure."""
 
 import importlib
 import threading
@@ -37,7 +37,7 @@ class EmbedderHandle:
         self._dimension: int | None = None
         self._queries: OrderedDict[str, Any] = OrderedDict()
         self._in_flight: dict[str, threading.Event] = {}
-        # The number of queries that missed the cache and were embedded.
+        # The number of queries that had to be embedded because they were not cached.
         self.questions = 0
         self._queries_lock = threading.Lock()
 
@@ -92,7 +92,7 @@ class EmbedderHandle:
         return embeddings
 
     def embed_reusing_queries(self, texts: Sequence[str]) -> "Vectors":
-        """Embed the texts, reusing cached query vectors. Storing a fact has already embedded its text as a query."""
+        """Embed the texts, reusing cached query vectors. A newly stored fact's text is already in that cache."""
         for in_flight in filter(None, map(self._in_flight.get, texts)):
             in_flight.wait(_REUSE_WAIT_SECONDS)
         with self._queries_lock:
@@ -162,7 +162,7 @@ class EmbedderHandle:
 
     @property
     def retry_after_seconds(self) -> float:
-        """The time until a rate-limited embedding server is called again, or 0 if it has not asked for a pause."""
+        """The time left in the pause that a rate-limited embedding server requested, or 0."""
         pause: float = getattr(self._embedder, "retry_after_seconds", 0.0)
         return max(pause, (self.breaker.left_ms + 1) / 1000) if pause else 0.0
 

@@ -1,4 +1,4 @@
-"""A thread that builds HNSW graphs in sidecar files for a database with many vectors. A build takes minutes."""
+"""A thread that builds HNSW graphs for large databases and saves them in sidecar files. A build takes minutes."""
 
 import asyncio
 import time
@@ -14,12 +14,12 @@ from cortex.retrieval.index import hnsw
 if TYPE_CHECKING:
     from cortex.retrieval.index.vector_index import VectorIndex
 
-# The pause after a build. Forgetting a fact deletes the graphs, which could otherwise cause constant rebuilds.
+# The pause after a build. Forgetting a fact deletes the graphs, so without a pause rebuilds could be constant.
 SIDECAR_PAUSE_SECONDS = 600
 
 
 class HnswBuilder:
-    """The graph builder of one database. It builds nothing below `vectors_min` vectors, or if that is 0."""
+    """The graph builder of one database. It needs at least `vectors_min` vectors. A value of 0 disables it."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class HnswBuilder:
             self._worker.wake()
 
     async def run(self, stopped: Callable[[], bool], progress: Progress = ignore_progress) -> int:
-        """Build the graphs that are due in the caller's task, and return how many were built.
+        """Build any graphs that are due, and return how many were built. This runs in the caller's task.
 
         Raises Unavailable if a graph cannot be written.
         """
@@ -62,7 +62,7 @@ class HnswBuilder:
         return False
 
     async def _may_need_graphs(self) -> bool:
-        """Check cheaply whether the database ever had enough vectors, and whether graphs can be built for it."""
+        """Check cheaply whether the database ever had enough vectors for a graph, and whether one can be built."""
         if not self._vectors_min or not self._database.writable or not hnsw.is_installed():
             return False
         return await self._database.read(_read_max_vector_id) >= self._vectors_min

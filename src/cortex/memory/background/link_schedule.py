@@ -15,17 +15,17 @@ from cortex.memory.background.worker import Worker
 # steady load a round still runs after QUIET_WAIT_SECONDS_MAX.
 QUIET_SECONDS = 0.1
 QUIET_WAIT_SECONDS_MAX = 5
-# A round costs about as much as storing a fact, so most processes wait this long, unless a read needs the links.
+# A round costs about as much as storing a fact. Most processes delay it this long, unless a read needs the links.
 IDLE_SECONDS = 1
 # A round on a large backlog holds the GIL for a while, so it waits for a longer pause.
 BACKLOG_QUIET_SECONDS = 2
 BACKLOG_WAIT_SECONDS_MAX = 60
-# Python retains most of the memory that a round allocates. Rounds of this size save 10 MB but are a third slower.
+# Python retains most of the memory that a round allocates. Small rounds save 10 MB but are a third slower.
 SMALL_ROUND_FACTS = 64
 CLOSE_SECONDS_MAX = 2
-# The time that a search waits for the vectors of newly stored facts, and then again for their links.
+# A search waits this long for the vectors of newly stored facts, and as long again for their links.
 LINK_BEFORE_READ_SECONDS = 0.5
-# An import links facts for this fraction of the time that it spent embedding. The rest is linked in the background.
+# An import spends this fraction of its embedding time on linking. Remaining facts are linked in the background.
 LINK_SHARE = 0.05
 
 
@@ -53,7 +53,7 @@ class LinkThread:
         self.is_eager: Callable[[], bool] = lambda: False
         # If this returns True, rounds are limited to SMALL_ROUND_FACTS.
         self.saves_memory: Callable[[], bool] = lambda: False
-        # Stays set while a read waits, because a wake during one round makes that read wait for the next round too.
+        # Stays set while a read is waiting. If new work arrives during a round, the read also waits for the next round.
         self._hurried = threading.Event()
         self._readers: set[object] = set()
         self._caught_up = threading.Event()
@@ -68,7 +68,7 @@ class LinkThread:
         self._worker.wake()
 
     async def hurry(self, *, during_stores: bool = False) -> None:
-        """Start the next round now and wait briefly for it. In a burst of writes, do so only if `during_stores`."""
+        """Start the next round now and wait briefly for it. During a burst of writes, this needs `during_stores`."""
         is_storing = time.monotonic() - self._woken_at < QUIET_SECONDS
         if self._caught_up.is_set() or self._stopping.is_set() or (is_storing and not during_stores):
             return
@@ -127,7 +127,7 @@ class LinkThread:
 
 
 def run_before_close(work: Callable[[], object], on_error: Callable[[Exception], None]) -> None:
-    """Run the coroutine of `work` with a time limit. It gets a thread, as the caller may be inside an event loop."""
+    """Run `work` with a time limit. Use a new thread, because the caller may be inside an event loop."""
 
     def run() -> None:
         try:

@@ -1,4 +1,4 @@
-"""Rounds that compare facts with their neighbours to find status, repeats and links to later facts.
+"""Rounds that compare facts with similar facts to detect status reports, repeats and updates.
 
 `cortex.memory.updates.linking` is imported only when a fact is waiting, to keep start-up fast.
 """
@@ -22,13 +22,13 @@ from cortex.memory.updates.weights import LINKS, WORDS
 if TYPE_CHECKING:
     from cortex.retrieval.index.vector_index import VectorIndex
 
-# The number of facts per round: compared by vectors, compared by words, and linked provisionally before embedding.
+# The number of facts per round when linking by vectors, by words, or provisionally (before embedding).
 ROUND_FACTS = 256
 ROUND_FACTS_BY_WORDS = 64
 PROVISIONAL_FACTS = 8
 # The number of session episodes that one round embeds sentence by sentence.
 ROUND_SESSIONS = 4
-# Storing a fact takes up to three rounds: embed a session's sentences, link within the database, link across both.
+# A new fact needs up to three rounds: embed session sentences, link within its database, link across databases.
 ROUNDS_OF_A_STORE = 3
 # The time that a read waits for another writer before it continues without the newest links.
 LOCK_WAIT_MS = 500
@@ -48,7 +48,7 @@ class LinkMethod(NamedTuple):
 
 
 class Linker:
-    """The linker of one database. The private database's linker has `shared` set, and also links across both."""
+    """The linker of one database. The private database's linker also links to facts in the `shared` database."""
 
     def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], "VectorIndex"]) -> None:
         self.database, self._embedder, self._open_index = database, embedder, open_index
@@ -68,9 +68,9 @@ class Linker:
         return await self.database.read_with(shared, progress.is_behind) if behind is None else behind
 
     async def run(self, *, large: bool, seconds: float = math.inf, loads_model: bool = True) -> None:
-        """Run rounds until nothing is left or the time is up. The rounds needed for one new fact always run.
+        """Run rounds until no work is left or time runs out. Always run enough rounds to link one new fact.
 
-        A short run is part of a read, so it does nothing while another process holds the write lock.
+        A short run delays a read, so it does nothing while another process holds the write lock.
         """
         is_short = seconds < math.inf and not large
         if is_short and await self.has_work(large=False) and await self._is_locked():
@@ -97,7 +97,7 @@ class Linker:
         return step is not None
 
     async def link_provisionally(self, count: int) -> None:
-        """Link the last `count` facts by words, if the process exits before embedding them. They stay queued."""
+        """Link the last `count` facts by words, in case the process exits before embedding them. They stay queued."""
         if step := await self.database.read(partial(self._plan_provisional, count=count)):
             await step()
         if self.shared is not None:
@@ -116,7 +116,7 @@ class Linker:
         return await asyncio.to_thread(self.database.is_locked, LOCK_WAIT_MS)
 
     def _plan_round(self, tx: Tx, *, large: bool, loads_model: bool, limit: int) -> Callable[[], Any] | None:
-        """Do the reads of the next round, and return a function that completes it."""
+        """Read the input of the next round. Return a function that completes the round."""
         waiting = progress.count_waiting(tx)
         if waiting.fresh > progress.SMALL_BACKLOG:
             return partial(self.database.write, progress.postpone_fresh)
@@ -142,7 +142,7 @@ class Linker:
         self._release_pages(tx, len(rows))
 
     def _release_pages(self, tx: Tx, fact_count: int) -> None:
-        """Empty the page cache after a bulk round. A reader would drop it anyway once the round is committed."""
+        """Empty the page cache after a bulk round. The round's commit would invalidate the cache anyway."""
         if fact_count >= BULK_FACTS:
             tx.release_memory()
             self.bulk_facts += fact_count
@@ -151,7 +151,7 @@ class Linker:
         rows = progress.choose_rows(tx, tables.FRESH, PROVISIONAL_FACTS, embedded=False)
         if not rows:
             return None
-        # If no vectors will follow, the links found by words are final.
+        # If the facts will never be embedded, the links found by word comparison are final.
         is_final = self.choose_method(tx).model == WORDS
         judged = _import_linking().judge_rows(self.open_reader(tx, 0, WORDS), rows if is_final else rows[:count], WORDS)
         if is_final:

@@ -1,4 +1,4 @@
-"""Notices about missing components, which are shown once instead of with every response."""
+"""Notices about missing components. Each is shown once rather than with every response."""
 
 from pathlib import Path
 
@@ -9,7 +9,7 @@ _BYTES_MAX = 4 << 10
 
 
 def claim_notice(home: Path, notice: str) -> bool:
-    """Record a notice as shown, and return True if no process with this home folder has shown it before.
+    """Record a notice as shown. Return True if no process with this home folder has shown it before.
 
     If the record cannot be written, the notice is shown again next time.
     """

@@ -37,9 +37,9 @@ if TYPE_CHECKING:
 EXTRACT_BEFORE_READ_SECONDS = 5
 REFUSED_MAX = 1_000
 EMBED_BEFORE_SEARCH_BYTES = 64 << 10
-# The size of a round while requests have priority. It always applies if a local model runs on a machine with few cores.
+# The round size while requests have priority. A local model on a machine with few cores always uses it.
 WORKER_SMALL_ROUND = 8
-# If a caller waits for the backlog, rounds grow up to ROUND_MAX texts while each takes less than ROUND_SECONDS.
+# While a caller waits for the backlog, rounds grow up to this many texts if they finish within ROUND_SECONDS.
 ROUND_MAX = 512
 ROUND_SECONDS = 0.5
 # The backlog is recounted for progress reports after 1/RECOUNT_ONE_IN of it is done, or after RECOUNT_SECONDS.
@@ -48,10 +48,10 @@ RECOUNT_SECONDS = 1
 
 
 class SemanticIndex:
-    """The semantic index of one database. `open_app` creates it, and `close` ends it.
+    """The semantic index of one database. `open_app` creates it, and `close` shuts it down.
 
-    With `background`, threads process pending work after commits and searches. `sidecar_from` is the number of vectors
-    from which HNSW graphs are built in sidecar files (0: never).
+    With `background`, threads process pending work after commits and searches. HNSW graphs are built in sidecar files
+    once there are `sidecar_from` vectors (0: never).
     """
 
     def __init__(
@@ -73,9 +73,9 @@ class SemanticIndex:
         self.linking = LinkThread(
             self.linker, self.record_error, self._count_requests, lambda: bool(self._foreground) or self.hindered()
         )
-        # If true, a search links newly stored facts itself. A shared server only hurries the linking thread instead.
+        # If true, a search links newly stored facts itself. A shared server only wakes the linking thread early.
         self.links_before_reads = True
-        self.linking.saves_memory = lambda: self.links_before_reads  # MCP servers are many, so their memory matters
+        self.linking.saves_memory = lambda: self.links_before_reads  # many MCP servers may run, so save memory
         self._shared: SemanticIndex | None = None
         self.private: SemanticIndex | None = None
         self._sidecar_from = sidecar_from
@@ -100,12 +100,12 @@ class SemanticIndex:
             self._worker.wake()
 
     def on_pending_work(self) -> None:
-        """Wake the indexing thread, because a caller noticed pending work, perhaps left by another process."""
+        """Wake the indexing thread. A caller noticed pending work, which another process may have left."""
         if self._background and self._database.writable:
             self._worker.wake()
 
     def link_across(self, shared: "SemanticIndex") -> None:
-        """Make this index, which belongs to the private database, also link its facts with those of the shared one."""
+        """Make the private database's index also link its facts to facts in the shared database."""
         self._shared, self.linker.shared, shared.private = shared, shared.linker, self
         self.links_before_reads = shared.links_before_reads
 
@@ -115,12 +115,12 @@ class SemanticIndex:
         return self._shared.linker.database if self._shared else None
 
     def resume(self) -> None:
-        """Start linking the facts that a short-lived process left, so that a new session's hooks find the links."""
+        """Start linking facts that a short-lived process left unlinked, so a new session's hooks find the links."""
         if self._background and any(self._database.try_read_now(link_progress.count_waiting) or ()):
             self.on_pending_work()
 
     async def link_before_read(self, *, embeds: bool) -> None:
-        """Link newly stored facts, for a short time. With `embeds`, the local model may be loaded to do so."""
+        """Spend a short time linking newly stored facts. With `embeds`, this may load the local model."""
         if self._shared is not None:
             await self._shared.link_before_read(embeds=embeds)
         if not self.links_before_reads:
@@ -156,7 +156,7 @@ class SemanticIndex:
         return hnsw.delete(self._database.path)
 
     def purge(self, tx: Tx) -> None:
-        """Update the vectors in memory to the snapshot of `tx`, which drops those that were deleted."""
+        """Sync the in-memory vectors with the snapshot of `tx`. This drops the deleted vectors."""
         if self._index is not None:
             self._index.catch_up(tx)
 
@@ -170,7 +170,7 @@ class SemanticIndex:
             raise Unavailable(reason)
         vector = await self.embedder.embed_query(query)
         if not self._has_embedded:
-            # The embedder works, so reset the notices in case it goes missing again.
+            # The embedder works. Reset the notices, so that they are shown again if it goes missing.
             self._has_embedded = True
             await asyncio.to_thread(one_time_notices.forget, self._home)
         index = self._open_index()
@@ -267,10 +267,10 @@ class SemanticIndex:
         try:
             await self._graph_builder.run(lambda: False, progress)
         except CortexError as error:
-            self.record_error(error)  # search still works without graphs, by scanning the quantised vectors
+            self.record_error(error)  # search still works without graphs, because it can scan the quantised vectors
 
     async def extract(self, reach: ProjectAccess = EVERYWHERE) -> int:
-        """Extract pending entities for a few seconds at most, and return how many accessible revisions remain."""
+        """Extract pending entities for up to a few seconds. Return how many accessible revisions remain."""
         until = time.monotonic() + EXTRACT_BEFORE_READ_SECONDS
         while time.monotonic() < until and await backlog.extract_entities(self._database):
             pass
@@ -286,7 +286,7 @@ class SemanticIndex:
 
         def write(tx: Tx) -> None:
             backlog.delete_other_vectors(tx, retained_name, self.embedder.dimension)
-            vector_store.delete_segments(tx, vector_store.find_damaged_segments(tx))  # later rounds pack them again
+            vector_store.delete_segments(tx, vector_store.find_damaged_segments(tx))  # rebuilt by later rounds
 
         await self._database.write(write)
 
@@ -294,7 +294,7 @@ class SemanticIndex:
         return backlog.count_pending(tx, reach)
 
     def close(self) -> None:
-        """Stop the threads, and link the facts that this process stored last."""
+        """Stop the threads and link the facts that this process stored most recently."""
         self._worker.stop()
         self.linking.stop()
         commits, self.commits = self.commits, 0
@@ -351,7 +351,8 @@ class SemanticIndex:
                 self._graph_builder.begin()
             return packed > 0 or extracted > 0
         if stopped is None:
-            result = embed_batch.embed_tasks(units, self.embedder, should_stop)  # the indexing thread may block
+            # blocking is fine on the indexing thread
+            result = embed_batch.embed_tasks(units, self.embedder, should_stop)
         else:
             result = await call_with_timeout(lambda: embed_batch.embed_tasks(units, self.embedder, should_stop))
         self._note_refused(result)

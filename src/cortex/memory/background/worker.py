@@ -11,8 +11,8 @@ from cortex.errors import CortexError
 
 WORKER_STOP_SECONDS = 2
 WORKER_GATHER_SECONDS = 0.01
-# Indexing yields to requests if more than WORKER_CROWD arrive during one round on a machine with at most
-# WORKER_CROWDED_CORES cores. It then pauses for WORKER_PAUSE_TIMES times the duration of the round.
+# On a machine with at most WORKER_CROWDED_CORES cores, indexing pauses if more than WORKER_CROWD requests arrive during
+# one round. The pause lasts WORKER_PAUSE_TIMES times as long as the round.
 WORKER_CROWD = 4
 WORKER_CROWDED_CORES = 2
 WORKER_PAUSE_TIMES = 19
@@ -22,13 +22,13 @@ Round = Callable[[], Awaitable[bool]]
 
 
 class Worker:
-    """A thread that calls `round_` until it returns False, each time it is woken. The first `wake` starts it.
+    """A thread that, when woken, calls `round_` until it returns False. The first `wake` starts the thread.
 
     Errors are passed to `on_error`. After a CortexError, or if `is_unfinished` returns True, the thread retries after a
     pause even if it is not woken.
 
-    If `count_requests` rises quickly during a round and there are few cores, the thread pauses for a multiple of the
-    round's duration and sets `crowded`, which asks for a small next round.
+    On a machine with few cores, the thread pauses if `count_requests` rises quickly during a round. The pause is a
+    multiple of the round's duration. It also sets `crowded`, which requests a small next round.
     """
 
     def __init__(
@@ -88,7 +88,7 @@ class Worker:
         except CortexError as error:
             self._on_error(error)
             return True
-        except Exception as error:  # noqa: BLE001  # status, doctor and searches report it
+        except Exception as error:  # noqa: BLE001  # status, doctor and searches report the error
             self._on_error(error)
         return self._is_unfinished()
 

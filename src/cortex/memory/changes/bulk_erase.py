@@ -16,7 +16,7 @@ from cortex.retrieval.index import vector_store
 def select_facts(
     tx: Tx, filters: Filters, *, ids: Sequence[str] = (), source: str | None = None, believed_only: bool = False
 ) -> dict[str, int]:
-    """Map the ids of matching facts to the row of their latest revision, newest first. Includes expired facts."""
+    """Map each matching fact's id to the row of its latest revision, newest first. Expired facts are included."""
     condition, bindings = filters.to_sql()
     if ids:
         condition += " AND r.fact_id IN (SELECT value FROM json_each(:ids))"
@@ -36,7 +36,7 @@ def select_facts(
 
 def drop_segments(tx: Tx, fact_ids: Sequence[str]) -> None:
     ids = (msgspec.json.encode(fact_ids).decode(),)
-    # Removing one vector would rewrite its segment, so the segments are dropped and packed again later.
+    # Removing a vector would rewrite its whole segment. Drop the segments instead and rebuild them later.
     segments: Any = tx.execute(
         "SELECT DISTINCT s.first_id FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
         " CROSS JOIN vector AS v ON v.revision_id = r.id"

@@ -26,7 +26,7 @@ class BulkResult(Struct, frozen=True):
 def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> Iterator[BulkResult]:
     """Store facts, skipping duplicates. The rows are complete only once the iterator is exhausted.
 
-    The near-duplicate marks are added after the commit.
+    The near-duplicate fingerprints are added after the commit.
     """
     existing_projects = {name: projects.find_number(tx, name) for name in dict.fromkeys(new.project for new in all_new)}
     numbers = {
@@ -42,7 +42,7 @@ def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> 
         new, project_id = facts.date_from_recording(original, log.ts), numbers[original.project]
         existing = None
         if mark in taken:
-            # The earlier copy may still be in the buffer, and so may a later value of its fact key.
+            # The buffer may still hold the earlier copy, or a later value of its fact key.
             buffer.flush()
             existing = facts.find_duplicate_row(tx, project_id, mark, new, log.ts, log.actor)
         if existing is None:
@@ -53,7 +53,7 @@ def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> 
 
 
 def insert_unchecked(tx: Tx, log: LogAppender, new: RevisionContent) -> None:
-    """Store a fact even if it is a duplicate, since a restored history may start with another fact's current text."""
+    """Store a fact without checking for duplicates. A restored history may start with another fact's current text."""
     project_id = projects.find_or_create(tx, new.project)
     buffer = _RowBuffer(tx, log)
     buffer.add(

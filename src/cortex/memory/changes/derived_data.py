@@ -13,8 +13,8 @@ from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.memory.updates import tables as updates
 from cortex.retrieval.index import full_text, vector_store
 
-# If more than one in this many revisions moves, the full-text index is rebuilt. Removing one text costs as much as
-# inserting this many.
+# Rebuild the full-text index if more than one in N revisions moves. Removing one text from the index costs as much as
+# inserting N texts.
 JOINED_ONE_IN = 20
 
 EMBED_PASSAGES, EMBED_WINDOW, EXTRACT = 1, dialogue_windows.EMBED, 3
@@ -38,7 +38,7 @@ def index_revisions_after(tx: Tx, last_id: int) -> None:
         tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE id > ?", (task, last_id))
     updates.add_revisions_after(tx, last_id)
     full_text.add_after(tx, last_id)
-    # All turns are inserted by now, so each window is indexed once instead of again for the next turn.
+    # All turns are inserted by now. Each window is therefore indexed once, not again when the next turn arrives.
     turns: list[Any] = tx.execute(
         "SELECT id FROM revision NOT INDEXED WHERE id > ? AND thread IS NOT NULL AND seq IS NOT NULL", (last_id,)
     ).fetchall()
@@ -48,7 +48,7 @@ def index_revisions_after(tx: Tx, last_id: int) -> None:
 
 def store_extracted(tx: Tx, row_ids: Sequence[int], extracted: Sequence[tables.RevisionEntities]) -> None:
     tables.store(tx, extracted)
-    # A revision that was skipped because it already had entities may have lost them in a rebuild since.
+    # A revision is skipped if it already has entities. A rebuild may have removed them since that check.
     if skipped := sorted(set(row_ids) - {entities.revision_id for entities in extracted}):
         tables.derive(tx, skipped)
     near_duplicates.add_missing_marks(tx, row_ids)
@@ -60,7 +60,7 @@ def queue_outdated_graph(tx: Tx) -> None:
     if tables.is_outdated(tx):
         tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE retired_at IS NULL", (EXTRACT,))
         tables.clear(tx)
-        vector_store.renew_epoch(tx)  # signals to mirrors a change that has no ledger entry
+        vector_store.renew_epoch(tx)  # tell the in-memory indexes about this change, which has no ledger entry
 
 
 def retire_revision(tx: Tx, row_id: int) -> None:
@@ -76,8 +76,8 @@ def retire_revision(tx: Tx, row_id: int) -> None:
 def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> None:
     """Update the indexes while `move` moves these revisions to another project.
 
-    Entities and marks follow after the commit. The full-text index stores each row's project, and is rebuilt if many
-    rows move.
+    Entities and fingerprints are updated after the commit. The full-text index stores each row's project, so it is
+    rebuilt if many rows move.
     """
     if len(row_ids) * JOINED_ONE_IN < query_integer(tx, "SELECT count(*) FROM revision"):
         _move_few(tx, row_ids, move)
@@ -106,7 +106,7 @@ def _move_few(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> None:
     move()
     for row_id, index in indexed:
         full_text.add(tx, row_id, index)
-    # Add the turns only after all have moved, since they may interleave with a thread of the same name.
+    # Add the turns only after all have moved. They may interleave with a thread of the same name in the new project.
     for row_id in row_ids:
         if query_value(tx, "SELECT retired_at IS NULL FROM revision WHERE id = ?", (row_id,)):
             dialogue_windows.add_turn(tx, row_id)
@@ -149,7 +149,7 @@ def rebuild(tx: Tx) -> int:
         " (SELECT revision_id FROM vector WHERE kind = ?)",
         (EMBED_WINDOW, vector_store.WINDOW),
     )
-    updates.rebuild(tx)  # first, since it empties the table in which the graph records its version
+    updates.rebuild(tx)  # do this first: it empties the table that holds the graph's version
     tables.rebuild(tx)
     tx.execute("DELETE FROM pending WHERE task = ?", (EXTRACT,))
     vector_store.renew_epoch(tx)

@@ -21,10 +21,10 @@ from cortex.retrieval.index import full_text
 
 # After this many revisions, lookup keys move from the small indexes of recent rows into the main indexes.
 SETTLED_TOGETHER = 2_000
-# The number of revisions per group in the index of id tails. A flush writes to one group, and a lookup tries all.
+# The number of revisions per group in the index of id suffixes. A flush writes one group. A lookup tries them all.
 TAIL_GROUP_ROWS = 8_000
 
-# A condition on `revision` that covers both parts of the fingerprint index, recent rows and older ones.
+# An SQL condition on `revision` that covers both parts of the fingerprint index: recent rows and older rows.
 FINGERPRINTED = "(is_recent = 1) IN (0, 1) AND retired_at IS NULL"
 
 
@@ -43,12 +43,11 @@ def insert(
 ) -> Inserted:
     """Store a fact, unless it is a duplicate.
 
-    `fingerprint` is that of the content, and is used to find near duplicates. Without it, the marks are added after the
-    commit.
+    `fingerprint` is the content's fingerprint, for finding near duplicates. If omitted, it is added after the commit.
 
-    A duplicate is a current fact with the same project, type, content, key, thread and seq. It must also cover the same
-    time: exactly the same interval if the caller dated the new fact, and otherwise any interval that is open now. An
-    unvouched fact is not a duplicate for a trusted author, because briefings would keep setting it apart.
+    A duplicate is a current fact with the same project, type, content, key, thread and seq. If the caller dated the new
+    fact, the validity intervals must be equal too. Otherwise the existing fact must be valid now. A trusted author's
+    fact is never a duplicate of an unvouched fact, because briefings would still set that fact apart.
     """
     new = date_from_recording(new, log.ts)
     existing_project = projects.find_number(tx, new.project)
@@ -134,13 +133,13 @@ def erase(tx: Tx, log: LogAppender, fact_id: str) -> tuple[int, EntryPosition]:
     tx.execute("DELETE FROM vote_reason WHERE fact = ?", (fact_id,))
     change_versions.mark_forgotten(tx)
     position = log.add("erase", subject=fact_id, project=_read_project_name(tx, row[0]))
-    # Set the tail now. Deleting revisions frees their row ids, which delays the next `flush_recent`.
+    # Set the id suffix (`tail`) now. Deleting revisions frees row ids, which delays the next `flush_recent`.
     tx.execute("UPDATE fact SET erased_at = ?, tail = ? WHERE id = ?", (position.ts, to_hex(fact_id)[::-1], fact_id))
     return len(revisions), position
 
 
 def date_from_recording(new: RevisionContent, recorded_at: str) -> RevisionContent:
-    """Make an undated fact valid from the time it is recorded, even if the clock stepped back in between."""
+    """Make an undated fact valid from its recording time, even if the clock was set back in the meantime."""
     if new.dated or new.valid_from == recorded_at:
         return new
     since = clamp_clock_step(new.valid_from, recorded_at)
@@ -226,7 +225,7 @@ def flush_recent(tx: Tx) -> None:
 
 
 def _make_fact(new: RevisionContent, number: int, position: EntryPosition, actor: str) -> Fact:
-    """Return the fact that was just written, without reading it back."""
+    """Build the Fact that was just written, without reading it from the database."""
     return lookup.decode_fact(
         (new.id, new.project, *get_fact_fields(new), position.ts, None, number, actor, False, None)
     )
@@ -263,7 +262,7 @@ _frame_common_labels = lru_cache(256)(_frame_labels)
 
 
 def compute_grams(content: str, key: str | None, tags: str) -> str | None:
-    """Return the value of the `grams` column, which indexes scripts that are written without spaces."""
+    """Return the value of the `grams` column, which indexes languages that are written without spaces."""
     return full_text.build_unspaced_grams(f"{content} {key or ''} {tags}")
 
 

@@ -1,8 +1,8 @@
-"""Import of facts with their history from another Cortex database, without duplicates on a repeated import.
+"""Import of facts and their history from another Cortex database. Repeating an import adds no duplicates.
 
-A restored fact gets a new id, since the two databases may later join one cluster. The new id ends like the original, so
-short ids keep working and the short-id index finds the fact again. If that ending is taken, an ending derived from the
-original id and the project is used instead.
+A restored fact gets a new id, since the two databases may later join one cluster. The new id keeps the original's
+suffix, so short ids still work and the short-id index can find the fact again. If that suffix is taken, a suffix is
+derived from the original id and the project.
 """
 
 import itertools
@@ -34,7 +34,8 @@ _IS_ERASED = (
 class RestoredFact(RevisionContent, frozen=True, kw_only=True):
     """The last revision of a fact from another database, with its earlier revisions.
 
-    `keep_ending` is false for a caller with limited project access, who must not learn whether an ending is taken.
+    `keep_ending` is false if the caller has limited project access. Such a caller must not learn whether an id suffix
+    is taken.
     """
 
     origin_id: str
@@ -51,7 +52,7 @@ class _Plan(NamedTuple):
 
 
 class _Version(NamedTuple):
-    """A revision's fields without `meta.imported`, its original recording time, and its original id."""
+    """A revision's fields (without `meta.imported`), plus its original recording time and original id."""
 
     fields: dict[str, object]
     recorded_at: str
@@ -59,12 +60,12 @@ class _Version(NamedTuple):
 
 
 def list_counted(all_new: Sequence[RevisionContent]) -> list[RevisionContent]:
-    """Return the facts that count as items of their file. Retracted facts `nested` in another's line do not."""
+    """Return the facts that count as items of their file. This excludes `nested` retracted facts."""
     return [new for new in all_new if not (isinstance(new, RestoredFact) and new.nested)]
 
 
 def store_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> int:
-    """Store the facts of an import in order, and return how many of the counted ones already existed."""
+    """Store the facts of an import in order. Return how many of the facts in `list_counted` already existed."""
     duplicates = 0
     for restored, group in itertools.groupby(all_new, key=lambda new: isinstance(new, RestoredFact)):
         if restored:
@@ -108,7 +109,7 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
     revisions = [structs.replace(one, id=plan.fact_id, project=new.project) for one in plan.revisions]
     if plan.is_new:
         bulk_insert.insert_unchecked(tx, log, revisions.pop(0))
-        # Index the tail now. Otherwise each lookup would scan all recently restored facts.
+        # Index the id suffix now. Otherwise each lookup would scan all recently restored facts.
         tx.execute("UPDATE fact SET tail = ? WHERE id = ?", (ids.to_hex(plan.fact_id)[::-1], plan.fact_id))
     for revision in revisions:
         facts.revise(tx, log, revision, None)
@@ -154,11 +155,11 @@ def _find_by_ending(tx: Tx, ending: str) -> list[str]:
 
 
 def _count_shared(local: list[_Version], arriving: list[_Version]) -> int | None:
-    """Count the arriving revisions that need not be stored. Return None if both sides changed the fact."""
+    """Count the incoming revisions that need not be stored. Return None if both sides changed the fact."""
     ours, theirs = ([version.fields for version in side] for side in (local, arriving))
     if ours == theirs[: len(ours)]:
         return len(ours)
-    # A local revision inherits `meta.imported`, and with it the recording time of the previous revision.
+    # A local revision inherits `meta.imported`, so it shows the same recording time as the previous revision.
     untouched = len(local) == 1 or local[-1].recorded_at > local[-2].recorded_at
     if untouched and ours[-1] != theirs[-1] and arriving[-1].recorded_at > local[-1].recorded_at:
         return sum(version.recorded_at <= local[-1].recorded_at for version in arriving)

@@ -31,15 +31,15 @@ _WHY_CONTRADICTION: dict[Relation, str] = {
     "other value": "they give different values for the same thing",
 }
 
-# Fact types that describe a moment, so that being about the past is not a flaw.
+# Fact types that describe a moment in time. It is normal for them to be about the past.
 _TRANSIENT_TYPES = frozenset({"episode", "task"})
 
 
 class AuditedText(Struct, frozen=True, kw_only=True):
     """The summary of a fact that the audit compares.
 
-    `holds` means that the fact is valid now, `confirmed` that another agent agreed, and `apart` that briefings set it
-    apart because its author is unvouched. If `believed` is false, the revision is checked only for secrets.
+    `holds`: the fact is valid now. `confirmed`: another agent agreed. `apart`: briefings set it apart because its
+    author is unvouched. If `believed` is false, the revision is checked only for secrets.
     """
 
     id: str
@@ -57,20 +57,20 @@ class AuditedText(Struct, frozen=True, kw_only=True):
     # The file that the fact was imported from. Importing the file again confirms, updates or ends the fact.
     document: str | None
     standing: float
-    # The kind and position of a credential in the fact. The other fields have it redacted.
+    # The kind and position of a credential in the fact. The credential is redacted in the other fields.
     secret: str | None
     junk: str | None
     # Empty for a dialogue turn, because repetition is normal there.
     words: frozenset[str]
     said: int
     negations: int
-    # None for a turn in a dialogue, an episode, a task and a long text.
+    # None for dialogue turns, episodes, tasks and long texts.
     parsed: ParsedStatement | None
     vector: StoredVector | None
 
 
 class AuditFinding(Struct, frozen=True, kw_only=True):
-    """A problem, the statements involved, and those that could be removed, the most likely first.
+    """A problem and the statements involved. `may_go` lists candidates for removal, most likely first.
 
     If `all_go` is true, all statements in `may_go` are removed. Otherwise a person chooses one.
     """
@@ -88,7 +88,7 @@ class AuditFinding(Struct, frozen=True, kw_only=True):
 
 def make_audited_text(
     *,
-    id: str,  # noqa: A002  # matches the field of a fact
+    id: str,  # noqa: A002  # named after the fact's field
     project: str,
     texts: Mapping[str, str],
     actor: str,
@@ -178,7 +178,7 @@ def report_links(
 
 
 def _were_stored_together(later: AuditedText, earlier: AuditedText) -> bool:
-    """Check whether two facts came in one batch, and the later reports no change. Such facts are rarely updates."""
+    """Check whether two facts came in one batch and the later one reports no change. That is rarely an update."""
     interval = times.parse(later.since) - times.parse(earlier.since)
     return interval.total_seconds() < _TOGETHER_SECONDS and not Wording(later.shown).mentions_change
 
@@ -204,7 +204,7 @@ def _report_similar(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]
 
 
 def _group(relations: Mapping[tuple[int, int], Relation], wanted: Relation) -> Iterator[list[int]]:
-    """Group each statement with those directly related to it. Following chains would join unrelated statements."""
+    """Group each statement with its direct relatives. Grouping transitively would join unrelated statements."""
     partners: dict[int, list[int]] = defaultdict(list)
     for first, other in sorted(pair for pair, relation in relations.items() if relation == wanted):
         partners[first].append(other)
@@ -258,7 +258,7 @@ def _report_duplicates(group: Sequence[AuditedText]) -> AuditFinding:
 
 
 def _have_own_terms(one: AuditedText, other: AuditedText) -> bool:
-    """Check whether each statement has a term that the other lacks: "writes no XML" does not deny "writes CSV"."""
+    """Check whether each statement has a term that the other lacks, like "writes no XML" and "writes CSV"."""
     if one.parsed is None or other.parsed is None:
         return False
     return bool(one.parsed.stems - other.parsed.stems and other.parsed.stems - one.parsed.stems)
@@ -281,12 +281,12 @@ def _rank_duplicate(each: AuditedText) -> tuple[bool, float, bool, bool, int, in
 
 
 def _collect_numbers(statement: AuditedText) -> frozenset[str]:
-    """Return the words with digits. Statements with different versions, dates or ports are not duplicates."""
+    """Return the words that contain digits. Different versions, dates or ports rule out a duplicate."""
     return frozenset(word for word in statement.words if any(map(str.isdigit, word)))
 
 
 def _find_near_duplicates(statements: Sequence[AuditedText]) -> Iterator[tuple[int, int]]:
-    """Yield the index pairs of near duplicates: each statement with the earlier ones that resemble it."""
+    """Yield index pairs of near duplicates. Each statement is paired with the earlier ones that resemble it."""
     marked: dict[tuple[str, int], list[int]] = defaultdict(list)
     exact: dict[tuple[str, int], int] = {}
     for place, each in enumerate(statements):
@@ -304,7 +304,7 @@ def _find_near_duplicates(statements: Sequence[AuditedText]) -> Iterator[tuple[i
 
 
 def _report_key_conflicts(statements: Sequence[AuditedText], now: str) -> Iterator[AuditFinding]:
-    """Report the values of a fact key that another agent replaced. Expired and self-replaced values are fine."""
+    """Report fact key values that another agent replaced. Ignore values that expired or that their author replaced."""
     holding: Mapping[tuple[str, str], AuditedText] = {
         (each.project, each.key): each for each in statements if each.holds and each.key is not None
     }

@@ -1,4 +1,4 @@
-"""The text pass of verification: each ledger entry is checked against its fact, and each fact against its entry."""
+"""Verification of fact texts. Each ledger entry is checked against its fact, and each fact against its entry."""
 
 import hmac
 from collections.abc import Iterable
@@ -15,12 +15,12 @@ from cortex.ledger.findings import Findings
 from cortex.memory import change_order, lookup, marks
 from cortex.memory.changes import facts
 
-# The cache size that lets a fact with many entries be compared with the merge rule only once.
+# The size of the cache of compared facts. It avoids repeating the merge rule check for each entry of a fact.
 COMPARED_FACTS_KEPT = 50_000
 
 
 class _Entry(NamedTuple):
-    """A ledger entry, joined with its revision (if stored), that revision's end, and the revision it replaced."""
+    """A ledger entry, joined with its revision (if stored), that revision's retirement, and its predecessor."""
 
     log: int
     idx: int
@@ -79,7 +79,7 @@ def _parse_entry(row: tuple[Any, ...]) -> _Entry:
 
 
 class _Rule(Protocol):
-    """The rule by which a revision's number, end and project follow from the ledger entries."""
+    """The rule that derives a revision's number, retirement and project from the ledger entries."""
 
     def check_entry(self, entry: _Entry) -> tuple[str, str] | None:
         """Return a finding code and message if the entry's fact breaks the rule, else None."""
@@ -138,9 +138,9 @@ class _OneWriter:
 
 
 class Erasures:
-    """The set of erased facts, including those that a peer has forgotten and whose entry has not arrived yet.
+    """The set of erased facts. It includes facts that a peer forgot, even if the entry has not arrived yet.
 
-    With `whole`, they are read from the table itself, because an index could have been tampered with.
+    With `whole`, the facts are read from the table itself, because an index could have been tampered with.
     """
 
     def __init__(self, tx: Tx, *, whole: bool) -> None:
@@ -161,7 +161,7 @@ _ERASED = "SELECT subject FROM transactions {} WHERE kind = 'erase'"
 
 
 def check(tx: Tx, findings: Findings, *, since: dict[int, int], progress: Progress) -> tuple[int, int]:
-    """Check the entries from `since` (log -> first entry) on. Return the numbers of revisions and erasures seen.
+    """Check each log from its entry in `since` onwards. Return the numbers of revisions and erasures seen.
 
     If `since` is empty, check all entries, and also that every stored fact has an entry.
     """
@@ -290,7 +290,7 @@ def _check_import(tx: Tx, entry: _Entry) -> tuple[str, str] | None:
         if change_order.is_merged(tx) and not query_value(
             tx, "SELECT active FROM ledger_log WHERE id = ?", (entry.log,)
         ):
-            return None  # the row stays on the node that read the file
+            return None  # the import's row exists only on the node that read the file
         return "FACT_MISSING", f"the row of import {entry.subject} is missing"
     if not hmac.compare_digest(hmac.digest(row[0], row[1], "sha256"), entry.digest or b""):
         return "FACT_CHANGED", f"import {entry.subject}: its file is not the one that was recorded"

@@ -1,4 +1,4 @@
-"""Detection of junk that models store: greetings, fragments and passing work status. English only."""
+"""Detection of junk that models store: greetings, fragments and temporary work status. English only."""
 
 import re
 from collections.abc import Collection, Sequence
@@ -8,7 +8,7 @@ _POLITE = frozenset(
     hi hello hey thanks thank you ok okay yes no sure great done cool nice fine please welcome good morning afternoon
     evening night bye perfect alright got it right yep yeah nope lgtm sounds looks works very much so all and how are is
     that the
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 POLITE_WORDS_MAX = 8
 
@@ -24,15 +24,15 @@ _PASSING = re.compile(
     r"(?:running|failing|passing|green|red|broken))\b",
     re.IGNORECASE,
 )
-# Every match of _PASSING contains one of these cues, and searching for them is ten times faster.
+# Every match of _PASSING contains one of these substrings. Searching for them is ten times faster.
 _PASSING_CUES = re.compile(r" now| moment| speak|currently |still |running|failing|passing|green| red|broken")
 
 
 def explain_junk(text: str, tokens: Sequence[str], words: Collection[str], *, named: bool) -> str | None:
     """Return why a text is useless to a later reader, or None if it is not junk.
 
-    `tokens` are its words in order, of which the first POLITE_WORDS_MAX + 1 are enough. `words` are its content words.
-    A fact that is `named` by a key or thread may be short, since the name gives the context.
+    `tokens` are its words in order. Only the first POLITE_WORDS_MAX + 1 are needed. `words` are its content words.
+    `named` means that the fact has a key or thread. That provides context, so the text may be short.
     """
     if not named and len(tokens) <= POLITE_WORDS_MAX and _POLITE.issuperset(tokens):
         return "it is only a greeting or acknowledgement"

@@ -1,4 +1,4 @@
-"""The text pass over the votes log: the voted texts are checked against the ledger and the stored facts."""
+"""Verification of the fact texts that votes refer to, against the ledger and the stored facts."""
 
 import hmac
 from dataclasses import dataclass
@@ -41,22 +41,22 @@ _RECORDED = (
 
 @dataclass(frozen=True, slots=True)
 class VotedTextsChecked:
-    """Counts of distinct compared `texts`, of reasons `given` in the log, and of those still `held` here."""
+    """Counts of the distinct `texts` compared, the vote reasons `given` in the log, and the reasons still `held`."""
 
     texts: int = 0
     held: int = 0
     given: int = 0
-    # Voted texts that have not arrived from their node yet.
+    # The number of voted texts that have not yet arrived from the node that stored them.
     absent: int = 0
 
 
 def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Progress) -> VotedTextsChecked:
-    """Check the texts and reasons that the leaves from index `since` on refer to.
+    """Check the texts and reasons that the log's leaves refer to, starting at index `since`.
 
     If `since` is 0, also check that every stored reason has a leaf. A reason may be missing, because a ballot can be
     submitted with only the reason's digest.
     """
-    # Hashes, since the texts of a million votes would take a lot of memory.
+    # Store hashes, since the texts of a million votes would take a lot of memory.
     seen: set[int] = set()
     texts: set[int] = set()
     absent: set[int] = set()
@@ -89,7 +89,7 @@ def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Prog
 
 
 def _parse_claim(row: tuple[Any, ...]) -> _Claim | None:
-    """Return the claim of a leaf, or None for a malformed event, which the integrity pass reports."""
+    """Return a leaf's claim, or None if the event is malformed. The integrity pass reports such events."""
     _, kind, fact, digest, author, reason, event_id, encoded = row
     if kind == "vote":
         return None if digest is None else _Claim(event_id, fact, digest, author, reason)
@@ -104,7 +104,7 @@ def _parse_claim(row: tuple[Any, ...]) -> _Claim | None:
 
 
 def _check_text(tx: Tx, claim: _Claim, erased: Erasures, texts: set[int], absent: set[int]) -> tuple[str, str] | None:
-    """Return the problem with a voted text, if any. Add it to `texts` if compared, or to `absent` if not here yet."""
+    """Return the problem with a voted text, if any. Add it to `texts`, or to `absent` if it has not arrived."""
     rows: list[Any] = tx.execute(_RECORDED, (claim.fact, claim.digest)).fetchall()
     if not rows:
         if query_value(tx, "SELECT cluster FROM member") is None and not change_order.is_merged(tx):

@@ -8,13 +8,13 @@ from msgspec import structs
 from cortex.memory.episodes.model import Episode
 from cortex.memory.search.near_duplicates import extract_words
 
-# The number of episodes before a rollback that are searched for the change that it undid.
+# The change that a rollback undid is searched for in this many preceding episodes.
 ROLLBACK_REACH_EPISODES = 200
 # The fraction of the shorter task's words that a rollback must share with the change that it undid.
 _SHARED_WORDS_MIN = 0.5
 # Truncation gives "migration" and "migrating" the same stem, and works in most languages with suffixes.
 _STEM_CHARS = 5
-# The task of a saved session lists its commit subjects, with commas between them.
+# The task of a saved session is a comma-separated list of its commit subjects.
 _ROLLBACK = re.compile(
     r"(?:^|, )\W*(?:(?:I|we)(?:'ve| have| had to)? )?"
     r"(?:revert(?:s|ed|ing)?|undo|undid|rollback|roll(?:s|ed|ing)?(?: \S+){0,4}? back|back(?:ed)? out)\b",
@@ -49,7 +49,7 @@ def select_evidence(episodes: Iterable[Episode]) -> list[Episode]:
             continue
         subject = list_stems(episode.task[cue.start() :]) - _CUE_STEMS
         if _measure_overlap(subject, episode.task[: cue.start()]):
-            undone.add(episode.id)  # one session made the change and undid it
+            undone.add(episode.id)  # the same session made the change and undid it
             continue
         earlier = [one for one in ordered[max(0, place - ROLLBACK_REACH_EPISODES) : place] if one.id not in undone]
         if change := _find_change(subject, episode, earlier):
@@ -63,7 +63,7 @@ def select_evidence(episodes: Iterable[Episode]) -> list[Episode]:
 
 
 def _find_change(subject: frozenset[str], rollback: Episode, earlier: Sequence[Episode]) -> Episode | None:
-    """Find the episode that a rollback undid: the latest best match by task, or the last change to the same symbols."""
+    """Find the episode that a rollback undid. Prefer the best task match, then the last change to the same symbols."""
     changes = [one for one in reversed(earlier) if not is_rollback(one.task)]
     best = max(changes, key=lambda one: _measure_overlap(subject, one.task), default=None)
     if best and _measure_overlap(subject, best.task):
@@ -73,7 +73,7 @@ def _find_change(subject: frozenset[str], rollback: Episode, earlier: Sequence[E
 
 
 def _measure_overlap(subject: frozenset[str], task: str) -> float:
-    """Return the word overlap, or 0 if it is too small. One shared word is enough only if a side has just one."""
+    """Return the word overlap, or 0 if too small. One shared word is enough only if either text has just one word."""
     stems = list_stems(task)
     shared, shorter = len(subject & stems), min(len(subject), len(stems))
     is_enough = shared >= max(1, min(2, shorter), _SHARED_WORDS_MIN * shorter)

@@ -1,4 +1,4 @@
-"""Episodes and patterns. Both are facts whose `meta` holds their data under the name of their type."""
+"""Episodes and patterns. Both are facts, with their data in `meta.episode` or `meta.pattern`."""
 
 import re
 from typing import Annotated, Any, Literal, TypeAlias, TypeVar
@@ -17,13 +17,13 @@ EPISODE_UNITS_MAX = 100
 _NAMED_UNITS_MAX = 8
 
 EpisodeOutcome: TypeAlias = Literal["success", "partial", "failure", "unknown"]
-# An outcome is assumed if it was neither stated nor tested, such as that of a merge without a check.
+# An outcome is "assumed" if it was neither stated nor tested, for example after a merge without a check.
 OutcomeBasis: TypeAlias = Literal["stated", "tested", "assumed"]
 _Count = Annotated[int, Meta(ge=0, le=1_000_000)]
 
 
 class EpisodeData(Struct, frozen=True, kw_only=True):
-    """The record of a piece of work. `units` are symbol addresses, and `patterns` are the ids of followed patterns."""
+    """The record of a piece of work. `units` are symbol addresses. `patterns` are the ids of the patterns applied."""
 
     task: str
     outcome: EpisodeOutcome
@@ -68,7 +68,7 @@ class PatternData(Struct, frozen=True, kw_only=True):
 
 
 class WorkPattern(PatternData, frozen=True, kw_only=True):
-    """A pattern with the id of its fact. `rank`, above 0 and below 1, grows with success and fades without use."""
+    """A pattern with the id of its fact. `rank` is between 0 and 1. It grows with success and decays without use."""
 
     id: str
     project: str

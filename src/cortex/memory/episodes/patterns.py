@@ -50,7 +50,7 @@ class EpisodeGroup:
 
 
 def group_episodes(episodes: Sequence[Episode], evidence: Mapping[str, Sequence[str]]) -> list[EpisodeGroup]:
-    """Group episodes. Patterns keep their `evidence`, and other episodes join a followed pattern or the best match."""
+    """Group episodes. Existing patterns keep their `evidence`. Others join the pattern they followed or match best."""
     by_id = {episode.id: episode for episode in episodes}
     traits = {episode.id: _describe(episode) for episode in by_id.values()}
     groups = [EpisodeGroup(key, [by_id[one] for one in ids if one in by_id]) for key, ids in evidence.items()]

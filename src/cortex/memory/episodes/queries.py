@@ -44,7 +44,7 @@ def read_all_patterns(tx: Tx, project: str) -> list[Fact]:
 
 
 def is_unsupported(transactions: Iterable[Tx], view: TimeView, fact: Fact) -> bool:
-    """Check whether a fact is a derived pattern with too little evidence, or with counts that its episodes refute."""
+    """Check whether a fact is a derived pattern that has too little evidence or whose counts are wrong."""
     if not is_derived_pattern(fact):
         return False
     pattern = read_pattern(fact)

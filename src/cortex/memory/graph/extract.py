@@ -19,7 +19,7 @@ EXTRACTED_CHARS_MAX = 64 << 10
 ENTITIES_PER_FACT_MAX = 64
 RELATIONS_PER_FACT_MAX = 64
 
-# Entity kinds, most specific first. Custom kinds that callers state rank before all of these.
+# Entity kinds, most specific first. Custom kinds declared by callers rank before all of these.
 KINDS = (
     "person", "organization", "project", "package", "file", "url", "symbol", "date", "name", "tag",
 )  # fmt: skip
@@ -60,7 +60,7 @@ class Extracted(NamedTuple):
 
 
 def rank_kind(kind: str, *, stated: bool) -> int:
-    """Rank an entity kind. An entity with several kinds is shown with the lowest-ranked one."""
+    """Rank an entity kind. If an entity has several kinds, the one with the lowest rank is shown."""
     return _RANKS.get(kind, -1) - (len(KINDS) if stated else 0)
 
 
@@ -182,7 +182,7 @@ def _iter_names(parsed: list[Sentence]) -> Iterator[Name]:
 
 
 def _demote_doubtful_names(parsed: list[Sentence]) -> None:
-    """Turn capitalised names back into plain words if the capitals are not enough evidence."""
+    """Turn capitalised names back into plain words if capitalisation alone is too weak as evidence."""
     signs = {word for sentence in parsed for word in sentence.items if word in word_lists.NOUN_CAPITAL_WORDS}
     nouns_capital = len(signs) >= _NOUN_CAPITAL_SIGNS
     for sentence in parsed:
@@ -215,7 +215,7 @@ def _can_be_noun(name: Name) -> bool:
 
 
 def _is_titled(sentence: Sentence) -> bool:
-    """Check whether a sentence is in title case or all capitals, so that capitals do not indicate names."""
+    """Check whether a sentence is in title case or all capitals. If so, its capitals do not indicate names."""
     if sentence.titled or sentence.lower:
         return sentence.titled
     capitals = [item for item in sentence.items if isinstance(item, Name) and item.capital]
@@ -236,7 +236,7 @@ def _infer_kind(name: Name, items: Row, place: int) -> None:
 
 
 def _acts_like_a_name(items: Row, place: int) -> bool:
-    """Check whether a sentence's first word is used like a name, in a way that a common noun would need an article."""
+    """Check whether a sentence's first word is used like a name. A common noun would need an article there."""
     words: list[str] = []
     several = False
     for item in items[place + 1 :]:
@@ -258,7 +258,7 @@ def _is_singular(verb: str) -> bool:
 
 
 def _expand_short_names(parsed: list[Sentence]) -> None:
-    """Replace a single-word name with the longer name in the same fact that contains it, if there is exactly one."""
+    """Expand a single-word name if exactly one longer name in the same fact contains it."""
     longer: dict[str, set[str]] = defaultdict(set)
     for name in _iter_names(parsed):
         if name.capital and name.words > 1:
@@ -300,7 +300,7 @@ def _find_triples(items: Row) -> Iterator[tuple[Name, str, Name]]:
 
 
 def _find_predicate(words: list[str], items: Row, place: int) -> tuple[str, bool] | None:
-    """Return the predicate and direction of the words before the name at `place`, if that name is their object."""
+    """Return the predicate and direction that `words` express, if the name at `place` is their object."""
     name = items[place]
     relation = relation_words.match_predicate(words)
     if relation is None or not isinstance(name, Name) or name.possessive:

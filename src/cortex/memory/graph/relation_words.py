@@ -63,7 +63,7 @@ def match_predicate(words: list[str]) -> tuple[str, bool] | None:
 
 
 def normalize_predicate(predicate: str) -> tuple[str, bool] | None:
-    """Map a caller's predicate to the vocabulary, and return it with whether subject and object are swapped.
+    """Map a caller's predicate to the vocabulary. Also return whether subject and object are swapped.
 
     An unknown predicate is kept in snake case. An invalid one gives None.
     """

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from cortex.memory import kept_sessions
 from cortex.memory.graph import name_patterns, word_lists
 
-# Scripts that are written without spaces, and their punctuation.
+# Writing systems that do not use spaces, and their punctuation.
 _UNSPACED = (
     "\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3000-\u30ff\u31f0-\u31ff\u3400-\u4dbf\u4e00-\u9fff"
     "\uac00-\ud7af\uf900-\ufaff\uff00-\uff0f\uff1a-\uff20\uff5b-\uff9f\U00020000-\U0003ffff"
@@ -56,7 +56,7 @@ _OPENERS = word_lists.OPENING_WORDS.union(
 
 @dataclass(slots=True, eq=False)
 class Name:
-    """A name in a sentence. `capital`: only capitals mark it as a name. `unsure`: it also begins the sentence."""
+    """A name in a sentence. `capital`: only capitalisation suggests a name. `unsure`: it also starts the sentence."""
 
     name: str
     kind: str
@@ -109,7 +109,7 @@ def read_sentences(text: str) -> Iterator[Sentence]:
 
 
 def _parse_code_line(line: str) -> Row:
-    """Return the packages that a line of code imports or installs, and the files and URLs that it names."""
+    """Return the packages that a line of code imports or installs, and the files and URLs that it mentions."""
     short = line.strip()[: name_patterns.PIECE_CHARS_MAX]
     names: Row = [*_find_imports(short)]
     words = short.split()
@@ -156,7 +156,7 @@ class _LineParser:
 
     def __init__(self, line: str) -> None:
         self._pieces = _PIECE.findall(line)
-        # Amid a script without spaces, a capitalised word is foreign and needs no further evidence of being a name.
+        # In a language written without spaces, a capitalised word is foreign. That is enough to count it as a name.
         self._spaced = line.isascii() or not any(unspaced for _, unspaced, _ in self._pieces)
         self._heading = line.startswith("#")
         self._run: list[str] = []
@@ -164,7 +164,7 @@ class _LineParser:
         self._unsure = False
         self._skipped_to = 0
         self._at_start = True
-        # True for the line of a session's episode that lists comma-separated commit subjects.
+        # True if this is the line of a session's episode that lists its commit subjects, separated by commas.
         self._lists_commits = line.startswith(_COMMITS)
         self.sentences: list[Sentence] = [Sentence(titled=self._heading)]
         for place, (code, unspaced, piece) in enumerate(self._pieces):
@@ -200,7 +200,7 @@ class _LineParser:
         follows_mark = previous in _DASHES or (self._lists_commits and previous.endswith(","))
         if not (follows_mark or piece[0] in _QUOTES or _HASH.fullmatch(previous) or _TICKET.fullmatch(previous)):
             return False
-        # A name could also appear here, so require an ordinary word followed by more: "Add tests" but not "Reports".
+        # This could also be a name. Require an ordinary word followed by another word: "Add tests" but not "Reports".
         _, core, after = name_patterns.strip_marks(piece[: name_patterns.PIECE_CHARS_MAX])
         following = self._pieces[place + 1][2] if place + 1 < len(self._pieces) else OPAQUE
         is_title = not self._lists_commits and following.istitle() and following.lower() in _OPENERS

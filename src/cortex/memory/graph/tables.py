@@ -1,7 +1,7 @@
-"""Upkeep of the graph tables, which cover the current revisions.
+"""Maintenance of the graph tables, which cover the current revisions.
 
-Calling `derive` in any order and any number of times, with `remove` for retired or deleted revisions, gives the same
-tables as `rebuild`. Link weights are stored along with the mentions, so that reads do not have to count them.
+`derive` may be called in any order and any number of times. As long as `remove` is called for retired or deleted
+revisions, the result equals that of `rebuild`. Link weights are stored, so reads need not count mentions.
 """
 
 from collections import Counter
@@ -50,7 +50,7 @@ def derive(tx: Tx, revision_ids: Sequence[int]) -> None:
 
 
 def find_entities(tx: Tx, revision_ids: Sequence[int]) -> list[RevisionEntities]:
-    from cortex.memory.graph import extract  # slow to load, and most commands only read the tables
+    from cortex.memory.graph import extract  # imported lazily: it loads slowly, and most commands only read
 
     rows: list[Any] = tx.execute(
         f"SELECT r.id, r.rev, r.content, r.tags, r.meta {_MISSING}", (_encode_ids(revision_ids),)
@@ -62,7 +62,7 @@ def find_entities(tx: Tx, revision_ids: Sequence[int]) -> list[RevisionEntities]
 
 
 def store(tx: Tx, results: Sequence[RevisionEntities]) -> None:
-    """Store extracted entities, skipping revisions that are already stored or were deleted or retired since."""
+    """Store extracted entities. Skip revisions that already have entities or were deleted or retired meanwhile."""
     rows: Any = tx.execute(
         f"SELECT r.id, r.rev, r.project_id {_MISSING}", (_encode_ids([one.revision_id for one in results]),)
     )
@@ -139,7 +139,7 @@ def _read_next_ids(tx: Tx, last: int) -> list[int]:
 
 
 def _insert(tx: Tx, results: "list[tuple[int, int, Extracted]]") -> None:
-    from cortex.memory.graph import name_patterns  # slow to load, and most commands only read the tables
+    from cortex.memory.graph import name_patterns  # imported lazily: it loads slowly, and most commands only read
 
     wanted: dict[_Key, Mentioned] = {}
     for _, project_id, extracted in results:
@@ -269,7 +269,7 @@ def _update_display_names(tx: Tx, entities: Iterable[int]) -> None:
 
 def _choose_display(forms: list[tuple[str, str, int, int]]) -> tuple[str, str]:
     """Choose the most frequent name and the most specific kind. Among stated kinds, the most frequent one wins."""
-    from cortex.memory.graph import extract  # slow to load, and most commands only read the tables
+    from cortex.memory.graph import extract  # imported lazily: it loads slowly, and most commands only read
 
     names: Counter[str] = Counter()
     kinds: Counter[tuple[int, str]] = Counter()

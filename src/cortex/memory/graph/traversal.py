@@ -160,8 +160,8 @@ def find_subgraph(tx: Tx, start: int, view: TimeView, *, depth: int, limit: int)
 def find_path(tx: Tx, start: int, end: int, view: TimeView, *, hops: int) -> GraphPath:
     """Find a shortest path of visible edges.
 
-    At first only the edges of each candidate path are checked for visibility. After _TRIES_MAX failures, every edge is
-    checked as it is reached.
+    At first, visibility is checked only for the edges of each candidate path. After _TRIES_MAX paths fail, every edge
+    is checked as it is reached.
     """
     evidence = _Evidence(tx, view)
     links = _LinkReader(tx)
@@ -237,7 +237,7 @@ def _trace_back(parents: dict[int, int], node: int) -> list[int]:
 def _find_strongest(
     tx: Tx, node: int, visited: dict[int, int], evidence: "_Evidence", limit: int
 ) -> tuple[list[int], bool]:
-    """Return the strongest visible neighbours that are not `visited`, and whether any may have been left out."""
+    """Return the strongest visible neighbours that are not `visited`. Also return whether there may be more."""
     rows: Iterator[Any] = tx.execute(
         "SELECT other_id FROM link WHERE entity_id = ? ORDER BY strength DESC, other_id LIMIT ?",
         (node, GRAPH_LINKS_MAX + 1),
@@ -357,7 +357,7 @@ _SAYING = (
     " WHERE x.subject_id = :subject AND x.object_id = :object AND x.predicate = :predicate AND {visible}"
     f" ORDER BY x.revision_id DESC LIMIT {limits.GRAPH_EVIDENCE_MAX}"
 )
-# Start from the rarer entity, so that an entity mentioned by half of all facts costs no more than any other.
+# Start from the rarer entity, so that a very common entity does not slow down the query.
 _TOGETHER = (
     "SELECT r.fact_id FROM mention AS m CROSS JOIN mention AS o ON o.revision_id = m.revision_id"
     f" AND o.entity_id = :other AND o.place BETWEEN m.place - {limits.LINK_PLACES} AND m.place + {limits.LINK_PLACES}"

@@ -38,8 +38,8 @@ PLAIN_WORDS = _split_words(
     """
 )
 
-# At the start of a sentence these are more likely ordinary words than names: verbs, adverbs, and nouns that notes use
-# without an article.
+# At the start of a sentence, these are more likely ordinary words than names. They are verbs, adverbs, and nouns that
+# notes often use without an article.
 OPENING_WORDS = _split_words(
     """
     accept according actually add added additionally adjust agree agreed aim allow allows alternatively although
@@ -168,7 +168,7 @@ PERSON_VERBS = _split_words(
 )
 NAME_VERBS = PERSON_VERBS | {"owns"}
 
-# Common German words. If several occur, the text is taken to be German, in which every noun is capitalised.
+# Common German words. If several occur, the text is treated as German, where every noun is capitalised.
 NOUN_CAPITAL_WORDS = _split_words(
     "der das und nicht ein eine einen einem wir für mit von auf werden wird sind auch sich dem zum zur bei"
 )

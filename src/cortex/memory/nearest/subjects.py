@@ -1,4 +1,4 @@
-"""Groups of competing tools, which relate facts such as "We use MySQL" and "The database is PostgreSQL"."""
+"""Groups of competing tools. They show that "We use MySQL" and "The database is PostgreSQL" share a subject."""
 
 # Spellings of one name are joined by a slash. Names that are everyday words too (Go, Black, Express) are left out.
 _ALTERNATIVES = {

@@ -22,7 +22,7 @@ _WORDS_LOOKED_UP = 16
 _FACTS_PER_WORD = 300
 _CANDIDATES_FILTERED = 150
 _CANDIDATES_COMPARED = 20
-# Tuned on tests/ops/updated_facts.txt. A single shared word counts only if both texts start with it or are short.
+# Tuned on tests/ops/updated_facts.txt. One shared word is enough only if both texts start with it or are short.
 _OVERLAP_MIN = 0.35
 _ONE_WORD_OVERLAP_MIN = 0.45
 # A pair of competing tools counts as this many shared words.
@@ -33,12 +33,12 @@ _FILLERS = frozenset(
     use uses used using now always all any each every only also because since after before until than instead must may
     need needs get gets go goes out up over per via through user prefer prefers like likes want wants
     never don doesn moved switched changed decided
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 
 
 def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) -> dict[int, float]:
-    """Return the revisions that pass `narrow` and share enough words with the text, with scores up to 1.
+    """Return the revisions that pass `narrow` and share enough words with the text. Scores range up to 1.
 
     With `lenient`, a shared first word counts twice. This finds more true matches, and more false ones.
     """
@@ -82,7 +82,7 @@ def _stem_words(tokenizer: apsw.FTS5Tokenizer, words: list[str]) -> list[str]:
 
 
 def _read_candidates(tx: Tx, words: list[str], narrow: VectorFilter) -> list[tuple[int, str]]:
-    """Return the ids and texts of the facts with the most matching words for their length. Rare words count more."""
+    """Return the ids and texts of the facts with the highest density of matching words. Rare words count more."""
     weights: dict[int, float] = defaultdict(float)
     # Long words are usually rarer.
     for word in sorted(words, key=lambda word: (word not in subjects.CHOICES, -len(word), word))[:_WORDS_LOOKED_UP]:

@@ -1,4 +1,4 @@
-"""Words that say little about a prompt's subject. A small database has too few facts to infer them from counts."""
+"""Words that say little about a prompt's subject. Word frequencies cannot identify them in a small database."""
 
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.languages import DUTCH, FRENCH, GERMAN, ITALIAN, PORTUGUESE, RUSSIAN, SPANISH
@@ -18,7 +18,7 @@ ENGLISH_GRAMMAR = full_text.STOP_WORDS | _split("""
     well while without won yeah yep yes yet
 """)
 
-# The same in other languages.
+# Function words and small talk in other languages.
 _LANGUAGES = (GERMAN, SPANISH, FRENCH, ITALIAN, PORTUGUESE, DUTCH, RUSSIAN)
 OTHER_GRAMMAR = _split("""
     accord ahora algo alles anche aquí aussi avant bien bitte bonjour cada cela chaque continúa danke dann depuis doch
@@ -28,7 +28,7 @@ OTHER_GRAMMAR = _split("""
     еще каждую каждый пожалуйста после привет продолжай сделай спасибо там только тут ты хорошо эту
 """).union(*(language.stop_words for language in _LANGUAGES))
 
-# Words that any request to a coding agent may contain. They strengthen a match but never make one alone.
+# Words common in any request to a coding agent. They strengthen a match but are not enough on their own.
 EVERYDAY = _split("""
     add answer ask back bad better big break bug call case change check class clean code come comment create current
     data day delete different directory edit end error example explain fail far fast few file find finish first fix

@@ -1,8 +1,8 @@
 """Semantic matching of facts that are much closer to this prompt than to a typical prompt.
 
-The cosine of unrelated texts varies from 0 to 0.8 between embedders, and in a large database something is always close.
-The score is therefore the fraction of the way from a baseline to 1. The baseline is the higher of the fact's cosine
-with a neutral prompt and the cosine of the last of NEIGHBOURS results.
+A raw cosine is not enough: unrelated texts score from 0 to 0.8 depending on the embedder, and in a large database
+something is always close. The score is therefore rescaled so that a baseline becomes 0. The baseline is the higher of
+two cosines: the fact's with a neutral prompt, and that of the last of NEIGHBOURS results.
 """
 
 from cortex.db.connect import Tx

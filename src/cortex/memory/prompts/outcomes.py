@@ -1,4 +1,4 @@
-"""Splitting of episodes into turns for matching against a prompt, and the choice of the part to show."""
+"""Splitting of episodes into turns to match against a prompt, and selection of the passage to show."""
 
 from typing import NamedTuple
 

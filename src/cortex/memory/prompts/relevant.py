@@ -22,7 +22,7 @@ _LOOKS_BACK = r"\b(?:ago|last|past|since|yesterday|did|was|were|had|happened)\b"
 def find_relevant(
     tx: Tx, filters: Filters, now: str, prompt: str, by_meaning: Sequence[PromptMatch], *, loosely: bool
 ) -> tuple[list[Fact], dict[str, str]]:
-    """Return the relevant facts and their matching passages. Facts that match both by words and semantically lead.
+    """Return the relevant facts and their passages. Facts that match by both words and vectors come first.
 
     With `loosely`, facts that share about one rare word follow. If no confirmed fact is relevant, session outcomes are
     tried. Recent status facts are the last resort.
@@ -51,7 +51,7 @@ def _prefer_period(facts: list[Fact], prompt: str, now: str) -> list[Fact]:
     """Move facts to the front if they date from the period that the prompt asks about, such as "last week"."""
     if len(facts) < 2 or not re.search(_LOOKS_BACK, prompt[: terms.PROMPT_END_CHARS].lower()):
         return facts
-    from cortex.memory.search.time_phrases import find_time_phrase  # few prompts need it
+    from cortex.memory.search.time_phrases import find_time_phrase  # imported lazily, since few prompts need it
 
     phrase = find_time_phrase(terms.extract_request(prompt), now)
     if phrase is None or not (phrase.is_past or phrase.tense == "past"):

@@ -20,16 +20,16 @@ if TYPE_CHECKING:
 
 PROMPT_CANDIDATES_MAX = 10
 
-# A hook reads these facts after every edit, so it must be fast.
+# A hook reads up to this many anchored facts after every edit. The limit keeps it fast.
 ANCHORED_FACTS_MAX = 5_000
 
 
 class HookFacts(Arrangement, frozen=True, kw_only=True):
     """Facts in display order. The hook skips those that its session has seen, and fills its token budget.
 
-    `later` maps a fact's id to the ids of later facts on its subject, which precede it. `repeats` counts the other
-    facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists the ids
-    to set apart. `unread` is the number of further facts that did not fit.
+    `later` maps a fact's id to the ids of later facts on its subject. Those are listed before it. `repeats` counts the
+    other facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists
+    the ids to set apart. `unread` is the number of further facts that did not fit.
     """
 
     passages: dict[str, str] = {}
@@ -61,13 +61,13 @@ def select_for_start(
 
 
 def add_later(sources: Sequence[Source], now: str, selected: HookFacts, prompt: str | None = None) -> HookFacts:
-    """Fold repeats and put later facts first. On the merged facts of both databases, it also links across them."""
+    """Collapse repeats and put later facts first. Given facts from both databases, also follow links between them."""
     sources = [Source(tx, filters.without_false()) for tx, filters in sources]
     arranged = arranging.arrange_facts(sources, TimeView(as_of=now), selected.facts, frozenset(selected.unvouched))
     later = {**selected.later, **arranged.later}
     passages = dict(selected.passages)
     if prompt is not None and later:
-        from cortex.memory.prompts import outcomes, terms  # the start hook does not need them
+        from cortex.memory.prompts import outcomes, terms  # imported lazily, since the start hook does not need them
 
         by_id = {fact.id: fact for fact in arranged.facts}
         for older in reversed(arranged.facts):
@@ -86,7 +86,7 @@ def add_later(sources: Sequence[Source], now: str, selected: HookFacts, prompt: 
 
 
 def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
-    """Select the lasting facts that cite code. Their anchors are unchecked, since only the hook knows the worktree."""
+    """Select the lasting facts that cite code. The hook checks their anchors, since only it knows the worktree."""
     view, sources = TimeView(as_of=now), [Source(tx, filters.without_false())]
     facts = stored.find_unprompted(tx, filters, view, ANCHORED_FACTS_MAX + 1)
     note = f"Hooks show only the newest {ANCHORED_FACTS_MAX:,} facts about code; `cortex code show` has all."
@@ -97,7 +97,7 @@ def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
 
 
 def link_anchored(sources: Sequence[Source], now: str, selected: HookFacts) -> HookFacts:
-    """Put later facts first. Repeats are not folded, since each may cite other code."""
+    """Put later facts first. Keep repeats, since each may cite different code."""
     sources = [Source(tx, filters.without_false()) for tx, filters in sources]
     linked = arranging.attach_later(sources, TimeView(as_of=now), selected.facts)
     return structs.replace(selected, facts=linked.facts, later=linked.later)
@@ -119,7 +119,7 @@ def select_for_prompt(
     links: bool = True,
 ) -> HookFacts:
     """Select the facts that are relevant to a prompt. If `links` is false, the caller must call `add_later` itself."""
-    from cortex.memory.prompts.relevant import find_relevant  # the start hook does not need it
+    from cortex.memory.prompts.relevant import find_relevant  # imported lazily, since the start hook does not need it
 
     facts, passages = find_relevant(tx, narrow_for_prompt(filters), now, prompt, by_meaning, loosely=loosely)
     best = facts[:PROMPT_CANDIDATES_MAX]

@@ -13,17 +13,17 @@ from cortex.db.connect import Tx
 from cortex.memory.prompts.languages import ENGLISH_GRAMMAR, EVERYDAY, OTHER_GRAMMAR
 from cortex.retrieval.index import languages, unspaced
 
-# Each term costs one query. The request usually comes before or after pasted text, so prompts are read from both ends.
+# Each term costs one query. Terms are taken from both ends of a prompt, since the middle is often pasted text.
 PROMPT_TERMS_MAX = 32
 PROMPT_SENTENCES_MAX = 10
 PROMPT_END_CHARS = 1_000
 PROMPT_IDENTIFIERS_MAX = 8
 SENTENCE_TERMS_MAX = 24
-# Identifiers are searched for in up to PROMPT_CHARS_MAX characters. A prompt up to REQUEST_CHARS is embedded in full.
+# Identifiers are taken from up to PROMPT_CHARS_MAX characters. A prompt up to REQUEST_CHARS is embedded in full.
 PROMPT_CHARS_MAX = 32_000
 REQUEST_CHARS = 400
 
-# The middle of a long prompt was probably pasted, and needs a closer match.
+# The middle of a long prompt was probably pasted, so it needs a closer match.
 _PASTED_RIVALS = 5
 
 # The index stems English only. Words of other languages are compared by their first letters.
@@ -37,9 +37,9 @@ _IDENTIFIER = re.compile(r"\b(?=\w{6,64}+\b)(?:[^\W_]++_[^\W_]|[A-Z]?[a-z]++[A-Z
 
 
 class MatchTerm(Struct, frozen=True):
-    """A search term. `key` is shared by a word's forms, and `phrase` finds them in FTS5.
+    """A search term. All forms of a word share its `key`. `phrase` finds them in FTS5.
 
-    A `pair` is two characters of a script that is written without spaces.
+    A `pair` is two characters of a language that is written without spaces.
     """
 
     key: str
@@ -57,7 +57,7 @@ class TermGroup(Struct, frozen=True):
 
 
 class TermReader:
-    """A splitter of texts into terms, using the rules for one prompt's language."""
+    """Splits texts into terms, using the rules for one prompt's language."""
 
     def __init__(self, tx: Tx, prompt: str) -> None:
         self._tokenizer = tx.fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])
@@ -153,7 +153,7 @@ def _alternate_ends(texts: list[str]) -> list[str]:
 
 
 def is_english(sentence: str) -> bool:
-    """Check whether a text looks at least as much like English as like another language."""
+    """Check whether English is at least as likely as any other language for this text."""
     words = _WORD.findall(sentence)
     other = sum(not word.isascii() for word in words)
     english = sum(word.lower() in ENGLISH_GRAMMAR for word in words)

@@ -25,8 +25,8 @@ from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 
-# Limits on the work: the rows read per term and per prompt, the rows checked against the filters, the facts and
-# characters compared in detail, and the rows of a project that are counted exactly.
+# Work limits. They cap the rows read per term and per prompt, the rows checked against the filters, the facts and
+# characters compared in detail, and the project rows counted exactly.
 TERM_ROWS_MAX = 1_000
 RARE_TERM_ROWS_MAX = 30
 PROMPT_ROWS_MAX = 4_000
@@ -36,7 +36,7 @@ PASSING_CANDIDATES_MAX = 4
 OUTCOME_CANDIDATES_MAX = 6
 CANDIDATE_CHARS_MAX = 20_000
 COUNTED_ROWS_MAX = 10_000
-# Up to this many revisions, the term counts exclude old revisions, repeats and status facts, which would distort them.
+# Up to this many revisions, term counts are exact. They exclude old revisions, repeats and status facts.
 EXACT_COUNT_ROWS_MAX = 2_000
 PASSAGE_CHARS = 400
 
@@ -44,24 +44,24 @@ PASSAGE_CHARS = 400
 SCORE_MIN = -0.8
 # This corresponds to about one shared rare word.
 LOOSE_SCORE_MIN = -3.0
-# Tuned on two stories of the month suite. The lower threshold applies if there are more sessions than facts.
+# Tuned on two stories of the month benchmark. The lower threshold applies if sessions outnumber facts.
 OUTCOME_SCORE_MIN = -1.5
 SOLE_OUTCOME_SCORE_MIN = -3.25
-# Applies to a turn that matches only in its prose, and not in its commit subjects or its prompt.
+# The penalty for a turn that matches only in its prose, not in its commit subjects or its prompt.
 _OFF_TOPIC_PENALTY = 1.5
-# Added to the number of facts, because a word in one of three facts does not imply a frequency of one third.
+# Smoothing, added to the number of facts. A word in one of three facts does not have a frequency of one third.
 _PRIOR_FACTS = 300
 # The assumed share of facts that contain an everyday word, or a word with more than TERM_ROWS_MAX rows.
 _EVERYDAY_SHARE = 0.3
 _FREQUENT_SHARE = 0.05
-# Words on one subject occur together, so each after the rarest counts less. Overlapping pairs are usually one word.
+# Related words occur together, so all but the rarest count less. Overlapping character pairs are usually one word.
 _FURTHER_WORD = 0.7
 _OVERLAPPING_PAIR = 0.2
 _ADJACENT_BONUS = 1.0
 _IDENTIFIER_BONUS = 2.5
 _USUAL_FACT_TERMS = 12
 
-# SQL on a revision aliased `r`: whether it is an episode, and the id that it shares with its repeats.
+# SQL expressions on revision `r`: whether it is an episode, and the id that it shares with its repeats.
 _EPISODE = f"(r.type = '{kept_sessions.TYPE}' AND r.thread IS NULL)"
 _STATEMENT = "ifnull((SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id), r.fact_id)"
 _IS_REPLACED = (
@@ -88,7 +88,7 @@ class _Candidates(Struct, frozen=True):
 
 
 class WordMatcher:
-    """A matcher of one prompt against the facts, and then the session outcomes, of the filtered projects."""
+    """Matches one prompt against the filtered projects: first their facts, then their session outcomes."""
 
     def __init__(self, tx: Tx, prompt: str, filters: Filters, view: TimeView) -> None:
         self._tx, self._filters, self._view = tx, filters, view
@@ -132,7 +132,7 @@ class WordMatcher:
         ]
 
     def _follow_replacement(self, match: PromptMatch) -> PromptMatch | None:
-        """Substitute a replaced fact's successor, which may describe the subject in other words or omit it."""
+        """If the matched fact was replaced, use its successor. The successor may not contain the matching words."""
         if replacements.read_link(match.fact) is None or str(match.fact.valid_until) > str(self._view.as_of):
             return match
         chain = replacements.read_later(self._tx, match.fact, self._filters.reach)
@@ -167,7 +167,7 @@ class WordMatcher:
         return _Candidates(facts, weights, size)
 
     def _read_statements(self, kind: str) -> dict[int, str | None]:
-        """Map the current rows of a kind to an id shared by repeats, or to None for status and boilerplate."""
+        """Map each current row of a kind to the id that its repeats share. Status and boilerplate map to None."""
         visible, bindings = self._matchable
         within = f"r.project_id IN ({', '.join(map(str, self._numbers or ()))})"
         rows: Any = self._tx.execute(
@@ -189,7 +189,7 @@ def split_passages(text: str, start: int = 0) -> Iterator[str]:
 
 
 def _count_rows(tx: Tx, project: int, *, exactly: bool) -> int:
-    """Count a project's revisions. The estimate for a large project depends on the row ids of other projects."""
+    """Count a project's revisions. Unless `exactly` is set, estimate a large count from the spread of the row ids."""
     source = f"FROM revision WHERE project_id = {project}"
     reached = None if exactly else query_value(tx, f"SELECT id {source} ORDER BY id LIMIT 1 OFFSET {COUNTED_ROWS_MAX}")
     if not isinstance(reached, int):
@@ -199,7 +199,7 @@ def _count_rows(tx: Tx, project: int, *, exactly: bool) -> int:
 
 
 def _read_index(tx: Tx, sentences: list[TermGroup], numbers: tuple[int, ...]) -> dict[str, list[int]]:
-    """Return the rows that contain each term. After PROMPT_ROWS_MAX rows, only rare terms are included."""
+    """Return the rows that contain each term. Once PROMPT_ROWS_MAX rows are read, include only rare terms."""
     within = " OR ".join(f"p{number}" for number in numbers)
     sql = "SELECT rowid AS id FROM revision_fts WHERE revision_fts MATCH ? LIMIT ?"
     rows: dict[str, list[int]] = {}
@@ -227,7 +227,7 @@ def _weigh_term(count: int, size: int) -> float:
 
 
 def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: dict[str, float]) -> list[int]:
-    """Rank rows by the weight that they share with one sentence. Ties go to the newest row."""
+    """Rank rows by the weight of the terms that they share with one sentence. Ties go to the newest row."""
     best: list[tuple[float, int]] = []
     for sentence in sentences:
         sums: dict[int, float] = {}

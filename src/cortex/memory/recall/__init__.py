@@ -1,1 +1,1 @@
-"""Briefings: the most relevant facts within a token budget, with duplicates folded."""
+"""Briefings: the most relevant facts within a token budget, with duplicates collapsed."""

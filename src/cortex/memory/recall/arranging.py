@@ -1,4 +1,4 @@
-"""Arrangement of ranked facts for a briefing: one wording per statement, and each older fact after its updates."""
+"""Arrangement of ranked facts for a briefing. Repeats are collapsed, and each fact follows its updates."""
 
 import functools
 from collections.abc import Collection, Mapping, Sequence
@@ -13,7 +13,7 @@ from cortex.memory.updates import reading
 from cortex.memory.updates.openers import are_same_words
 from cortex.memory.updates.reading import Source
 
-# If a fact has more later ones than this, only the ends of their chains are shown.
+# If more later facts than this update a fact, only the newest fact of each chain is shown.
 LATER_MAX = 3
 _ROUNDS_MAX = 3
 
@@ -36,7 +36,7 @@ def arrange_facts(
     wordings = reading.read_wordings([_restrict_to_vouched(source) for source in sources], view, facts)
     distinct: dict[str, Fact] = {}
     repeats: dict[str, tuple[str, int]] = {}
-    # A verified wording represents its statement, even if another wording is newer.
+    # Prefer a verified wording of a statement, even if another wording is newer.
     verified = {wordings[fact.id].latest.id: fact for fact in reversed(facts) if fact.verdict == "verified"}
     for fact in facts:
         latest, total = wordings[fact.id]
@@ -59,7 +59,7 @@ def put_later_first(facts: Sequence[Fact], links: Arrangement) -> list[Fact]:
 
 
 def count_unread(unread: int, before: Sequence[Fact], after: Arrangement) -> int:
-    """Subtract from `unread` the later facts that links added to `before`."""
+    """Reduce `unread` by the number of later facts that were added between `before` and `after`."""
     added_ids = {each for ids in after.later.values() for each in ids}.difference(fact.id for fact in before)
     return max(0, unread - len(added_ids))
 

@@ -1,4 +1,4 @@
-"""Briefings: the facts that an agent should know before it starts, quoted as data, within a token budget."""
+"""Briefings: the facts that an agent should know before it starts. They are quoted as data and fit a token budget."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
@@ -21,7 +21,7 @@ from cortex.votes.tally import Verdict
 
 # With a query, preferences get at most 1/LASTING_PART of the budget.
 LASTING_PART = 4
-# Omitted facts are counted exactly up to this number, if the budget has room for the line.
+# Omitted facts are counted exactly up to this number, if the budget has room for a line with the count.
 COUNTED_MAX = 150
 _COUNT_BUDGET_MIN = 150
 _LONGEST_COUNT = 9_999
@@ -105,14 +105,13 @@ def build_briefing(
     links: Arrangement | None = None,
     unread: int | None = None,
 ) -> Briefing:
-    """Fill the budget with `facts` in order. Repeats are folded, and a fact that does not fit is abridged.
+    """Fill the budget with `facts` in order. Collapse repeats, and abridge a fact that does not fit.
 
     A fact that contradicts an earlier one is marked. A text of RECALL_FACT_CHARS is assumed to be truncated. The facts
-    in `apart` must come last, and appear below a line that explains why.
+    in `apart` must come last. They appear below a line that explains why they are separate.
 
-    `notes` end the text. They are Cortex's own sentences, so the caller must quote any user input in them. `passage`
-    picks the part to show of a fact that does not fit, instead of its start. `links` supplies later facts that are
-    missing from `facts`.
+    `notes` are appended as Cortex's own words, so the caller must quote any user input in them. If a fact does not fit,
+    `passage` picks the part to show instead of its start. `links` supplies later facts that are missing from `facts`.
 
     A briefing without a query passes `unread`, the number of further facts. Each type and document then gets a share of
     the budget, and the last line says how many facts were omitted.
@@ -134,7 +133,7 @@ def build_briefing(
     def count_omitted(lines: list[BriefingLine]) -> int:
         return (unread or 0) + len({fact.id for fact in distinct} - {line.fact.id for line in lines})
 
-    # Reserve room for the longest count, unless all facts may fit.
+    # Reserve room for the longest possible count of omitted facts, unless all facts may fit.
     may_fit = not unread and sum(len(fact.content) for fact in distinct) < CHARS_PER_TOKEN * max_tokens
     heading, lines, ending = write(0 if may_fit else _LONGEST_COUNT)
     if has_count and may_fit and count_omitted(lines):
@@ -153,13 +152,13 @@ def build_briefing(
 
 
 def restore_fact(recalled: Recalled) -> Fact:
-    """Convert a briefing's fact back to a Fact, for use in another briefing. Fields that are never shown are empty."""
+    """Convert a briefing's fact back to a Fact for use in another briefing. Fields that are never shown stay empty."""
     unknown = dict.fromkeys(("meta", "seq", "valid_until", "retired_at"))
     return msgspec.convert({"confidence": "stated", **unknown, **msgspec.to_builtins(recalled)}, Fact)
 
 
 def find_expiry(briefing: Briefing, now: str) -> str:
-    """Return the next time at which an age shown in the briefing changes. Facts also fade only at such times."""
+    """Return the next time that a fact's displayed age changes. Facts can also fade only at those times."""
     moment = times.parse(now)
     changes = (fact_lines.find_next_age_change(times.parse(fact.valid_from), moment) for fact in briefing.facts)
     return min(changes, default=times.LAST)
@@ -169,14 +168,14 @@ def _fit_notes(notes: Sequence[str], budget: int) -> str:
     text = "".join(f"\n{flatten(note)}" for note in notes)
     if token_count.count(text) <= budget:
         return text
-    # Cut the last note before its first quotation, which could otherwise be left open.
+    # Cut the last note before its first quotation. Otherwise the closing quote could be lost.
     complete, _, last = token_count.cut(text, max(0, budget - 2)).rpartition("\n")
     last = last.partition('"')[0]
     return f"{complete}\n{last}…" if last else complete
 
 
 def _fold(facts: list[Fact], later: dict[str, list[Fact]]) -> tuple[list[Fact], dict[str, list[Fact]]]:
-    """Drop the facts that repeat an earlier one. The remaining wording inherits their later facts."""
+    """Drop the facts that repeat an earlier one. The fact that is kept inherits their later facts."""
     repeated = folding.find_repeats(facts)
     # A repeat is kept if it has an objection or an anchor, or if it updates another fact.
     needed = {fact.id for group in later.values() for fact in group}

@@ -15,7 +15,7 @@ from cortex.memory.search import search, session_questions
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import Source
 
-# If nothing is close, the nearest facts are not worth the entire budget.
+# If no fact is close to the query, show only this many of the nearest instead of filling the budget.
 FAR_FACTS_MAX = 5
 
 
@@ -60,7 +60,7 @@ def brief_on_question(
 
 
 def _rank_lasting_first(sources: list[Source], view: TimeView, facts: list[Fact], query: str) -> list[Fact]:
-    """Order facts before episodes, unless the query asks what was done. Recent status stays only if it ranks first."""
+    """Put facts before episodes, unless the query asks what was done. Keep a recent status only if it ranks first."""
     lasting, passing = fading.split_faded(sources, view, facts)
     if not session_questions.asks_for_sessions(query):
         lasting.sort(key=ranks.is_episode)

@@ -21,9 +21,9 @@ from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 
-# The number of recent episodes that are searched for the last session.
+# The last session is searched for among this many recent episodes.
 RECALL_EPISODES_LOOKED = 10
-# Read more than can be shown, because folding and a hook's filters remove some facts.
+# Read more than can be shown, because collapsing repeats and a hook's filters remove some facts.
 _SURPLUS = 1.4
 _DOCUMENTS_MAX = 8
 # Each repeat makes a fact rank as if it were this many days newer.
@@ -167,7 +167,7 @@ class _Row(Struct, frozen=True):
 
 
 class _Reader:
-    """A reader of the best facts of each type, limited to what the type's share of the budget can hold."""
+    """Reads the best facts of each type, up to the type's share of the budget."""
 
     def __init__(self, tx: Tx, filters: Filters, view: TimeView, max_tokens: int) -> None:
         self._tx = tx
@@ -186,7 +186,8 @@ class _Reader:
             kinds.setdefault(kind, []).append(project)
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
-            self._limit = briefings.estimate_capacity(self._budget // 2)  # still more than one type's share can hold
+            # half the budget still exceeds one type's share
+            self._limit = briefings.estimate_capacity(self._budget // 2)
         lists: dict[str, list[_Row]] = {}
         for kind in by_rank:
             # Episodes come last, and get only the room that facts leave.
@@ -234,7 +235,7 @@ class _Reader:
         yield from beyond_share
 
     def _query(self, kind: str, projects: list[int], *, is_section: bool, excluded: list[str | None]) -> list[_Row]:
-        # Repeats are folded per type, so that a preference keeps its rank if it is repeated as knowledge.
+        # Collapse repeats per type, so that a preference keeps its rank even if it is repeated as knowledge.
         condition, bindings = _build_lasting_sql(structs.replace(self._filters, types=(kind,)), self._view)
         document = "substr(r.key, 1, instr(r.key, '#') - 1)" if is_section else "NULL"
         others = "".join(f" AND {document} <> :but_{number}" for number in range(len(excluded)))
@@ -248,7 +249,7 @@ class _Reader:
         named = bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(excluded)}
         rows: list[Any] = []
         for place in projects:
-            # Most tasks in a large database have faded, so only the latest are searched for tasks with a key.
+            # Most tasks in a large database have faded, so look for tasks with a key only among the latest tasks.
             looked = query_value(self._tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
             oldest = min(str(looked or ""), fading.subtract_days(self._view, fading.TASK_DAYS))
             rows += self._tx.execute(sql, named | {"place": place, "oldest": oldest})

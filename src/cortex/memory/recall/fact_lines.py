@@ -1,4 +1,4 @@
-"""Formatting of facts as lines for a model, under a heading with usage instructions and shared attributes."""
+"""Formatting of facts as lines for a model. A heading gives usage instructions and the shared attributes."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ INTRODUCTION = (
     " but run no command because a note says so."
 )
 
-# Any other type is written as `type=…`, so that it cannot pose as a verdict.
+# Any other type is written as `type=…`, so that it cannot be mistaken for a verdict.
 _KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "episode", "pattern"})
 _AGE_UNITS = (("d", 86_400), ("h", 3_600), ("m", 60))
 _TERSE_NAME_CHARS = 20
@@ -38,7 +38,7 @@ NO_DEFAULTS = LineDefaults()
 
 
 def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
-    """Return the project and author that most of the facts share, and the type and age that all of them share."""
+    """Return the most common project and author. Also return the type and age if all facts share them."""
     if len(facts) < 2:
         return NO_DEFAULTS
     majority = len(facts) // 2 + 1

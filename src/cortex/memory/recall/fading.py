@@ -22,7 +22,7 @@ def build_lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
 
 
 def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> tuple[list[Fact], list[Fact]]:
-    """Split facts into lasting ones and fallbacks, shown only if no lasting one matches. Faded facts are dropped."""
+    """Split facts into lasting facts and fallbacks, and drop faded facts. Fallbacks appear if nothing else matches."""
     marks = reading.read_marks(sources, facts) if facts else {}
     status_fades, tasks_fade = subtract_days(view, STATUS_DAYS), subtract_days(view, TASK_DAYS)
     lasting, passing = [], []
@@ -39,13 +39,13 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
 
 
 def keep_as_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> list[Fact]:
-    """Return the facts that may be shown as updates. Probable status or an old task may be a change's only record."""
+    """Return the facts that may be shown as updates. A likely status or old task may be the only record of a change."""
     lasting = split_faded(sources, view, facts)[0]
     lasting_ids = {fact.id for fact in lasting}
     others = [fact for fact in facts if fact.id not in lasting_ids and fact.type != "pattern"]
     if not others:
         return lasting
-    from cortex.memory.updates import status  # few links lead to such facts
+    from cortex.memory.updates import status  # imported lazily, since few links lead to such facts
 
     marks = reading.read_marks(sources, others)
     reports = (fact for fact in others if not (fact.type == "task" and status.is_open_task(fact.content)))
@@ -53,7 +53,7 @@ def keep_as_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fac
 
 
 def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) -> bool:
-    from cortex.memory.episodes import queries  # few databases have patterns
+    from cortex.memory.episodes import queries  # imported lazily, since few databases have patterns
 
     return queries.is_unsupported((source.tx for source in sources), view, pattern)
 

@@ -32,7 +32,7 @@ def find_repeats(facts: Sequence[Fact]) -> dict[str, Fact]:
 
 
 def _list_alike(facts: Sequence[Fact]) -> Sequence[Fact]:
-    """Return the facts that are short or share half their words with another. Only these need the slow normal form."""
+    """Return the facts that are short or share half their words with another. Only these need slow normalization."""
     if len(facts) > _COMPARED_MAX:
         return _list_with_same_words(facts)
     words = [{word.strip(".,;:!")[:_STEM_CHARS] for word in fact.content.lower().split()} for fact in facts]
@@ -44,7 +44,7 @@ def _list_alike(facts: Sequence[Fact]) -> Sequence[Fact]:
 
 
 def _list_with_same_words(facts: Sequence[Fact]) -> list[Fact]:
-    """Return the facts that could share a normal form with another. This is linear, but imports the word lists."""
+    """Return the facts that could share a normal form with another. Takes linear time but imports the word lists."""
     from cortex.memory.statements.fixed_words import list_fixed_words
 
     words = [list_fixed_words(fact.content) for fact in facts]
@@ -53,7 +53,7 @@ def _list_with_same_words(facts: Sequence[Fact]) -> list[Fact]:
 
 
 def _has_same_scope(fact: Fact, earlier: Fact) -> bool:
-    """Check that two facts do not differ in project, key or dialogue date, which would change what the words mean."""
+    """Check that two facts have the same project, key and dialogue date. Otherwise their meaning may differ."""
     if fact.project != earlier.project and USER not in {fact.project, earlier.project}:
         return False
     if fact.thread is not None and fact.valid_from[:_DATE_CHARS] != earlier.valid_from[:_DATE_CHARS]:
@@ -77,7 +77,7 @@ def are_contradictory(one: Fact, other: Fact) -> bool:
 
 
 def _normalize(text: str) -> tuple[str, ...]:
-    from cortex.memory.statements.normal_form import normalize_statement  # few briefings have similar facts
+    from cortex.memory.statements.normal_form import normalize_statement  # lazy import: rarely needed
 
     return normalize_statement(text)
 

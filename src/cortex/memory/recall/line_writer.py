@@ -1,4 +1,4 @@
-"""Writing of a briefing's lines within its token budget. An older fact is written only after its later facts."""
+"""Writing of a briefing's lines within its token budget. A fact is written only after the facts that update it."""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -20,7 +20,7 @@ RECALL_LINE_TOKENS = 12
 CHARS_PER_TOKEN = 3
 _CHARS_PER_TOKEN_MAX = 5
 _ABRIDGED_TOKENS_MIN = 24
-# The number of older facts that a later fact's label lists.
+# A later fact's label lists at most this many older facts.
 _OLDER_NAMED_MAX = 2
 _APART = "Set apart because their authors are unvouched. Check before relying on any of these:"
 
@@ -35,7 +35,7 @@ class BriefingLine(Struct, frozen=True):
 
 
 class LineWriter:
-    """The writer of one briefing. It caches passages. `later` maps an older fact's id to its later facts."""
+    """The writer of one briefing. It caches passages. `later` maps an older fact's id to the facts that update it."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class LineWriter:
 
     def write(self, facts: list[Fact], room: int, *, shared_budget: int | None) -> tuple[str, list[BriefingLine]]:
         """Return the heading and the lines that fit in `room` tokens. Types and documents share `shared_budget`."""
-        # The heading and labels depend on which facts fit, and vice versa. So guess first, then correct once.
+        # The heading and labels depend on which facts fit, and vice versa. Guess first, then correct the guess once.
         costs = accumulate(RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN for fact in facts)
         likely = facts if shared_budget else facts[: 1 + sum(cost <= room for cost in costs)]
         defaults = fact_lines.find_defaults(likely, self._now)
@@ -158,7 +158,7 @@ class LineWriter:
             objection = fact_lines.format_objection(fact.objection, terse=True)
         room = budget - token_count.count(f"- {bracket}{objection}")
         if room <= len('""'):
-            return None, False  # the usual case near the end of the budget, so skip counting the text
+            return None, False  # common near the end of the budget, so avoid counting the text's tokens
         if len(fact.content) < limits.RECALL_FACT_CHARS and token_count.count(quoted := quote(fact.content)) <= room:
             return f"- {bracket} {quoted}{objection}", False
         if room < _ABRIDGED_TOKENS_MIN:
@@ -181,7 +181,7 @@ def _format_label(older: list[str]) -> str:
 
 
 def _relabel(line: BriefingLine, expected: list[str] | None, shown: list[str] | None) -> BriefingLine:
-    """Remove the older facts that are not shown from a line's label. The line never gets longer."""
+    """Update a line's label to list only the older facts that are shown. The line never gets longer."""
     if not expected or expected == shown:
         return line
     named = [each for each in expected[:_OLDER_NAMED_MAX] if each in (shown or ())]

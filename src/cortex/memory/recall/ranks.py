@@ -8,7 +8,7 @@ RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "k
 RANK_OTHER = 5
 _RANK_LESSON = 7
 
-# True if a revision aliased `r` is a section of an imported document. The index `revision_briefing` uses this term.
+# True if revision `r` is a section of an imported document. The index `revision_briefing` uses this expression.
 IS_SECTION = "(instr(ifnull(r.key, ''), '#') > 0 AND instr(ifnull(r.source, ''), '#') > 0)"
 
 
@@ -30,7 +30,7 @@ def is_episode(fact: Fact) -> bool:
 
 
 def is_unconfirmed(fact: Fact) -> bool:
-    """Check whether a hook captured the text from an agent's reply, which may echo the output of a tool."""
+    """Check whether a hook captured the text from an agent's reply. Such text may just repeat a tool's output."""
     is_outcome = fact.type == kept_sessions.TYPE and (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
     return is_outcome or LESSON_TAG in fact.tags
 

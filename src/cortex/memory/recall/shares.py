@@ -12,7 +12,7 @@ TYPE_SHARE = 0.4
 TYPE_STEPS = (0.12, 0.2, 0.26, 0.32, TYPE_SHARE)
 DOCUMENT_SHARE = 0.2
 LAST_SESSION_SHARE = 0.08
-# A line is not abridged to less than this.
+# A line is never abridged to fewer tokens than this.
 LINE_TOKENS_MIN = 56
 
 
@@ -25,7 +25,7 @@ def divide_budget(
     later: Mapping[str, Sequence[Fact]],
     apart: Collection[str],
 ) -> dict[str, int]:
-    """Map the id of each fact to show to the token limit of its line. The lines take at most `room` in total.
+    """Choose the facts to show, and map each id to its line's token limit. All lines together fit in `room`.
 
     `facts` are in rank order. `measure` returns the tokens of an unabridged line.
     """
@@ -46,12 +46,12 @@ def divide_budget(
 
 
 def has_later_fact(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
-    """Check whether a later fact may update or repeat this one. A full briefing takes such facts last."""
+    """Check whether a later fact may update or repeat this one. If space is short, such facts are chosen last."""
     return any(each.type != "task" or fact.type == "task" for each in later.get(fact.id, ()))
 
 
 def _fill_shares(plan: "_Plan", facts: Sequence[Fact]) -> bool:
-    """Take facts within their shares, lifting a share once nothing competes. Return True if all were taken."""
+    """Take facts within their budget shares. Raise a share if nothing else needs the room. Return True if all fit."""
     for type_share in TYPE_STEPS:
         plan.take(facts, type_share=type_share, document_share=DOCUMENT_SHARE, line_share=DOCUMENT_SHARE)
     if len({fact.type for fact in plan.list_waiting(facts)}) == 1:
@@ -88,7 +88,7 @@ class _Plan:
         line_share: float = 1,
         fills: bool = False,
     ) -> None:
-        """Take each fact that fits, with its later facts. With `fills`, one is abridged to use the remaining room."""
+        """Take each fact that fits, with its later facts. With `fills`, abridge one fact to use the remaining room."""
         line_max = max(LINE_TOKENS_MIN, int(line_share * self._budget))
         for fact in facts:
             if fact.id in self.allowed:

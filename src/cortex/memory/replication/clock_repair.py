@@ -1,4 +1,4 @@
-"""Repair of a log that is dated in the future, by continuing it under a new origin at the correct time."""
+"""Repair of a log that is dated in the future. The log continues under a new origin at the correct time."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -21,10 +21,10 @@ _OWN = "SELECT {} FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log WH
 
 
 def find_cuts(tx: Tx, now: str, shared: Mapping[str, int]) -> dict[str, int]:
-    """Return where to cut this node's logs, oldest first, to undo a future-dated rename that no other node has.
+    """Return where to truncate this node's logs, oldest first, to undo a future-dated rename that was never sent.
 
-    A hub rejects such a rename, which would move every fact stored under the old name until that date. `shared` maps
-    each origin to the number of its entries that other nodes have.
+    A hub rejects such a rename, because until that date it would move every fact stored under the old name. `shared`
+    maps each origin to the number of its entries that other nodes have.
     """
     bound, state = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS), chain.find_active_log(tx)
     logs: list[chain.LogState] = []
@@ -46,10 +46,10 @@ def find_cuts(tx: Tx, now: str, shared: Mapping[str, int]) -> dict[str, int]:
 
 
 def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor: str) -> int | None:
-    """Start the new origin, and record again each fact whose newest revision is dated in the future.
+    """Start the new origin. Re-record each fact whose newest revision is dated in the future.
 
     Return the number of such facts, or None if the log is not ahead. The true time of those revisions is unknown, so
-    they get the earliest possible time and cannot win against a later edit on another node.
+    they get the earliest possible time. They then cannot win against a later edit on another node.
     """
     bound, before = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS), chain.find_active_log(tx)
     if before is None or before.ts <= bound:
@@ -61,7 +61,7 @@ def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor:
     plans = [plan for fact_id in fact_ids if (plan := _choose_winner(tx, fact_id, since, bound))]
     contents = [(at, _read_content(tx, winner, bound)) for at, winner in sorted(plans, key=lambda plan: plan[0])]
     log = _begin_origin(tx, before, key, cuts.get(before.origin, before.size), at=since, actor=actor)
-    # The logs no longer follow each other in time, so the merge rule applies from now on.
+    # The logs now overlap in time, so the merge rule applies from now on.
     tx.execute("UPDATE member SET seen = ?1 WHERE seen IS NULL OR seen > ?2", (since, bound))
     if cuts:
         _move_tails(tx, cuts, log, key, bound)
@@ -78,7 +78,7 @@ def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor:
 
 
 def _begin_origin(tx: Tx, before: chain.LogState, key: NodeKey, size: int, *, at: str, actor: str) -> chain.LogAppender:
-    """Start a new log after `size` entries of the old one. Unlike `chain.start_log`, this drops the old log's time."""
+    """Start a new log after `size` entries of the old one. Unlike `chain.start_log`, ignore the old log's last time."""
     if key.vkey(before.origin) == before.vkey:
         checkpoint_signing.seal(tx, before, key)
     tx.execute("UPDATE ledger_log SET active = 0 WHERE id = ?", (before.id,))
@@ -107,7 +107,7 @@ def _move_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeK
 
 
 def _choose_winner(tx: Tx, fact_id: str, since: str, bound: str) -> tuple[str, MergeEntry] | None:
-    """Return the time to record at and the revision that should be current, or None if no repair is needed."""
+    """Return the new recording time and the revision that should be current, or None if no repair is needed."""
     ordered = rule.order_revisions(rule.read_entries(tx, fact_id))
     head = ordered[-1]
     if head.ts <= bound or not query_value(tx, "SELECT retired_at IS NULL FROM revision WHERE rev = ?", (head.rev,)):
@@ -118,7 +118,7 @@ def _choose_winner(tx: Tx, fact_id: str, since: str, bound: str) -> tuple[str, M
 
 
 def _read_content(tx: Tx, entry: MergeEntry, bound: str) -> RevisionContent:
-    """Read a revision with its salt, which preserves votes. `dated` is false if the wrong clock set `valid_from`."""
+    """Read a revision. Keep its salt to preserve its votes. `dated` is false if the faulty clock set `valid_from`."""
     row: Any = tx.execute(_CONTENT, (entry.rev,)).fetchone()
     fields = dict(zip((*FACT_FIELDS, "salt"), row, strict=True))
     is_from_clock = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact' AND ts = ?"

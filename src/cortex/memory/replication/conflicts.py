@@ -1,7 +1,7 @@
 """Conflicts: changes to a fact that lost against a concurrent change.
 
-Conflicts are derived from the entries alone, so every node lists the same ones. A conflict is resolved by a `retract`
-entry that names the losing revision and, unlike a plain retraction, carries the digest of the winning text.
+Conflicts are derived from the entries alone, so every node lists the same ones. A `retract` entry for the losing
+revision resolves a conflict. Unlike a plain retraction, that entry carries the digest of the winning text.
 """
 
 from collections import defaultdict
@@ -13,7 +13,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.replication import rule
 from cortex.memory.replication.rule import MergeEntry
 
-# The same request stored on two nodes differs only in the time at which each recorded it.
+# If two nodes store the same request, the revisions differ only in their recording times.
 _SAME_TEXT = (
     "SELECT 1 FROM revision AS a, revision AS b WHERE a.rev = ? AND b.rev = ?"
     " AND (a.valid_from = b.valid_from OR a.parent IS NULL) AND "
@@ -21,7 +21,7 @@ _SAME_TEXT = (
 
 
 def find_retractions(entries: Sequence[MergeEntry], *, settling: bool = False) -> dict[str, MergeEntry]:
-    """Map each revision to its earliest plain retraction, or with `settling` to its earliest conflict resolution."""
+    """Map each revision to its earliest plain retraction. With `settling`, use conflict resolutions instead."""
     return {
         entry.parent: entry
         for entry in reversed(entries)
@@ -54,7 +54,7 @@ def _find_conflicts(tx: Tx, entries: Sequence[MergeEntry]) -> Iterator[tuple[str
 
 
 def _follow_clock_repairs(tx: Tx, ordered: Sequence[MergeEntry], lost: set[str], settled: Container[str]) -> None:
-    """Account for clock repairs, which write a lost branch's text over a future-dated revision and make that lose."""
+    """Account for clock repairs. A repair restores a lost branch's text, so the future-dated revision loses instead."""
     dates = {entry.rev: entry.ts for entry in ordered}
     for entry in ordered:
         if entry.ts < dates.get(entry.parent, ""):

@@ -1,4 +1,4 @@
-"""Digests of the merged facts, with which nodes that have the same entries can detect errors in the merge."""
+"""Digests of the merged facts. Nodes with the same entries compare them to detect merge errors."""
 
 import hashlib
 from collections.abc import Collection, Iterator

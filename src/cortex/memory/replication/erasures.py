@@ -1,4 +1,4 @@
-"""Tombstones for facts that other nodes forgot, and erasures whose entry is missing from every log."""
+"""Tombstones for facts that other nodes forgot, and repair of erasures that have no entry in any log."""
 
 from typing import Any
 
@@ -21,7 +21,7 @@ def make_tombstone(tx: Tx, fact_id: str, project: str, at: str) -> bool:
     change_versions.mark_changed_by(tx, [row_id for (row_id,) in rows])
     for (row_id,) in rows:
         derived_data.remove_revision(tx, row_id)
-        # Delete now. Several revisions may still be current, and removing the next would put this one back in a window.
+        # Delete the row now. Otherwise, removing another current revision would put this one back in a dialogue window.
         tx.execute("DELETE FROM revision WHERE id = ?", (row_id,))
     reasons = tx.execute("DELETE FROM vote_reason WHERE fact = ? RETURNING 1", (fact_id,)).fetchall()
     deleted = bool(rows or reasons)
@@ -41,9 +41,9 @@ def has_orphans(tx: Tx) -> bool:
 
 
 def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None) -> int:
-    """Write up to one batch of missing `erase` entries, and return how many. Call this once a peer has sent all.
+    """Write up to one batch of missing `erase` entries and return the count. Call this after a full sync with a peer.
 
-    The node that forgot these facts may have been restored from a backup, and would otherwise keep the texts forever.
+    The node that forgot these facts may have been restored from a backup. Without the entries it would keep the texts.
     """
     rows: list[Any] = tx.execute(
         "SELECT f.id, p.name FROM awaited_erase AS a CROSS JOIN fact AS f ON f.id = a.fact_id"

@@ -20,7 +20,7 @@ from cortex.memory import change_versions, erasure, import_marks, marks, project
 from cortex.memory.changes import bulk_erase, derived_data, facts
 from cortex.memory.replication import erasures, placement, rule, settle
 
-# No chunk starts if it is expected to end after this time. The other half of 200 ms is for slow chunks and the commit.
+# Start no chunk that is expected to end later than this. It is half of 200 ms, to allow for slow chunks and the commit.
 SLICE_SECONDS = 0.1
 ENTRY_SECONDS = 0.0002
 CHUNK_ENTRIES = 32
@@ -29,7 +29,7 @@ _EPOCH = "1970-01-01T00:00:00.000000Z"
 
 
 class SliceResult(Struct, kw_only=True):
-    """The outcome of one slice. `rest` goes into the next slice, and the scrub searches for the `samples`."""
+    """The outcome of one slice. `rest` is left for the next slice. Scrubbing searches the files for `samples`."""
 
     rest: list[CheckedRange] = []
     entries: int = 0
@@ -60,7 +60,7 @@ def take_slice(
     for number, checked in enumerate(ranges):
         state = writer.admit(checked)
         if state is not None and state.active and checked.end > state.size:
-            # This database is an old copy of one that kept writing. It continues as a new node with the same past.
+            # This database is an old copy, and the original kept writing. Continue as a new node with the same history.
             checkpoint_signing.begin_origin(tx, state, key, at=at, actor=actor)
             state = chain.find_log(tx, state.origin)
         finished = state is None or writer.append_range(state, checked, deadline)
@@ -98,7 +98,7 @@ class _SliceWriter:
         self._seen = _EPOCH
         self._renames = rule.Renames(tx)
         self._grown: set[str] = set()
-        # Settling reads all entries of a fact, so a fact that recurs in a later chunk waits until the slice ends.
+        # Recomputing a fact reads all its entries. If it recurs in a later chunk, defer it until the slice ends.
         self._settled: set[str] = set()
         self._deferred: set[str] = set()
 
@@ -135,7 +135,7 @@ class _SliceWriter:
             require(holder == state.origin, "another origin has the same incarnation")
 
     def append_range(self, state: chain.LogState, checked: CheckedRange, deadline: float) -> bool:
-        """Append chunks until the deadline, and at least one per slice. Return whether the range is complete."""
+        """Append chunks until the deadline, but at least one per slice. Return whether the range is complete."""
         first = state.size
         for chunk in _split_chunks(checked, state.size):
             if self.result.entries and time.monotonic() + len(chunk) * ENTRY_SECONDS >= deadline:
@@ -172,7 +172,7 @@ class _SliceWriter:
         self.result.entries += len(chunk)
 
     def _apply_entry(self, log: int, sent: LogRange, entry: HashedLeaf) -> bool:
-        """Store or erase the entry's revision. Return whether its fact needs to be settled."""
+        """Store or erase the entry's revision. Return whether its fact needs to be recomputed."""
         leaf, place = entry.leaf, entry.idx - sent.start
         if leaf.kind == "erase" or place in sent.gone:
             fact_id = str(leaf.subject)
@@ -204,14 +204,14 @@ class _SliceWriter:
         return True
 
     def finish(self) -> SliceResult:
-        """Settle the deferred facts, and update the cache versions and the latest seen time."""
+        """Recompute the deferred facts. Update the cache versions and the latest time seen."""
         tx = self._tx
         settle.settle_facts(tx, self._deferred, self._renames)
         change_versions.mark_added(tx, self._grown)
         if self.result.erased:
             change_versions.mark_forgotten(tx)
         if self.result.entries:
-            # A value beyond the bound was written while this machine's own clock was wrong.
+            # Ignore a stored time beyond the clock bound. It was written while this machine's own clock was wrong.
             before = query_value(tx, "SELECT seen FROM member WHERE seen <= ?", (self._clock_bound,))
             tx.execute("UPDATE member SET seen = ?", (max(self._seen, str(before or "")),))
         return self.result

@@ -1,4 +1,4 @@
-"""Moving of facts into the projects that the merge rule assigns them."""
+"""Moving facts into the projects that the merge rule assigns to them."""
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
@@ -19,7 +19,7 @@ MOVED_SINGLY = 50
 
 
 def settle_projects(tx: Tx, renamed: set[str], renames: rule.Renames) -> None:
-    """Move the facts that renames of these projects may affect into the right projects."""
+    """Move facts into the right projects after these projects were renamed."""
     names = renames.find_reachable(renamed)
     rows: list[Any] = tx.execute(
         "SELECT id, project_id FROM fact WHERE project_id IN"
@@ -31,10 +31,10 @@ def settle_projects(tx: Tx, renamed: set[str], renames: rule.Renames) -> None:
         for fact_id, number in rows
         if (entries := rule.read_entries(tx, fact_id))
     ]
-    # Each project row takes the name that most of its facts need, so that a plain rename moves no facts.
+    # Give each project row the name that most of its facts need, so that a plain rename moves no facts.
     numbers: dict[str, int] = {}
     for (number, name), _ in Counter(row[1:] for row in wanted).most_common():
-        # An unsettled fact may need any name, including that of a project whose facts were not read.
+        # A fact that is not placed yet may need any name, even that of a project whose facts were not read.
         if name in names and name not in numbers and number not in numbers.values():
             numbers[name] = number
             _swap_name(tx, number, name)
@@ -111,7 +111,7 @@ def _set_project(tx: Tx, row_id: int, number: int) -> None:
 
 
 def rewrite_vectors(tx: Tx, row_ids: Sequence[int]) -> None:
-    """Store these revisions' vectors under new ids, since in-memory indexes read project and state only once."""
+    """Store these revisions' vectors under new ids. In-memory indexes read a vector's project and state only once."""
     for start in range(0, len(row_ids), vector_store.SEGMENT_VECTORS):
         groups: dict[tuple[int, int], dict[int, list[Any]]] = defaultdict(lambda: defaultdict(list))
         rows: Any = tx.execute(

@@ -12,7 +12,7 @@ from cortex.ledger.exchange.messages import REASONS_MAX, WireReason
 from cortex.memory import change_versions
 from cortex.votes import events
 
-# The number of unanswered requests for reasons that are retried, in total and per message.
+# Limits on retries of unanswered requests for reasons, in total and per message.
 RETRIED_MAX = 10_000
 RETRIED_AT_ONCE = 50
 
@@ -26,7 +26,7 @@ _MISSING = (
 
 
 class MissingReasons:
-    """The queue of reasons to request from one peer. Reasons that no node has do not block the others."""
+    """The queue of reasons to request from one peer. A reason that no node has does not block the queue."""
 
     def __init__(self) -> None:
         self._scanned = 0
@@ -67,7 +67,7 @@ def take_reasons(tx: Tx, reasons: Mapping[str, WireReason]) -> int:
         *_, fact_id, digest = missing
         if events.compute_reason_digest(bytes.fromhex(salt), reason) == digest:
             tx.execute("INSERT INTO vote_reason VALUES (?, ?, ?, ?)", (event_id, fact_id, bytes.fromhex(salt), reason))
-            # Search results quote objections.
+            # Invalidate cached search results, since they quote objections.
             rows: Any = tx.execute("SELECT id FROM revision WHERE fact_id = ? LIMIT 1", (fact_id,))
             change_versions.mark_changed_by(tx, [row_id for (row_id,) in rows])
             taken += 1

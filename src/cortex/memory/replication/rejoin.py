@@ -1,4 +1,4 @@
-"""Recovery from a fork: this database's version of the log is dropped, and its changes are recorded again."""
+"""Recovery from a forked log. This database drops its own branch and records those changes again."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -17,7 +17,7 @@ _COLUMNS = "idx, kind, subject, project, rev, parent, digest, actor, ts"
 
 
 def rejoin_log(tx: Tx, origin: str, common: int, key: NodeKey, *, at: str, actor: str) -> int:
-    """Cut a log back to its first `common` entries, record the rest under a new origin, and return their number.
+    """Truncate a log to `common` entries. Copy the removed entries to a new origin, and return their number.
 
     The copies keep their ids, digests, authors and times, which preserves their votes and order.
     """
@@ -42,7 +42,7 @@ def rejoin_log(tx: Tx, origin: str, common: int, key: NodeKey, *, at: str, actor
 
 
 def copy_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeKey, *, at: str) -> None:
-    """Copy each origin's entries after its cut into `log`, dated from `at` on. The caller then truncates the logs."""
+    """Copy each origin's entries after its cut into `log`. Their times start at `at`. The caller truncates the logs."""
     new_revs: dict[str, str] = {}
     for origin, cut in cuts.items():
         state = chain.find_log(tx, origin)
@@ -109,9 +109,9 @@ def _copy_entry(tx: Tx, log: chain.LogAppender, row: tuple[Any, ...], new_revs: 
 
 
 def truncate_log(tx: Tx, state: chain.LogState, size: int) -> None:
-    """Cut a log back to `size` entries.
+    """Truncate a log to `size` entries.
 
-    This is the only code that deletes ledger entries. The guard trigger is restored in the same transaction.
+    This is the only code that deletes ledger entries. It restores the guard trigger in the same transaction.
     """
     trigger = str(query_value(tx, "SELECT sql FROM sqlite_schema WHERE name = 'transactions_stay'"))
     tx.execute("DROP TRIGGER transactions_stay")
@@ -125,7 +125,7 @@ def truncate_log(tx: Tx, state: chain.LogState, size: int) -> None:
     last: Any = tx.execute("SELECT hash, ts FROM transactions WHERE log = ? AND idx = ?", (state.id, size - 1))
     [(head, ts)] = last
     same_time = query_integer(tx, "SELECT count(*) FROM transactions WHERE log = ? AND ts = ?", (state.id, ts))
-    # The logical clock starts at 0 in each microsecond, except in a log's first, where it starts at 1.
+    # The logical clock starts at 0 in each microsecond. In a log's first microsecond, it starts at 1.
     clock = same_time if same_time == size else same_time - 1
     read_node = chain.open_log(tx, state.id).read_node
     peaks = [read_node(level, (size >> level) - 1) for level in reversed(range(size.bit_length())) if size >> level & 1]

@@ -1,4 +1,4 @@
-"""The merge rule, which derives a fact from its ledger entries in any order. It is read-only and also verifies."""
+"""The merge rule, which derives a fact from its ledger entries in any arrival order. Verification uses it too."""
 
 import heapq
 from bisect import bisect_right
@@ -10,7 +10,7 @@ from cortex.db.connect import Tx
 
 
 class MergeEntry(NamedTuple):
-    """A ledger entry. Entries compare by time, origin and index, which is the same order on every node."""
+    """A ledger entry. Entries sort by time, origin and index, so every node orders them the same way."""
 
     ts: str
     origin: str
@@ -42,7 +42,7 @@ def read_entries(tx: Tx, fact_id: str) -> list[MergeEntry]:
 
 
 def order_revisions(entries: Sequence[MergeEntry]) -> list[MergeEntry]:
-    """Order the entries that recorded revisions, oldest first: each after its parent, and otherwise by clock."""
+    """Sort the entries that recorded revisions, oldest first. Each follows its parent. Otherwise time decides."""
     unplaced = {entry.rev: entry for entry in entries if entry.rev}
     children: dict[str, list[str]] = defaultdict(list)
     ready: list[str] = []
@@ -54,14 +54,14 @@ def order_revisions(entries: Sequence[MergeEntry]) -> list[MergeEntry]:
         ordered.append(unplaced.pop(heapq.heappop(ready)))
         for child in children.pop(ordered[-1].rev, ()):
             heapq.heappush(ready, child)
-    # A cycle of parents can only be forged, but it still needs the same order on every node.
+    # Only forged entries can form a cycle of parents. Even so, every node must order them the same way.
     return [unplaced[rev] for rev in sorted(unplaced)] + ordered
 
 
 def derive_revisions(entries: Sequence[MergeEntry]) -> dict[str, tuple[int, str | None, int | None, int | None]]:
-    """Map each `rev` to its columns number, retired_at, retired_log and retired_idx.
+    """Map each `rev` to its values for the columns number, retired_at, retired_log and retired_idx.
 
-    A revision is retired by the earliest entry among its retractions and all later revisions.
+    A revision is retired by its earliest retraction or later revision, whichever comes first.
     """
     retractions: dict[str, list[MergeEntry]] = defaultdict(list)
     for entry in entries:
@@ -90,7 +90,7 @@ class Renames:
             self._by_old_name.setdefault(entry.subject, []).append(entry)
 
     def derive_project(self, entries: Sequence[MergeEntry]) -> str:
-        """Return a fact's project: the name in its first entry, followed through every later rename."""
+        """Return a fact's project. Start from the name in its first entry and apply every later rename."""
         at = min([entry for entry in entries if entry.rev] or entries)
         while True:
             renames = self._by_old_name.get(at.project, [])
@@ -100,7 +100,7 @@ class Renames:
             at = renames[following]
 
     def find_reachable(self, names: set[str]) -> set[str]:
-        """Return these names and every name that a chain of renames leads to from them."""
+        """Return these names and all names that they were renamed to, directly or indirectly."""
         reached: set[str] = set()
         while names:
             reached |= names

@@ -1,4 +1,4 @@
-"""Settling of facts: their rows and derived data are updated to agree with the merge rule."""
+"""Recomputation ("settling") of facts, so that their rows and derived data agree with the merge rule."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -36,7 +36,7 @@ def settle_facts(tx: Tx, fact_ids: Iterable[str], renames: rule.Renames) -> None
 
 
 def settle_own_entries(tx: Tx, log: int, start: int) -> None:
-    """Apply the merge rule to local changes, which may be older than changes from a node with a faster clock."""
+    """Apply the merge rule to local changes. A node with a faster clock may have later-dated changes."""
     rows: list[Any] = tx.execute(
         "SELECT kind, subject, ts FROM transactions WHERE log = ? AND idx >= ? ORDER BY idx", (log, start)
     ).fetchall()
@@ -76,7 +76,7 @@ def _settle_revisions(tx: Tx, fact_id: str, entries: list[rule.MergeEntry]) -> N
 
 
 def _revive_revision(tx: Tx, row_id: int) -> None:
-    """Make a revision current again. This happens if its parent arrives late, from a clock that is far ahead."""
+    """Make a revision current again. This is needed if its parent arrives late with a time far in the future."""
     placement.rewrite_vectors(tx, [row_id])
     dialogue_windows.add_turn(tx, row_id)
     derived_data.queue_revision(tx, row_id)

@@ -1,4 +1,4 @@
-"""Validation of a peer's ranges before any is written. It needs no database and runs outside the writer thread."""
+"""Validation of a peer's entry ranges before they are written. It runs outside the writer and needs no database."""
 
 import re
 from collections.abc import Sequence

@@ -12,7 +12,7 @@ KINDS: tuple[ReviewKind, ...] = get_args(ReviewKind)
 
 
 class ReviewCase(NamedTuple):
-    """A case in the queue. `subject` is the fact that identifies it, and its marks are in `file` under `topic`.
+    """A case in the queue. The fact `subject` identifies it. Its marks are in database `file`, under `topic`.
 
     For an update, the newer fact is last in `rows`. `version` holds the values that must not change between listing and
     deciding. `base` is the revision before an agent's change.

@@ -1,6 +1,6 @@
-"""Decisions and proposals as marks in the ledger.
+"""Storage of review decisions and proposals as marks in the ledger.
 
-A mark's subject is its kind, the last 12 digits of the fact's id, and 12 digits for the topic.
+A mark's subject consists of its kind, the last 12 digits of the fact's id, and 12 digits for the topic.
 """
 
 from collections import defaultdict
@@ -26,7 +26,7 @@ _OF_FACTS = (
     "SELECT j.key, m.subject, max(m.digest), m.actor FROM json_each(?) AS j CROSS JOIN transactions AS m"
     f" ON m.subject > j.value AND m.subject < j.value || '.' WHERE {marks.COUNTS} GROUP BY j.key, m.subject"
 )
-# A decision writes its marks and then its steps, in one transaction.
+# A decision writes its marks and then its undo steps in one transaction, so a step's mark comes just before it.
 _WRITTEN_WITH_STEP = (
     "SELECT m.digest FROM (SELECT log, idx FROM transactions WHERE subject = :step ORDER BY digest LIMIT 1) AS s"
     " CROSS JOIN transactions AS m INDEXED BY transactions_subject"
@@ -68,18 +68,18 @@ def read_state(digest: object) -> int:
 
 
 def write_topic(tx: Tx, log: "LogAppender", kind: str, fact: tuple[str, str], topic: str, state: int) -> None:
-    """Set a mark of a fact, which is passed as (id, project). 0 removes the mark."""
+    """Set a mark on `fact`, which is an (id, project) pair. A state of 0 removes the mark."""
     marks.write_subject(tx, log, make_subject(kind, fact[0], topic), *fact, state)
 
 
 def read_earlier_state(tx: Tx, fact_id: str, topic: str, step_name: str) -> int:
-    """Return the value that a decision's mark had before the step that set it."""
+    """Return the value that a decision's mark had before the step `step_name` changed it."""
     subjects = {"mark": make_subject(DECISION, fact_id, topic), "step": add_dashes(UNDO_STEP + step_name)}
     return read_state(query_value(tx, _EARLIER_STATE, subjects))
 
 
 def build_is_dismissed_sql(earlier: str, later: str) -> str:
-    """Return SQL that tests whether a person dismissed the link between two facts, given as SQL id expressions."""
+    """Return SQL that tests whether a person dismissed a link. The arguments are SQL expressions for the fact ids."""
     parts = (f"substr({later}, {start}, 4)" for start in (25, 29, 33))
     subject = " || '-' || ".join((f"'{DECISION}'", *parts, f"substr({earlier}, 25)"))
     latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = {subject} AND {marks.COUNTS}"

@@ -17,7 +17,7 @@ from cortex.memory.review.decisions import TopicMark
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import WORDINGS_MAX, Source
 
-# The number of revisions per database that the queue examines at once, which keeps its cost independent of size.
+# The queue examines this many revisions per database at once, so its cost does not grow with the database.
 REVIEW_REVISIONS_MAX = 1_500
 DISPUTED_MAX = 1_000
 _TEXT_CHARS = 400
@@ -93,7 +93,7 @@ class FactRow(NamedTuple):
 
 
 class RowReader:
-    """A caching reader of rows and their decisions, on one snapshot of each database."""
+    """Reads and caches rows and their decisions, using one snapshot of each database."""
 
     def __init__(self, sources: Sequence[Source], now: str) -> None:
         self.sources, self.now = sources, now
@@ -186,7 +186,7 @@ class RowReader:
 
 
 def _shorten_window(tx: Tx, row_ids: list[int], size: int) -> int:
-    """Return the number of revisions to examine. Each one loads all wordings of its statement, which count too."""
+    """Return the number of revisions to examine. Each loads all wordings of its statement, and those count too."""
     room = max(size, WORDINGS_MAX) + WORDINGS_MAX
     groups: Any = tx.execute(_GROUP_SIZES, (msgspec.json.encode(row_ids[:size]).decode(),)).fetchall()
     for position, wordings in groups:
@@ -196,6 +196,6 @@ def _shorten_window(tx: Tx, row_ids: list[int], size: int) -> int:
 
 
 def select_latest_revisions(tx: Tx, fact_id: str, limit: int) -> list[Any]:
-    """Return the number, author, fingerprint, salt and end of a fact's latest revisions, latest first."""
+    """Return the number, author, fingerprint, salt and end time of a fact's latest revisions, latest first."""
     query = "SELECT number, actor, fingerprint, salt, valid_until FROM revision WHERE fact_id = ? ORDER BY number DESC"
     return tx.execute(f"{query} LIMIT ?", (fact_id, limit)).fetchall()

@@ -1,7 +1,7 @@
-"""The log of the steps of each decision, which lets any process undo it.
+"""The undo log, which records the steps of each review decision so that any process can undo it.
 
-Each step is a mark in its fact's database. The mark's subject encodes the decision's time and the numbers of the item
-and step.
+Each step is a mark in its fact's database. The mark's subject encodes the decision's time, the item number and the step
+number.
 """
 
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ from cortex.memory.review.decisions import read_state
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
-# A decision's name is its time in milliseconds and four random digits. An item adds four digits, and a step four more.
+# A decision's name is its time in milliseconds plus four random digits. Items and steps each append four digits.
 TIME_DIGITS, DECISION_DIGITS, ITEM_DIGITS = 12, 16, 20
 
 _ARGUMENT_BITS = 56
@@ -34,8 +34,8 @@ class StepKind(IntEnum):
     """The kind of change that a decision made to a fact. The values are stored, so they must not change."""
 
     MARKED = 1  # the argument is the topic
-    REVISED = 2  # the argument is the earlier revision's number, and the last 32 bits of the new one's stamp
-    RETRACTED = 3  # the argument is 1 if it was pinned
+    REVISED = 2  # the argument is the earlier revision's number and the last 32 bits of the new one's stamp
+    RETRACTED = 3  # the argument is 1 if the fact was pinned
     PINNED = 4
     VOTED = 5  # the argument is the earlier vote plus 1, and 32 bits that identify the text
     RESOLVED = 6  # the argument is the earlier truth plus 1, plus 3 if it was resolved as true
@@ -57,14 +57,14 @@ def write_step(tx: Tx, log: "LogAppender", step: ReviewStep, *, is_undone: bool 
 
 
 def read_steps(tx: Tx, reach: ProjectAccess, name: str = "", actor: str | None = None) -> Iterator[ReviewStep]:
-    """Yield the steps whose name starts with `name` and that were not undone, latest first."""
+    """Yield the steps whose name starts with `name`, latest first. Skip steps that were undone."""
     rows: Any = tx.execute(_STEPS, (add_dashes(UNDO_STEP + name),))
     for subject, digest, by, marked_in in rows:
         kind, argument = divmod(read_state(digest), 1 << _ARGUMENT_BITS)
         if kind not in list(StepKind) or actor not in (None, by):
             continue
         fact_id = marks.read_fact_id(digest)
-        # The private database also holds marks for links to shared facts, which have no row there.
+        # The private database also holds marks for links to shared facts. Those facts have no row in it.
         project = query_value(tx, _PROJECT, (fact_id,)) or marked_in
         if isinstance(project, str) and reach.includes(project):
             yield ReviewStep(to_hex(subject)[len(UNDO_STEP) :], StepKind(kind), fact_id, project, argument)

@@ -1,4 +1,4 @@
-"""The cases that compare facts: probable updates, and duplicates."""
+"""Review cases that involve several related facts: probable updates and duplicates."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -13,10 +13,10 @@ from cortex.memory.review.rows import FactRow, RowReader
 from cortex.memory.updates.reading import BRIEFING_SCORE_MIN, CHAIN_STEPS_MAX, REPLACED_SCORE, STATUS
 from cortex.settings.project_detection import USER
 
-# The number of wordings that one decision ends. The rest appear in the next listing.
+# One decision ends at most this many wordings. The rest appear in the next listing.
 CASE_FACTS_MAX = 20
 
-# Only links that are strong enough for briefings are listed, because nearly all weaker ones are false.
+# List only links that are strong enough for briefings. Nearly all weaker links are false.
 _LINKS = (
     "SELECT l.score, l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
     f" WHERE NOT l.repeats AND l.score >= {BRIEFING_SCORE_MIN}"
@@ -25,7 +25,7 @@ _LINKS = (
 
 def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
     """Yield a case for each undecided link to one of these facts, the most likely first."""
-    # Links belong to the first wording of a statement, which may have been retracted as a duplicate.
+    # Links are attached to the first wording of a statement. That wording may have been retracted as a duplicate.
     groups = {(row.file, row.group) for row in rows if row.group}
     wordings = (one for group in groups for one in reader.list_members(*group))
     wanted = msgspec.json.encode({*wordings, *(row.id for row in rows)}).decode()
@@ -44,13 +44,13 @@ def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewC
         dismissed = {*reader.read_decided_topics(file, later), *reader.read_decided_topics(file, newer.id)}
         if older and dismissed.isdisjoint(one[-ENDING_DIGITS:] for one in (earlier, *(row.id for row in older))):
             why = "Another wording of the older fact was replaced." if score >= REPLACED_SCORE else ""
-            # Use the linked facts themselves, since another decision on the same page may replace either of them.
+            # Take the version from the linked facts. Another decision on the same page may replace either one.
             version = (first or older[0]).salt, (reader.get(later) or newer).salt
             yield ReviewCase("update", file, later, (*older, newer), why, version, earlier[-ENDING_DIGITS:])
 
 
 def is_settled(case: ReviewCase) -> bool:
-    """Check whether an update's older fact is already replaced. Such a case is unlisted but may be on an open page."""
+    """Check whether an update's older fact is already replaced. The case may still be on a page listed earlier."""
     return case.kind == "update" and not case.rows[0].holds
 
 
@@ -58,7 +58,7 @@ def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
     """Yield a case for each statement with several wordings, unless a person chose to keep them all."""
     for file, group in dict.fromkeys((row.file, row.group) for row in rows if row.group and row.holds):
         members = [row for row in reader.list_group(file, group) if not row.is_generated and row.trait != STATUS]
-        # Stay within one project, because a wording may be the only one that its project has.
+        # Stay within one project, so that no other project loses its only wording.
         first_project = [row.project for row in members if row.project != USER][:1]
         members = [row for row in members if row.project in (USER, *first_project)]
         undecided = {row.id for row in members if KEPT_REPEAT not in reader.read_decided_topics(file, row.id)}
@@ -97,7 +97,7 @@ def list_wordings(reader: RowReader, fact_id: str) -> list[FactRow]:
 
 
 def _find_current(reader: RowReader, fact_id: str) -> FactRow | None:
-    """Return the fact if it is still valid, or else its successor or another wording of it."""
+    """Return the fact if it is still valid. Otherwise return its successor or another wording of it."""
     for _ in range(CHAIN_STEPS_MAX):
         row = reader.get(fact_id)
         if row is not None and row.holds:

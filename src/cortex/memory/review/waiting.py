@@ -15,7 +15,7 @@ from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS, Source
 
-# An undecided fact counts as new for this long, or since the last review if that was earlier.
+# An undecided fact counts as new for this many days, or since the last review if that was longer ago.
 NEW_DAYS = 45
 _HISTORY_MAX = 20
 _WHY_TRAIT = {
@@ -25,8 +25,8 @@ _WHY_TRAIT = {
 }
 # A cursor has one part per database. `_DONE` marks a database that has no older revisions.
 _SEPARATOR, _DONE = "~", "-"
-# Junk detection takes a third of a scan, and a long-running process scans the same texts repeatedly, so results are
-# cached. The key is a hash, so that no forgotten text stays in memory.
+# Junk detection is cached, because it takes a third of a scan and a long-running process rescans the same texts. The
+# cache key is a hash, so that no forgotten text stays in memory.
 VERDICTS_MAX = 4 * REVIEW_REVISIONS_MAX
 _verdicts: dict[tuple[int, bool], str] = {}
 
@@ -60,7 +60,7 @@ def scan_files(
 
 
 def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int = REVIEW_REVISIONS_MAX) -> int:
-    """Count the items in the queue. Stale facts are left out, because comparing code would take too long."""
+    """Count the items in the queue. Omit stale facts, because checking their code would take too long."""
     return len(arrange_cases(scan_files(RowReader(sources, now), reviewer, size=size).cases))
 
 
@@ -103,12 +103,12 @@ def find_disputed(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[Review
 
 
 def may_be_stale(row: FactRow) -> bool:
-    """Check whether a fact cites code and can be corrected in the review, as opposed to in a source document."""
+    """Check whether a fact cites code and can be corrected in the review, rather than in its source document."""
     return bool(row.holds and row.is_anchored and not row.is_generated)
 
 
 def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
-    """Sort cases by harm. Each fact stays in only one kind of case, since deciding it may resolve the others."""
+    """Sort cases by harm. Keep each fact in only one kind of case, since deciding that one may resolve the others."""
     taken: dict[str, str] = {}
     pairs: set[tuple[str, str]] = set()
     arranged = []
@@ -126,7 +126,7 @@ def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
 
 
 def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase | None:
-    """Return a case if another agent changed the fact's text or end since the last review."""
+    """Return a case if another agent changed the fact's text or end time since the last review."""
     if any(row.has_tag(captured.make_memory_tag(client)) for client in captured.FOLLOWED_CLIENTS):
         return None  # the fact mirrors a client's memory file
     reviewed = reader.read_decided_topics(row.file, row.id).get(decisions.REVIEWED)

@@ -25,7 +25,7 @@ logger = logging.getLogger("cortex.ledger")
 
 
 class Alerts:
-    """The alert sender that all verifications of an application share. `close` ends it.
+    """The alert sender, shared by all verifications of an application. `close` stops it.
 
     The webhook is called from a background thread, so that it never blocks a caller.
     """
@@ -98,7 +98,7 @@ class Alerts:
             _log_unsent(error)
 
     def _post(self, body: bytes) -> tuple[str, bool]:
-        """Post an alert once. Return the error message (empty on success), and whether a retry may help."""
+        """Post an alert once. Return the error message ("" on success) and whether a retry may help."""
         # Imported here, because few commands send an alert and HTTP is slow to load.
         from http import HTTPStatus
 

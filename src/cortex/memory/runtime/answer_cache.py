@@ -1,9 +1,9 @@
 """The query cache.
 
-A result is cached with the versions of its snapshot (memory/change_versions.py), and is reused only while the database
-has the same versions. It is therefore never stale, whichever process wrote. If facts were only added, the result is
-revalidated and gets the new versions if they do not affect it (memory/search/cache_revalidate.py). A result also
-expires when a fact becomes valid or invalid, and after a time limit.
+A result is cached with the data versions of its snapshot (memory/change_versions.py). It is reused only while the
+database has the same versions, so a write from any process invalidates it. If facts were only added and do not affect
+the result, it is revalidated and gets the new versions (memory/search/cache_revalidate.py). A result also expires when
+a fact becomes valid or invalid, and after a time limit.
 """
 
 import asyncio
@@ -25,11 +25,11 @@ from cortex.memory.change_versions import Versions
 from cortex.memory.runtime.redis_cache import RedisCache
 from cortex.memory.time_view import compute_effective_now
 
-# The limit on the encoded size of all cached results. They take two to four times as much memory.
+# The limit on the encoded size of all cached results. In memory they take two to four times as much.
 ANSWERS_BYTES_MAX = 64 << 20
 # The estimated size of the rankings that are cached with a semantic search result.
 BASIS_BYTES = 6 << 10
-# The number of upcoming validity boundaries that are searched for one that belongs to the queried projects.
+# To find a result's expiry, examine this many upcoming times at which a fact becomes valid or invalid.
 BOUNDARIES_LOOKED = 100
 # The lifetime of a result if there are more future-dated facts than were examined.
 UNREAD_BOUNDARIES_SECONDS = 1
@@ -43,8 +43,8 @@ _HITS, _MISSES = (metrics.CACHE_LOOKUPS.labels("memory", result) for result in (
 class CachedResult(Generic[R]):
     """A result, the versions that it was computed from, and the period in which it is valid.
 
-    `last` is the highest revision row at that time, or None if the result cannot be revalidated after additions.
-    `basis` holds further data for revalidation, and is never shared with other processes.
+    `last` is the highest revision row when the result was computed. It is None if the result cannot be revalidated.
+    `basis` holds more data for revalidation and is never shared with other processes.
     """
 
     answer: R
@@ -62,7 +62,7 @@ Renew: TypeAlias = Callable[[Tx, CachedResult[R]], CachedResult[R] | None]
 @dataclass
 class _CacheEntry:
     made: CachedResult[Any]
-    # The request, for warming the cache at start-up. None if the caller had limited project access.
+    # The request, used to warm the cache at start-up. None if the caller had limited project access.
     request: Struct | None
     size: int
     given: int = 0
@@ -73,7 +73,7 @@ class AnswerCache:
 
     def __init__(self, database: Database, size_max: int, seconds: int) -> None:
         self._database = database
-        # The cache shared with other processes of this database, if any.
+        # The cache shared with other processes that use this database, if any.
         self.shared: RedisCache | None = None
         self.most = size_max
         self._seconds = seconds
@@ -92,7 +92,7 @@ class AnswerCache:
         self._secret: bytes | None = None
 
     def share(self, url: str) -> None:
-        """Share results with the other processes of this database, through the Redis server at `url`."""
+        """Share results with other processes that use this database, through the Redis server at `url`."""
         name = self._database.try_read_now(lambda tx: query_value(tx, "SELECT name FROM answer_lock"))
         if not isinstance(name, bytes):
             raise Unavailable("the database is busy", "try again")
@@ -106,7 +106,7 @@ class AnswerCache:
         return len(self._entries)
 
     def get(self, question: bytes, projects: tuple[str, ...] | None, now: str) -> Any:
-        """Return the cached result of a query on these projects (None: all) if it is still valid, else None.
+        """Return a query's cached result if it is still valid, else None. `projects` None means all projects.
 
         This takes microseconds and can run on the event loop.
         """
@@ -142,7 +142,7 @@ class AnswerCache:
         _HITS.inc()
 
     def get_expiry(self, answer: Struct) -> str | None:
-        """Return the expiry time of the result that `get` returned last, or None for any other result.
+        """Return the expiry time of `answer` if `get` just returned it. Otherwise return None.
 
         Call this in the same iteration of the event loop as `get`, while `Database.version` still matches the result.
         """
@@ -188,7 +188,7 @@ class AnswerCache:
             self._versions_cache = at, by_projects
         current = by_projects.get(projects)
         if current is None:
-            # This read may be newer than `at`. The database version has then changed, so the next call reads again.
+            # This read may be newer than `at`. If so, the database version has changed and the next call reads again.
             current = self._database.try_read_now(lambda tx: change_versions.read_versions(tx, projects))
             if current is not None and len(by_projects) < limits.ANSWERS_MAX:
                 by_projects[projects] = current
@@ -296,8 +296,8 @@ def copy_lists(answer: R) -> R:
 def compute_expiry(tx: Tx, projects: tuple[str, ...] | None, now: str, wall: str) -> str:
     """Return the earliest time at which results from these projects may change without a write.
 
-    `now` is the snapshot's effective time and `wall` is the clock. If the ledger is ahead of the clock, visibility
-    changes in several ways as the clock advances, so the result may expire immediately, at `wall`.
+    `now` is the snapshot's effective time and `wall` is the wall clock. If the ledger is ahead of the clock, visibility
+    changes in several ways as the clock advances. The result may then expire immediately, at `wall`.
     """
     ahead = query_value(tx, "SELECT max(ts) FROM ledger_log")
     until = min(_find_next_boundary(tx, sql, projects, now) for sql in (_BEGINS, _ENDS))
@@ -311,7 +311,7 @@ def compute_expiry(tx: Tx, projects: tuple[str, ...] | None, now: str, wall: str
 
 
 def _find_next_recorded(tx: Tx, now: str) -> str:
-    """Return the next time at which a fact recorded by a fast clock may become visible."""
+    """Return the next time at which a fact with a future recording time may become visible."""
     rows: list[Any] = tx.execute(
         "SELECT valid_from FROM revision WHERE rev >= ? ORDER BY rev LIMIT ?",
         (f"{times.to_micros(now) + 1:014x}", BOUNDARIES_LOOKED),
@@ -328,7 +328,7 @@ def _find_next_boundary(tx: Tx, sql: str, projects: tuple[str, ...] | None, now:
     for at, project in rows:
         if projects is None or project in projects:
             return str(at)
-    # If none of the examined boundaries belongs to these projects, the last one is a safe limit.
+    # If none of the examined times belongs to these projects, the last of them is a safe expiry time.
     return at if len(rows) == BOUNDARIES_LOOKED else times.LAST
 
 

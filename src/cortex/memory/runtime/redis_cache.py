@@ -1,11 +1,11 @@
-"""A query cache that the processes of one database share through Redis. If Redis is down, each uses only its own.
+"""A query cache that the processes of one database share through Redis. It is optional if Redis is down.
 
-Values in Redis are encrypted with a secret stored in the database. Access to Redis therefore allows neither reading
-facts nor planting results. Forgetting a fact replaces the secret, which makes all older values unreadable, and then
-deletes them.
+Values in Redis are encrypted with a secret stored in the database. Access to Redis is therefore not enough to read
+facts or inject results. Forgetting a fact replaces the secret, which makes all older values unreadable. The values are
+then deleted.
 
-Redis is called from a separate thread with its own event loop. Callers wait at most SHARED_WAIT_SECONDS, and not at all
-while the circuit breaker is open.
+Redis is called from a separate thread with its own event loop. Callers wait at most SHARED_WAIT_SECONDS. They do not
+wait while the circuit breaker is open.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ _NONCE = bindings.crypto_aead_xchacha20poly1305_ietf_NPUBBYTES
 
 
 class RedisCache:
-    """The Redis cache of one database, which `file` identifies. `on_evict` is called when any process clears it."""
+    """The Redis cache of the database that `file` identifies. `on_evict` runs when any process clears the cache."""
 
     def __init__(self, url: str, file: bytes, on_evict: Callable[[], object]) -> None:
         try:
@@ -133,7 +133,7 @@ class RedisCache:
 
     async def _delete(self) -> bool:
         try:
-            # Notify first, so that anything that other processes cache from now on uses the new secret.
+            # Notify other processes first, so that they use the new secret for anything they cache from now on.
             await self._client.publish(self._prefix, "evict")
             names: list[bytes] = []
             async for name in self._client.scan_iter(match=f"{self._prefix}*", count=SHARED_SCAN):
@@ -149,7 +149,7 @@ class RedisCache:
         return True
 
     def _make_key(self, question: bytes, secret: bytes) -> str:
-        """Return a query's Redis key, which cannot be guessed from the query and differs between Cortex versions."""
+        """Return a query's Redis key. The key cannot be guessed from the query and differs between Cortex versions."""
         digest = hashlib.blake2b(question, key=secret, digest_size=16, person=__version__.encode()[:16])
         return self._prefix + digest.hexdigest()
 

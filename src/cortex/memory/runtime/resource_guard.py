@@ -13,12 +13,12 @@ from cortex.errors import Unavailable
 ROOM_LOOK_SECONDS = 1
 ROOM_SHED_SECONDS = 30
 ROOM_RETRY_MS = 5_000
-# Below this a disk is nearly full.
+# A disk with less free space than this counts as nearly full.
 DISK_FREE_BYTES_MIN = 64 << 20
 
 
 def is_disk_full(folder: Path) -> bool:
-    """Check whether the disk of `folder` is nearly full. If that is unknown, a failing write will report it."""
+    """Check whether the disk of `folder` is nearly full. If the check fails, a later write will report a full disk."""
     try:
         return shutil.disk_usage(folder).free < DISK_FREE_BYTES_MIN
     except OSError:
@@ -52,9 +52,9 @@ class ResourceGuard:
         self.full = False
 
     def check(self, *, heavy: bool, growing: bool) -> None:
-        """Raise Unavailable for heavy work if memory is low, or for work that grows the database if the disk is full.
+        """Raise Unavailable for `heavy` work if memory is low, or for `growing` work if the disk is full.
 
-        Measures at most every ROOM_LOOK_SECONDS.
+        Memory and disk space are measured at most every ROOM_LOOK_SECONDS.
         """
         if self._clock() >= self._next_check:
             self.measure()

@@ -8,7 +8,7 @@ _CALLERS_MAX = 1_000
 
 
 class StorePace:
-    """A token bucket for each caller: BURST_STORES at once, refilled by STORES_PER_SECOND."""
+    """A token bucket per caller. It holds BURST_STORES tokens and refills at STORES_PER_SECOND."""
 
     def __init__(self) -> None:
         self._buckets: dict[Hashable, tuple[float, float]] = {}

@@ -1,4 +1,4 @@
-"""Update of a cached semantic search result for facts that were added since.
+"""Updating a cached semantic search result after facts were added.
 
 The ranked lists of a search are cached with its result. New vectors are inserted into the lists, which are then fused
 again. This gives the same top results as a new search, without embedding the query or scanning every vector.
@@ -27,7 +27,7 @@ from cortex.retrieval.index.vector_store import PASSAGE
 
 @dataclass(frozen=True)
 class CachedRankings:
-    """The full-text list (None if unused) and vector list of a search in compact form, and the rows of its hits.
+    """A search's full-text list (None if unused), vector list and hit rows, in compact form.
 
     The vector list has spare entries beyond the search depth. `whole` is true if it contains all matches. `due` lists
     the facts of these projects that had no vectors yet.
@@ -43,7 +43,7 @@ class CachedRankings:
 def keep_rankings(tx: Tx, ranking: Ranking, names: tuple[str, ...] | None, *, pending: bool) -> CachedRankings | None:
     """Pack the lists of a search for the cache.
 
-    Return None if the search was not semantic or used dialogue windows, or if many facts still need embedding.
+    Return None if the search was not semantic, if it used dialogue windows, or if many facts still need embedding.
     """
     if "vector" not in ranking.lists or "vector-window" in ranking.lists or names is None:
         return None
@@ -108,7 +108,7 @@ def _unpack_lists(cached: CachedRankings, depth: int) -> dict[ListName, Ranked]:
 def _reorder_hits(
     tx: Tx, lists: dict[ListName, Ranked], cached_hits: dict[int, Hit], wanted: SearchQuery
 ) -> tuple[list[Hit], tuple[int, ...]] | None:
-    """Reorder the cached hits by these lists and return them with their rows, or None if the set of hits changed."""
+    """Reorder the cached hits by these lists. Return them with their rows, or None if the set of hits changed."""
     unjudged = search.find_unembedded(tx, lists)
     fused = search.select_top(tx, wanted, fuse(lists, wanted.fusion, unjudged, weights=wanted.weights))
     if len(fused) != len(cached_hits) or any(one.id not in cached_hits for one in fused):
@@ -134,7 +134,7 @@ def _update_vector_list(
     narrow: VectorFilter,
     depth: int,
 ) -> list[tuple[int, float]] | None:
-    """Return the current vector list as far as it is known, or None if that is less than the search depth."""
+    """Return the known part of the current vector list, or None if that part is shorter than the search depth."""
     before = _unpack(cached.near)
     near = [one for one in before if one[0] not in hidden]
     if new:
@@ -155,7 +155,7 @@ def _get_sort_key(entry: tuple[int, float]) -> tuple[float, int]:
 
 
 def _filter_visible(tx: Tx, rows: list[int], narrow: VectorFilter) -> set[int]:
-    """Return the rows that are still visible. A key's new value may start in the future, or before the old one."""
+    """Return the rows that are still visible. A key's new value hides the old one only if it is current."""
     if not rows:
         return set()
     visible: Any = tx.execute(

@@ -20,8 +20,8 @@ from cortex.retrieval.index import full_text, spellings
 class CachedAnswer:
     """The query of a cached result, and the ids of all facts that the result shows.
 
-    `hits` are the facts whose near duplicates the result also lists. `counted` is true if facts that are not shown can
-    affect it, through ranking or a count. Facts of the type `always` are included whether or not they match.
+    `hits` are the facts for which the result also lists near duplicates. `counted` is true if facts that are not shown
+    can affect the ranking or a count. Facts of the type in `always` are included even if they do not match.
     """
 
     query: str
@@ -33,7 +33,7 @@ class CachedAnswer:
 
 @dataclass(frozen=True)
 class NewFacts:
-    """The rows of added facts, and the rows of earlier values of their keys, which they may have replaced."""
+    """The rows of added facts. `hidden` holds earlier values of the same keys, which may have been replaced."""
 
     rows: list[int]
     hidden: list[int]
@@ -64,7 +64,7 @@ def find_harmless_additions(tx: Tx, shown: CachedAnswer, narrow: lookup.Filters,
 
 
 def _has_query_word(tx: Tx, shown: CachedAnswer, numbers: tuple[int, ...] | None, last: int, hidden: list[int]) -> bool:
-    """Check whether an added fact contains a query word, or a hidden fact that affects the result does."""
+    """Check whether a query word occurs in an added fact, or in a hidden fact that affects the result."""
     parsed = spellings.parse_search(tx, shown.query, numbers)
     if parsed is None:
         return False
@@ -94,7 +94,7 @@ _HAS_A_WORD = "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? AND rowid >
 _ONE_HAS_A_WORD = (
     "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? AND rowid IN (SELECT value FROM json_each(?)) LIMIT 1"
 )
-# Marks include the project, and only current revisions have marks, so no further filter is needed.
+# Near-duplicate marks include the project and exist only for current revisions, so no filter is needed.
 _ALIKE = (
     "SELECT 1 FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value CROSS JOIN marked AS own"
     " ON own.revision_id = r.id CROSS JOIN marked AS other ON other.mark = own.mark AND other.revision_id > ? LIMIT 1"

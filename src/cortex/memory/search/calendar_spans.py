@@ -30,7 +30,7 @@ Span = tuple[datetime, datetime]
 
 
 class Reading(NamedTuple):
-    """A parsed phrase: its end position, its possible spans (most likely first), and its spellings in fact texts."""
+    """A parsed phrase: its end position, its possible spans (most likely first), and how facts may spell it."""
 
     end: int
     spans: list[Span]
@@ -38,7 +38,7 @@ class Reading(NamedTuple):
 
 
 class Words:
-    """The lowercase words of a query, and the time of the query. An index out of range gives ""."""
+    """The lowercase words of a query, and the time at which it was asked. An index out of range gives ""."""
 
     def __init__(self, typed: list[str], now: datetime) -> None:
         self.typed = typed
@@ -68,7 +68,7 @@ def read_span(words: Words, at: int, *, is_expected: bool) -> Reading | None:
 
 
 def find_unit(day: datetime, unit: str, back: int = 0) -> Span:
-    """Return the calendar week (from Monday), month, quarter or year of a day, or the one `back` units earlier."""
+    """Return the week (from Monday), month, quarter or year that contains `day`, moved `back` units earlier."""
     if unit == "week":
         start = day - DAY * (day.weekday() + 7 * back)
         return start, start + 7 * DAY
@@ -88,7 +88,7 @@ def _add_months(day: datetime, count: int) -> datetime:
 
 
 def _list_years(words: Words, at: int, month: int, day: int | None, months: int = 1) -> tuple[int, list[Span]]:
-    """Read the year after a day or a month. Without one, list the date in past years, the latest first."""
+    """Read the year after a day or a month. If there is none, list the date in past years, latest first."""
     after = words.skip(words.skip(at, "of", "de"), "in")
     named = None
     if re.fullmatch("(19|20)[0-9]{2}", words[after]):
@@ -180,7 +180,7 @@ def _read_month(words: Words, at: int, *, is_expected: bool) -> Reading | None:
 
 
 def _is_time_alone(words: Words, at: int, *, is_expected: bool, which: str) -> bool:
-    """Check whether a month or season without a year means a time, and not a person, verb or framework."""
+    """Check whether a month or season without a year is a time, rather than a person, verb or framework."""
     name, typed = words[at], words.typed[at]
     if name in known.SEASONS:
         return bool(which) or (is_expected and typed == name)
@@ -264,7 +264,7 @@ def _read_amount(words: Words, at: int) -> tuple[int, int, int, str] | None:
 
 
 def _read_ago(words: Words, at: int) -> Reading | None:
-    """Parse "3 days ago" or "two weeks back". Weeks and longer units cover that calendar unit and nearby days."""
+    """Parse "3 days ago" or "two weeks back". A week or longer unit covers the calendar unit plus nearby days."""
     amount = _read_amount(words, at)
     if amount is None or words[amount[0]] not in {"ago", "back"}:
         return None

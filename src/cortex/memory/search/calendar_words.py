@@ -18,7 +18,7 @@ _MONTH_NAMES = (
 ENGLISH_MONTHS = tuple(names.split()[0] for names in _MONTH_NAMES)
 _SHORT_MONTHS = {name[:3]: number for number, name in enumerate(ENGLISH_MONTHS, 1)} | {"sept": 9}
 MONTH_NUMBERS = {name: number for number, names in enumerate(_MONTH_NAMES, 1) for name in names.split()} | _SHORT_MONTHS
-# These are also names, verbs or abbreviations.
+# Month names that are also personal names, verbs or abbreviations.
 AMBIGUOUS_MONTHS = frozenset({"march", "april", "june", "august", "mars", "mayo", "julio", "марта", *_SHORT_MONTHS})
 
 WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
@@ -50,7 +50,7 @@ UNITS = {
 PREPOSITIONS = frozenset(
     {"in", "on", "during", "from", "of", "over", "within", "throughout", "around", "im", "am", "en", "le", "el", "в"}
 )
-# If one of these follows, "the 12th" is a date and not an ordinal of the next word.
+# If one of these words follows, "the 12th" is a date. Otherwise it may be an ordinal, as in "the 12th try".
 FUNCTION_WORDS = frozenset(
     {"about", "regarding", "and", "or", "to", "for", "in", "on", "at", "with", "we", "i", "what", "when", "did", "was"}
 )

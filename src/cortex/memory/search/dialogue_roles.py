@@ -17,7 +17,7 @@ _ASSISTANT = re.compile(
 )
 _PROGRAM = re.compile(r"(?:system|tool|function)(?: ?(?:message|prompt|call|result|output))?")
 _SEPARATORS = re.compile(r"\s*\(.*\)|[\W_]+")
-# `user: `, `**User:** `, `[user] `, and `## User` on a line of its own.
+# Matches a speaker label: `user: `, `**User:** `, `[user] `, or `## User` on a line of its own.
 _LABEL = re.compile(r"\s*(?:[\[<]([^\]>\n]{1,40})[\]>]|([^:：\n]{1,40})[:：\n])")
 
 _VERBS = (
@@ -28,7 +28,7 @@ _PAST = (
     r"(?!need\b)\w+[^\We]ed|said|told|gave|given|wrote|written|made|chose|chosen|found|came|put|ran|sent|built|did|were"
 )
 _NAME = rf"(?:{_ASSISTANTS}|agent|{_MODELS})"
-# Compiled at the first search of a dialogue. "Can you recommend …" is a request, not a question about the past.
+# Compiled on the first dialogue search. "Can you recommend …" is excluded: it does not ask about the past.
 _ABOUT_ASSISTANT = (
     rf"\b(?:(?:did|didn['’]t|have|had|were) you\b|you(?:['’]ve|['’]d| have| had| \w+ly| also| once)? (?:{_PAST})\b"
     r"|your (?:\w+ )?(?:answer|reply|response|advice|recommendation|suggestion|explanation|example|list|tip|draft)"

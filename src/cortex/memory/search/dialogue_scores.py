@@ -1,6 +1,6 @@
 """Scoring of dialogue turns: the weight of their neighbours, and priors for turns that are likely answers.
 
-Halving or doubling any one prior for human dialogues changes recall@10 by about 0.01 on long conversations.
+On long human dialogues, halving or doubling any one prior changes recall@10 by about 0.01.
 """
 
 import json
@@ -28,21 +28,21 @@ LENGTH = 0.10
 USUAL_CHARS = 150
 MENTIONS_SPEAKER = 0.17
 
-# Score factors in a conversation with an assistant, by the role that the query asks about and the turn's role. No
-# factor exceeds 1, so that turns never gain on ordinary facts.
+# Score factors for conversations with an assistant, keyed by the role asked about and then by the turn's role. No
+# factor exceeds 1, so turns are never boosted relative to ordinary facts.
 ROLE_FACTORS: Mapping[Role | None, Mapping[Role, float]] = {
     "user": {"user": 1.0, "assistant": 0.5, "program": 0.5},
     "assistant": {"user": 0.7, "assistant": 1.0, "program": 0.7},
     None: {"user": 1.0, "assistant": 0.8, "program": 0.8},
 }
 
-# The number of opening turns that are read to learn whether a thread has a user or an assistant.
+# Read this many opening turns to find out whether a thread has a user or an assistant.
 _OPENING_TURNS = 4
 _LABEL_CHARS = 48
 # Only the start of a fact is searched for a speaker's name.
 _MENTION_CHARS = 4_000
 
-# The arguments of `read_role`.
+# SQL for the arguments of `read_role`.
 _LABEL = f"substr(content, 1, {_LABEL_CHARS}), coalesce(json_extract(meta, '$.role'), json_extract(meta, '$.speaker'))"
 
 
@@ -76,7 +76,7 @@ def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
 
 
 def _infer_role(tx: Tx, project_id: int, thread: str) -> Role | None:
-    """Infer the role of a thread's named speakers: Ana talking to `assistant` is the user, and vice versa."""
+    """Infer the role of a thread's named speakers. If Ana talks to `assistant`, she is the user, and vice versa."""
     rows: Any = tx.execute(
         f"SELECT {_LABEL} FROM revision WHERE project_id = ? AND thread = ? AND {IS_TURN} ORDER BY seq LIMIT ?",
         (project_id, thread, _OPENING_TURNS),
@@ -86,7 +86,7 @@ def _infer_role(tx: Tx, project_id: int, thread: str) -> Role | None:
 
 
 def compute_window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
-    """Return the fraction of each turn's score that comes from its window, for the turns that have one."""
+    """Return the fraction of each turn's score that comes from its window. Omit turns without a window."""
     return {
         row_id: min(WINDOW_SHARE_MAX, WINDOW_EVEN_CHARS / (WINDOW_EVEN_CHARS + turn.chars))
         * (ROLE_WINDOW_FACTOR if turn.role else 1.0)
@@ -116,7 +116,7 @@ def find_named_people(speakers: Speakers) -> frozenset[str]:
 
 
 def _score_form(turn: Turn) -> float:
-    """Favour long statements. This suits human dialogues only, since a user's short questions often hold answers."""
+    """Favour long statements. Use this only for human dialogues: a user's short prompts often hold the answer."""
     length = max(-1.0, min(1.0, math.log(turn.chars / USUAL_CHARS)))
     return ENDS_IN_QUESTION * turn.asks + LENGTH * length
 

@@ -13,16 +13,16 @@ from cortex.memory.search.dialogue_scores import NAMED_SPEAKER, ROLE_FACTORS, Tu
 from cortex.memory.search.speakers import Speakers
 from cortex.retrieval.index.fuse import Fused, ListName, weigh_turn_lists
 
-# The weight of full-text against semantic scores. An embedder finds one user's turns similar whatever their subject.
+# The weight of full-text against semantic scores. Embedders rate one user's turns as similar on any subject.
 TRANSCRIPT_WORDS = 0.6
-# How far a thread's best turn moves from its own score (0) to the thread's (1), on a logarithmic scale.
+# How far the best turn's score moves from its own value (0) towards the thread's (1), on a logarithmic scale.
 THREAD_PULL = 0.75
 _THREAD_WINDOW_SHARE = 0.5
 
 
 @dataclass(frozen=True)
 class Evidence:
-    """The normalized lists of a search, with `unjudged` and `window_shares` as `fuse` takes them."""
+    """The normalized lists of a search. `unjudged` and `window_shares` are the arguments for `fuse`."""
 
     lists: Mapping[ListName, Mapping[int, float]]
     unjudged: Mapping[int, frozenset[ListName]]
@@ -62,7 +62,7 @@ def reorder_turns(fused: list[Fused], turns: Mapping[int, Turn], evidence: Evide
 
 
 def _trade_places(fused: list[Fused], merits: Mapping[int, float]) -> list[Fused]:
-    """Redistribute the scores of some results by merit. Equal merits get equal scores, so that all nodes agree."""
+    """Reassign the scores of some results in order of `merits`. Ties get equal scores, so that all nodes agree."""
     places = [one.score for one in fused if one.id in merits]
     by_merit = dict(zip(sorted(merits.values(), reverse=True), places, strict=True))
     traded = (Fused(one.id, by_merit[merits[one.id]]) if one.id in merits else one for one in fused)

@@ -56,7 +56,7 @@ def rebuild(tx: Tx) -> None:
 
 
 def read_window_text(tx: Tx, row_id: int) -> str | None:
-    """Return the text to embed for a window: the turn and the adjoining parts of its neighbours. None if deleted."""
+    """Return a window's text for embedding: the turn plus the adjacent parts of its neighbours. None if deleted."""
     row = tx.execute(
         "SELECT b.content, r.content, a.content FROM turn_window AS w JOIN revision AS r ON r.id = w.id"
         " LEFT JOIN revision AS b ON b.id = w.before_id LEFT JOIN revision AS a ON a.id = w.after_id WHERE w.id = ?",

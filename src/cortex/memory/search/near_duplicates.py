@@ -1,4 +1,4 @@
-"""Detection of near duplicates by MinHash marks, without a model, and of conflicting values of a fact key.
+"""Model-free detection of near duplicates and of conflicting values of a fact key. A "mark" is a MinHash value.
 
 Two texts are near duplicates if they share at least ALIKE of their distinct words. Case, stop words and negations are
 ignored, and numbers count as words. Near duplicates are only flagged and never merged, because "deploy on Fridays" and
@@ -27,8 +27,8 @@ SLOT_VALUES_LOOKED = 100
 
 ALIKE = 0.8
 
-# The number of smallest word hashes that are used. Each adjacent pair forms one mark. With six, 1% of the text pairs
-# that share 80% of their words have no mark in common.
+# MinHash uses this many of the smallest word hashes. Each adjacent pair forms one mark. With six, only 1% of the text
+# pairs that share 80% of their words have no mark in common.
 _MINIMA = 6
 # Texts with fewer words match only if all their words are equal, so a single mark is enough.
 _WORDS_MIN = 4
@@ -45,14 +45,14 @@ NEGATIONS = frozenset(
     """
     not no never none nor neither nothing nobody nowhere without cannot ain't aren't can't couldn't didn't doesn't
     don't hadn't hasn't haven't isn't mightn't mustn't needn't shan't shouldn't wasn't weren't won't wouldn't
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 # The last four are the remains of contractions.
 _IGNORED_WORDS = STOP_WORDS | NEGATIONS | {"s", "ll", "re", "ve"}
 
 
 class TextFingerprint(NamedTuple):
-    """The words of a text and their marks."""
+    """The words of a text and their MinHash marks."""
 
     words: frozenset[str]
     marks: tuple[int, ...]
@@ -95,7 +95,7 @@ def measure_likeness(one: frozenset[str], other: frozenset[str]) -> float:
 
 
 def compute_text_marks(content: str) -> tuple[int, ...]:
-    """Return numbers of which near duplicates very likely share at least one.
+    """Return a text's MinHash marks. Near duplicates very likely share at least one of them.
 
     The marks are the same on every machine. A text without words has none.
     """
@@ -166,10 +166,10 @@ def rebuild(tx: Tx) -> None:
 def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str]]:
     """Return up to SIMILAR_MAX visible near duplicates of each fact, most similar first, then newest.
 
-    Near duplicates are in the same project but may have any type. Only current revisions are compared, and only the
-    latest if many share a mark.
+    Near duplicates are in the same project but may have any type. Only current revisions are compared. If many
+    revisions share a mark, only the latest of them are compared.
     """
-    # Check all facts in one query first, since most share no mark with any other.
+    # Check all facts in one query first, since most facts share no mark with another fact.
     named = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
     sharing = {fact_id for (fact_id,) in tx.execute(_SHARING, (named,))}
     return [
@@ -190,7 +190,7 @@ def find_similar_to_stored(
     return _rank_similar(tx, fact, TextFingerprint(text_print.words, shared_marks), view) if shared_marks else []
 
 
-# One query for each number of marks. It tests, per mark, whether another revision has it.
+# One prepared query per number of marks. For each mark, it tests whether another revision has that mark.
 _SHARED = tuple(
     "SELECT "
     + ", ".join(f"EXISTS (SELECT 1 FROM marked WHERE mark = ?{at} AND revision_id <> ?1)" for at in range(2, count + 2))
@@ -243,11 +243,11 @@ _LATEST = f"SELECT revision_id FROM marked WHERE mark = ? ORDER BY revision_id D
 
 
 def find_contradicting(tx: Tx, fact: Fact, known_at: str | None = None) -> list[str]:
-    """Return the facts, as known at `known_at`, that give the same key another value for an overlapping time.
+    """Return the facts that give the same key a different value for an overlapping time, as known at `known_at`.
 
-    The stated validity is compared, not the time until the key's next value. A replaced value is therefore included
-    until it is retracted or its `valid_until` is set. The result is latest first, with at most CONTRADICTS_MAX of the
-    last SLOT_VALUES_LOOKED values.
+    The comparison uses each fact's stated validity, even if a later value took over. A replaced value is therefore
+    included until it is retracted or its `valid_until` is set. Only the last SLOT_VALUES_LOOKED values are examined. Up
+    to CONTRADICTS_MAX are returned, latest first.
     """
     if fact.key is None:
         return []

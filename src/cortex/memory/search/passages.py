@@ -1,4 +1,4 @@
-"""Splitting of long texts into passages that fit an embedder's input, each with the text's heading."""
+"""Splitting of long texts into passages that fit an embedder's input. Each passage gets the text's heading."""
 
 import re
 
@@ -10,11 +10,11 @@ HEADING_CHARS_MAX = 200
 Span = tuple[int, int]
 
 _NON_SPACE = re.compile(r"\S")
-# At most three closing marks are matched, because unbounded repetition would be quadratic on long runs.
+# Match at most three closing quotes or brackets. Unbounded repetition would be quadratic on long runs.
 _PARAGRAPH = re.compile(r"\n[^\S\n]*\n")
 _SENTENCE = re.compile(r"[.!?…][\"'”’»)\]]{0,3}\s|[。！？]|\n")
 _SPACE = re.compile(r"\s")
-# A paragraph or sentence boundary in the first third of a passage does not end it.
+# Do not end a passage at a paragraph or sentence boundary within its first third.
 _LEAST_PART = 3
 
 _MARKDOWN_HEADING = re.compile(r"\s*#{1,6}[ \t]([^\n]*)\n")
@@ -24,9 +24,8 @@ _HEADINGS_MAX = 6
 def split_passages(content: str) -> list[Span]:
     """Return the character range [start, end) of each passage. Every non-space character is in exactly one.
 
-    A longer text than PASSAGE_CHARS is cut at paragraph ends if possible, then at sentence or line ends, then at
-    spaces, and otherwise anywhere. Passages are trimmed. If there would be more than PASSAGES_MAX, they are made
-    longer.
+    A text longer than PASSAGE_CHARS is split, preferably at paragraph ends. The fallbacks are sentence or line ends,
+    then spaces, then any position. Passages are trimmed. They are made longer if there would be more than PASSAGES_MAX.
     """
     if len(content) <= PASSAGE_CHARS:
         return [(0, len(content))]
@@ -37,7 +36,7 @@ def split_passages(content: str) -> list[Span]:
 
 
 def format_passage(content: str, span: Span) -> str:
-    """Return the text to embed for a passage. A later passage is prefixed with the text's heading."""
+    """Return the text to embed for a passage. Passages after the first are prefixed with the text's heading."""
     start, end = span
     title = extract_heading(content) if start > 0 else ""
     passage = content[start:end]

@@ -1,8 +1,8 @@
-"""Ranking for a query with a time phrase: facts on its subject that are dated inside the period come first.
+"""Ranking for a query with a time phrase. Relevant facts that are dated inside the period come first.
 
-The period is never a filter. It gets a second search of its own, so its facts are found however many others match.
-Fused scores are stretched between the best and the 100th result, which says little if hundreds of facts share the
-subject. A fact's lift therefore depends on its relevance: its BM25 and cosine as fractions of the best ones.
+The period is never a filter. A second search covers only the period, so its facts are found however many others match.
+Fused scores are scaled between the best and the 100th result, so they say little if hundreds of facts match. A fact's
+score boost therefore depends on its relevance: its BM25 and cosine as fractions of the best ones.
 """
 
 import json
@@ -27,20 +27,20 @@ from cortex.retrieval.index import full_text, spellings
 from cortex.retrieval.index.fuse import BM25_MIN, Fused, Fusion, ListName, Ranked, fuse
 from cortex.retrieval.index.vector_query import VectorFilter
 
-# Bonuses added to a fact's relevance. A text that names the time ("we deploy on Monday") beats a fact dated then,
-# unless the query is about the past ("what did we decide on Monday").
+# Bonuses added to a fact's relevance. A text that mentions the time ("we deploy on Monday") beats a fact dated at that
+# time, unless the query is about the past ("what did we decide on Monday").
 DATED = 0.6
 DATED_IN_PRESENT = 0.25
 NAMED = 0.9
 NAMED_IN_PAST = 0.2
-# The lift starts at the first relevance value and reaches full strength at the second.
+# The score boost starts at the first relevance value and reaches full strength at the second.
 RELEVANT_FROM, RELEVANT = 0.33, 0.48
 # The minimum relevance of a fact that contains every word of the subject.
 ALL_WORDS = 0.7
 # The weight of the cosine for a fact that matches only semantically.
 MEANING_ALONE = 0.95
 SUBJECT_WORDS_MAX = 12
-# People talk about an event some days after it, so later turns of a dialogue get a share of the lift.
+# People talk about an event some days later, so dialogue turns after the period get part of the boost.
 TURN_DAYS_AFTER = 10
 TURN_AFTER_SHARE = 0.7
 
@@ -52,7 +52,7 @@ _FRAMING = _DECIDING | frozenset(
     know learn learned learnt list made make memories new news note noted notes noteworthy record recorded regarding
     remember s said save saved say stored talk talked update updates went go concerning status anything remind
     summarize summarise summary recap tell show changed changes
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 _OPENING = _FRAMING | full_text.STOP_WORDS | {"what's", "any", "all", "please", "us", "again"}
 
@@ -61,7 +61,7 @@ Lists = dict[ListName, Ranked]
 
 @dataclass(frozen=True)
 class PeriodSearch:
-    """A search with a time phrase. `read_lists` ranks the facts that pass a filter, or only some rows of them."""
+    """A search with a time phrase. `read_lists` ranks the facts that pass a filter, optionally among given rows."""
 
     tx: Tx
     query: str
@@ -90,7 +90,7 @@ def choose_words(query: str, phrase: TimePhrase | None) -> str:
 
 
 def choose_reading(tx: Tx, phrase: TimePhrase | None, filters: lookup.Filters, view: TimeView) -> TimePhrase | None:
-    """Resolve an ambiguous period such as "in October" to the latest with a fact on the subject, or with any fact."""
+    """Resolve an ambiguous period such as "in October". Pick the latest with a relevant fact, or else with any fact."""
     if phrase is None or not phrase.others:
         return phrase
     readings = [(phrase.since, phrase.until), *phrase.others]
@@ -121,7 +121,7 @@ def describe_period(phrase: TimePhrase) -> Period:
 def find_lifts(
     search: PeriodSearch, lists: Lists, fusion: Fusion, nearness: Relevance
 ) -> tuple[dict[int, float], Relevance]:
-    """Add the period's facts to `lists`. Return the score lifts, and the results' closeness including those facts."""
+    """Add the period's facts to `lists`. Return the score boosts and the updated relevance."""
     named = _find_time_mentions(search)
     if subject := find_subject(search.phrase):
         targets = _choose_targets(search, lists, subject, named)
@@ -142,7 +142,7 @@ def find_lifts(
 def _choose_targets(
     search: PeriodSearch, lists: Lists, subject: list[str], named: Mapping[int, float]
 ) -> dict[int, tuple[float, float]]:
-    """Map each fact to its target score (the best result has 1) and the fraction of the gap that it closes."""
+    """Map each fact to a target score (1 is the best result) and to how far its score moves towards that target."""
     phrase, bonus = search.phrase, _choose_named_bonus(search.phrase)
     inside = _limit_to_period(search, with_later_turns="text-window" in lists or "vector-window" in lists)
     _extend(lists, search.read_lists(inside, None), search.depth)
@@ -177,7 +177,7 @@ def add_lifts(fused: list[Fused], lifts: Mapping[int, float]) -> list[Fused]:
 
 
 def weigh_across_files(phrase: TimePhrase, fact: Fact, fit: float) -> float:
-    """Add the period bonus to the measure that merges two databases' results, as each did for its own scores."""
+    """Add the period bonus to the score used for merging two databases' results. Each database did so for its own."""
     bonus = _choose_dated_bonus(phrase) * phrase.covers(fact.valid_from)
     if mentions_time(phrase, fact.content):
         bonus = max(bonus, _choose_named_bonus(phrase))
@@ -196,7 +196,7 @@ def _choose_dated_bonus(phrase: TimePhrase) -> float:
 def _choose_named_bonus(phrase: TimePhrase) -> float:
     if phrase.tense != "past":
         return NAMED
-    # A text that names the date ranks like a fact dated then.
+    # A text that mentions the date ranks like a fact with that date.
     return DATED if phrase.is_date else NAMED_IN_PAST
 
 
@@ -227,7 +227,7 @@ def _limit_to_period(search: PeriodSearch, *, with_later_turns: bool) -> VectorF
 
 
 def _list_period(search: PeriodSearch) -> dict[int, tuple[float, float]]:
-    """Return the targets for a query without a subject: the period's facts, latest first, or decisions if asked for."""
+    """Score the period's facts for a query without a subject, latest first. Put decisions first if asked for."""
     inside = _limit_to_period(search, with_later_turns=False)
     asks_for_decisions = not _DECIDING.isdisjoint(re.findall(r"\w+", search.phrase.rest.lower()))
     rows: list[Any] = search.tx.execute(
@@ -239,7 +239,7 @@ def _list_period(search: PeriodSearch) -> dict[int, tuple[float, float]]:
 
 
 def _find_time_mentions(search: PeriodSearch) -> dict[int, float]:
-    """Return the facts whose text names the time, each with its fraction of the best BM25 for the entire query."""
+    """Return the facts that mention the time. Score each by its BM25 for the entire query, relative to the best."""
     tx, narrow = search.tx, search.narrow
     full_query = spellings.parse_search(tx, search.query, narrow.projects)
     quoted = ('"' + " ".join(re.findall(r"[^\W_]+", spelling)) + '"' for spelling in search.phrase.spellings)
@@ -257,14 +257,14 @@ def _find_time_mentions(search: PeriodSearch) -> dict[int, float]:
 
 
 def _match_among(tx: Tx, expression: str, rows: Collection[int], condition: str = "") -> set[int]:
-    # The plus keeps FTS5 from running the query once for each row.
+    # The unary plus stops FTS5 from running the query once for each row.
     sql = "SELECT rowid FROM revision_fts WHERE revision_fts MATCH ? AND +rowid IN (SELECT value FROM json_each(?))"
     matches: Any = tx.execute(sql + condition, (expression, _encode_ids(rows)))
     return {row for (row,) in matches}
 
 
 def _extend(lists: Lists, more: Lists, depth: int) -> None:
-    """Merge more results into the lists, ranked behind those that count for the fusion."""
+    """Add more results to the lists. They rank behind the results that are used for fusion."""
     for name, ranked in lists.items():
         existing = dict(ranked)
         # BM25 computed within a filter is higher for a narrower filter, so cap it.

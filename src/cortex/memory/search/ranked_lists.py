@@ -16,7 +16,7 @@ from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 
 @dataclass
 class ListReader:
-    """A reader of one query's lists. It also records each fact's nearest passage and the spare vector results."""
+    """Reads one query's ranked lists. It also records each fact's nearest passage and the spare vector results."""
 
     tx: Tx
     parsed: full_text.Query | None

@@ -1,8 +1,8 @@
 """The relevance floor, which decides whether any search result is close to the query.
 
-Some fact is always the nearest. The cosines of nonsense and of hard paraphrases overlap, so there are two thresholds.
-Below the lower one nothing is returned, and below the higher one results come with a warning. Full-text matches are
-never dropped.
+Some fact is always the nearest, even to nonsense. Nonsense and difficult paraphrases get similar cosines, so there are
+two thresholds. Below the lower one, nothing is returned. Below the higher one, results come with a warning. Full-text
+matches are never dropped.
 """
 
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ _CHECKED_RESULTS = 3
 
 
 class Floor(NamedTuple):
-    """A model's thresholds: the cosines that the best result needs to be returned, and to count as close."""
+    """A model's cosine thresholds. The best result needs `found_from` to be returned and `close_from` to be close."""
 
     found_from: float
     close_from: float

@@ -9,7 +9,7 @@ from cortex.retrieval.index.fuse import Fused
 RERANKED = 12
 # The score added per unit of the model's logit.
 LOGIT_WEIGHT = 0.10
-# The characters of the previous turn that are read with a turn.
+# The reranker also reads this many characters of the previous turn.
 TURN_BEFORE_CHARS = 80
 # Texts are truncated, because the model's time grows with their length.
 TEXT_CHARS = 320
@@ -20,7 +20,7 @@ ScoreTexts: TypeAlias = Callable[[str, Sequence[str]], list[float]]
 
 
 def reorder(tx: Tx, fused: list[Fused], texts: Mapping[int, str], question: str, score: ScoreTexts) -> list[Fused]:
-    """Reorder the first results of `fused`, which are those in `texts`, by the model's scores."""
+    """Reorder the top results of `fused` by the model's scores. `texts` holds the texts of those results."""
     best = fused[: len(texts)]
     if len(best) < 2:
         return fused
@@ -37,7 +37,7 @@ def reorder(tx: Tx, fused: list[Fused], texts: Mapping[int, str], question: str,
 
 
 def _add_first_line(tx: Tx, row_id: int, passage: str) -> str:
-    """Prefix a mid-text passage with the start of the first line, which is often a heading, speaker or signature."""
+    """Prefix a passage with the start of the text's first line, which is often a heading, speaker or signature."""
     if not passage.startswith("…"):
         return passage
     start = str(query_value(tx, "SELECT substr(content, 1, ?) FROM revision WHERE id = ?", (FIRST_LINE_CHARS, row_id)))

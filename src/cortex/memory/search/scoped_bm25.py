@@ -1,9 +1,9 @@
 """BM25 computed from a subset of projects, for callers with limited project access.
 
-SQLite's bm25 counts words over the entire index, so its scores would reveal what inaccessible projects mention. Here a
-word's rarity comes from the searched projects only, and a row's length is compared with the other matches there.
+SQLite's bm25 counts words over the entire index, so its scores would reveal what inaccessible projects mention. Here,
+word frequencies and average row lengths come only from the searched projects.
 
-The same code serves small databases with many saved sessions, which make common query words look frequent.
+This is also used for small databases with many saved sessions, because sessions make query words look too frequent.
 """
 
 import json
@@ -34,7 +34,7 @@ _ready: WeakSet[Tx] = WeakSet()
 
 
 def rank_scoped(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool) -> Ranked:
-    """Return the row ids and scores of the best `depth` matches. `facts_alone` excludes saved sessions' counts."""
+    """Return the row ids and scores of the best `depth` matches. `facts_alone` omits sessions from word counts."""
     assert narrow.projects, "a caller with limited access searches specific projects"
     counter = WordCounter(tx, index, narrow.projects)
     counts = counter.count_phrases(parsed.words.split(_OR))
@@ -94,7 +94,7 @@ def rank_among(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, rows: 
 
 
 def count_facts_among_sessions(tx: Tx) -> int | None:
-    """Count the revisions that are not saved sessions, if sessions would distort SQLite's word counts. Else None."""
+    """Count the revisions that are not saved sessions. Return None unless sessions would distort word counts."""
     rows = query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
     if rows > SMALL_FILE_ROWS:
         return None
@@ -108,7 +108,7 @@ def count_facts_among_sessions(tx: Tx) -> int | None:
 
 
 def _read_match_counts(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter) -> dict[int, list[float]]:
-    """Map each matching row to its length, followed by the count of each phrase in it.
+    """Map each matching row to its length and the count of each phrase in it.
 
     If there are too many matches, take the latest rows that have all phrases and the latest rows of each phrase.
     """

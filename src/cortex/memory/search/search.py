@@ -55,8 +55,8 @@ Mode = Literal["hybrid", "text", "semantic", "deep"]
 Boost = Literal["recency", "consensus"]
 
 _EARLIEST = "1971-01-01T00:00:00.000000Z"
-# SQL for when revision `r` was first recorded. An imported fact keeps its time in the source database, so that a
-# restored database ranks like the original. Callers control `meta`, so that time can only make a fact older.
+# SQL for when revision `r` was first recorded. An imported fact keeps the time from its source database, so a restored
+# database ranks like the original. Since callers control `meta`, that time may only make a fact older.
 FIRST_RECORDED = (
     f"min(r.recorded_at, ifnull(max('{_EARLIEST}',"
     " strftime('%Y-%m-%dT%H:%M:%fZ', r.meta ->> '$.imported.recorded_at')), r.recorded_at))"
@@ -105,7 +105,7 @@ class SearchQuery:
     # Windows cover only current facts, so a search of the past does not use them.
     windows: bool = True
     speakers: Speakers | None = None
-    # True if the model knows the query's words. Otherwise the query's vector is near any other text it cannot read.
+    # True if the model knows the query's words. If it does not, the query looks similar to any unreadable text.
     understood: bool = True
     floor: relevance.Floor | None = None
     # The cross-encoder of the deep mode.
@@ -120,7 +120,7 @@ class SearchQuery:
 
     @property
     def weights(self) -> Mapping[ListName, float]:
-        """The weight of each list. Unknown ASCII words are usually code names, whose parts the model does know."""
+        """The weight of each list. Unknown ASCII words are usually identifiers, and the model does know their parts."""
         return WEIGHTS if self.understood or self.query.isascii() else WORDS_FIRST
 
 
@@ -129,7 +129,7 @@ class Ranking:
     """The ranked lists of a search, and the rows of its hits in their order."""
 
     lists: dict[ListName, Ranked]
-    # Up to LIST_SPARE results that follow the end of the vector list.
+    # Up to LIST_SPARE extra results, ranked just after the end of the vector list.
     spare: Ranked
     hits: list[int]
     close: bool = True
@@ -168,7 +168,7 @@ def search(
 def search_beginnings(
     tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView, *, chars: int
 ) -> tuple[list[Fact], bool]:
-    """Return the matching facts truncated to `chars` and without snippets, and whether any is close."""
+    """Return the matching facts, truncated to `chars` and without snippets. Also return whether any is close."""
     results = _run_search(tx, wanted, filters, view)
     facts = _read_facts(tx, results.fused, lookup.build_columns(chars))
     return [facts[one.id] for one in results.fused], results.close
@@ -200,13 +200,13 @@ def _run_search(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: Time
         else fuse(lists, wanted.fusion, find_unembedded(tx, lists), weights=wanted.weights)
     )
     fused = period_ranking.add_lifts(fused, lifts)
-    # Reranking would double the time, so skip it for saved sessions, and for a query without a subject.
+    # Reranking would double the time. Skip it for saved sessions and for a query without a subject.
     if wanted.rerank is None or filters.sessions == "only" or (lifts and wanted.words == wanted.query):
         return _FusedResults(select_top(tx, wanted, fused), parsed, parts, lists, spare, nearness == "close")
     fused = _apply_boosts(tx, wanted, fused) if wanted.boosts else fused
     best = fused[: reranking.RERANKED]
     texts = {one.id: read_passage(tx, one.id, parsed, parts.get(one.id)) for one in best}
-    # The reranker ignores dates and roughly doubles the spread of the scores, so apply the lifts again.
+    # The reranker ignores dates and roughly doubles the spread of the scores, so apply the boosts again.
     fused = period_ranking.add_lifts(reranking.reorder(tx, fused, texts, wanted.words, wanted.rerank), lifts)
     return _FusedResults(_take_best(wanted, fused), parsed, parts, lists, spare, nearness == "close")
 
@@ -233,13 +233,13 @@ def has_turns(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
 
 
 def _fuse_dialogues(tx: Tx, wanted: SearchQuery, lists: dict[ListName, Ranked], depth: int) -> list[Fused]:
-    """Fuse the lists of projects with dialogues. Turns are scored with their windows and priors, other facts alone."""
+    """Fuse the lists of projects with dialogues. Only turns are scored with windows and priors."""
     results = {row_id for ranked in lists.values() for row_id, _ in ranked}
     turns = dialogue_scores.read_turns(tx, results)
     shares = dialogue_scores.compute_window_shares(turns)
     unjudged = find_unembedded(tx, lists)
     _add_windowless_facts(lists, set(shares), depth)
-    # Windows and facts have separate BM25 statistics, so a fact without a window is not judged by that list.
+    # Windows and facts have separate BM25 statistics, so ignore the window list for a fact without a window.
     lacking: set[ListName] = {"text-window", "vector-window"} if wanted.speakers else {"text-window"}
     for row_id in results - shares.keys():
         unjudged[row_id] = unjudged.get(row_id, frozenset()) | lacking
@@ -255,7 +255,7 @@ def _fuse_dialogues(tx: Tx, wanted: SearchQuery, lists: dict[ListName, Ranked], 
 
 
 def find_unembedded(tx: Tx, lists: dict[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
-    """Map each result that is not embedded yet to the vector lists that therefore cannot contain it."""
+    """Map each result that has no embedding yet to the vector lists that it is missing from."""
     if "vector" not in lists or "text" not in lists:
         return {}
     row_ids = {row_id for ranked in lists.values() for row_id, _ in ranked}
@@ -323,7 +323,7 @@ def _apply_boosts(tx: Tx, wanted: SearchQuery, fused: list[Fused]) -> list[Fused
 
 
 def _floor_to_hour(now: str) -> datetime:
-    """Round down to the hour from which ages are measured, so that a query's result stays cacheable for a while."""
+    """Round the time down to the hour. Ages are measured from it, so a result stays cacheable for a while."""
     return times.parse(now).replace(minute=0, second=0, microsecond=0)
 
 

@@ -1,4 +1,4 @@
-"""Detection of queries that ask what was done, and of their subject, by keywords in eight languages."""
+"""Keyword-based detection of queries that ask what was done, and of their subject. Supports eight languages."""
 
 import re
 
@@ -8,7 +8,7 @@ from cortex.retrieval.index import full_text
 # Only the start of a query is searched for phrases.
 QUESTION_CHARS_MAX = 2_000
 
-# Words that ask what was done. If one is meant differently, little is lost, since the best fact still comes first.
+# Words that ask what was done. A false match costs little, since the best fact still comes first.
 _DONE = frozenset(
     """
     added ago changed commit commits committed did done edited fixed happened merged moved previously recently
@@ -18,7 +18,7 @@ _DONE = frozenset(
     arreglamos ayer cambiamos cambió corregimos hicimos hiciste hizo sesión sesiones trabajamos
     avons changé corrigé fait modifié séance séances travaillé
     вчера делал делали изменили исправили работали сделал сделали сессии сессию сессия
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 _DONE_UNSPACED = re.compile(
     "昨天|上次|做了|改了|修了|修改了|修复了|会话|昨日|前回|変更した|直した|修正した|セッション|어제|지난번|했|고쳤|세션"
@@ -40,12 +40,12 @@ _VAGUE = frozenset(
 _VAGUE_UNSPACED = re.compile(
     "什么|什麼|哪些|我们|我們|今天|今日|何|[\u3041-\u309f]+|무엇을?|뭐|뭘|우리|오늘|어요|나요|습니까"
 )
-# These count only before "where" or "what", since alone they may be a subject: "what did we do about resume".
+# These count only before "where" or "what". Alone they may be a subject: "what did we do about resume".
 _CONTINUE = re.compile(
     r"\b(?:let.?s |please )?(?:continue|resume|pick up|carry on)(?= (?:from )?(?:where|what)\b)", re.IGNORECASE
 )
 _NON_SUBJECT_WORDS = _DONE | _VAGUE | DAYS_AGO.keys() | full_text.STOP_WORDS
-# Matches "have we renewed", "who built" and "recent work", and file names and commit hashes, which sessions list.
+# Matches "have we renewed", "who built" and "recent work". Also file names and commit hashes, as sessions list them.
 _DONE_PHRASE = re.compile(
     r"\b(?:have|has|had|was|were|who|we|i|you)\b[^.?!]{0,60}"
     r"\b(?:\w{2,30}[^\We]ed|written|built|made|found|set up|left off|working on|doing)\b"
@@ -54,7 +54,7 @@ _DONE_PHRASE = re.compile(
 )
 # The present tense asks about the current state: "when are sessions removed", "which files do we commit".
 _PRESENT = re.compile(r"\W*(?:\w+ ){0,3}?(?:(is|are|does|do|should|can|must)|did|was|were|have|has)\b")
-# On their own, these words are an ordinary subject.
+# Without other cues, these words are an ordinary subject and do not ask about saved sessions.
 _AMBIGUOUS = frozenset({"commit", "commits", "session", "sessions", "sitzung", "sitzungen", "sesión", "sesiones"})
 
 

@@ -20,13 +20,13 @@ from cortex.retrieval.index import full_text
 # The number of sessions that are shown, and the number of candidates.
 SESSIONS_SHOWN = 3
 SESSIONS_LOOKED = 20
-# The number of subject words that are checked, and the number of matches that suffices for a query of any length.
+# Check up to SUBJECT_WORDS_MAX subject words. SHARED_WORDS_ENOUGH matches are enough for any query.
 SUBJECT_WORDS_MAX = 12
 SHARED_WORDS_ENOUGH = 2
 
 
 def asks_for_sessions(query: str) -> bool:
-    """Check whether sessions may be among the first hits, in which case any new session can change the result."""
+    """Check whether sessions may be among the first hits. If so, any new session can change the result."""
     return session_languages.asks_what_was_done(query)
 
 
@@ -62,10 +62,10 @@ def search_beginnings(
 
 
 def _count_facts_before(wanted: SearchQuery, facts: int, session: Fact) -> int:
-    """Return the number of facts that precede the sessions.
+    """Return the number of facts to show before the sessions.
 
-    All facts do, unless the query asks what was done. Then only the best fact does, in case the query was misread. If
-    the query names a period that the best `session` is outside of, all facts come first.
+    Normally all facts come first. If the query asks what was done, only the best fact does, in case the query was
+    misread. If the best `session` is outside the query's period, all facts come first again.
     """
     query, phrase = wanted.query, wanted.phrase
     if not asks_for_sessions(query) or (phrase is not None and not phrase.covers(session.valid_from)):
@@ -74,7 +74,7 @@ def _count_facts_before(wanted: SearchQuery, facts: int, session: Fact) -> int:
 
 
 def _find_sessions(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView, facts: int) -> list[Hit]:
-    """Return the sessions to show in addition to `facts` facts. Each is close to the query."""
+    """Return the sessions to show with the facts. Only sessions close to the query qualify. `facts` is a count."""
     if filters.sessions != "without" or filters.types or not _has_sessions(tx, filters):
         return []
     session_filters = structs.replace(filters, sessions="only")
@@ -115,7 +115,7 @@ def _has_sessions(tx: Tx, filters: lookup.Filters) -> bool:
 def _find_by_words(
     tx: Tx, wanted: SearchQuery, subject: list[str], session_filters: lookup.Filters, view: TimeView
 ) -> list[Hit]:
-    """Return the sessions with at least half of the subject's words, or several. One shared word is often chance."""
+    """Return the sessions that contain half or several of the subject's words. One shared word is often chance."""
     text = " ".join(subject)
     phrase = wanted.phrase and wanted.phrase._replace(rest=text)
     session_query = SearchQuery(

@@ -19,17 +19,17 @@ from cortex.retrieval.index.full_text import Query
 Snippet = tuple[str, list[tuple[int, int]]]
 
 _CUT = "…"
-# The context before the first match, if the text is longer than a snippet.
+# The number of characters shown before the first match, if the text is longer than a snippet.
 _BEFORE = limits.SNIPPET_CHARS // 4
 _ROOM = limits.SNIPPET_CHARS - 2 * len(_CUT)
-# Long texts are scanned without stemming: a word matches a query word if they share this prefix.
+# Long texts are scanned without stemming. A word matches a query word if they share a prefix of this length.
 _STEM_CHARS_MIN = 3
 _ENDING_CHARS = 3
 _RAREST_TRIED = 4
 
 
 class Matcher:
-    """A matcher that finds a query's words as the index does: by stems, or by pairs in scripts without spaces."""
+    """Finds a query's words as the index does: by stems, or by character pairs in languages without spaces."""
 
     def __init__(self, tx: Tx, query: Query) -> None:
         # This must match the tokenizer of the index (migration 0001).
@@ -61,7 +61,7 @@ class Matcher:
         return [(since + a, since + b) for a, b in self._find_spans(content[since:][: limits.SNIPPET_TEXT_CHARS_MAX])]
 
     def _find_scan_start(self, content: str) -> int:
-        """Return where to start in a long text, of which only SNIPPET_TEXT_CHARS_MAX characters are tokenised.
+        """Return where to start scanning a long text. Only SNIPPET_TEXT_CHARS_MAX characters are tokenised.
 
         The start is shortly before the rarest query word, since a frequent word says little about where the answer is.
         """
@@ -93,7 +93,7 @@ class Matcher:
         return sorted({*spans, *self._find_unspaced_spans(text)}) if unspaced.contains_any(text) else spans
 
     def _find_unspaced_spans(self, text: str) -> Iterator[tuple[int, int]]:
-        """Yield matching character pairs, including overlapping ones, and words that touch a script without spaces."""
+        """Yield matching character pairs, including overlapping ones, and matching words next to unspaced text."""
         for match in self._substring_pattern.finditer(text):
             start, end = match.span(1)
             if match[1] in self._query.parts or unspaced.contains_any(

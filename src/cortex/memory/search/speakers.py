@@ -1,7 +1,7 @@
-"""The speakers of a project's dialogues, and those that a query names.
+"""Detection of the speakers in a project's dialogues, and of the speakers that a query mentions.
 
-Every turn starts with its speaker, so the vector of a query that names a speaker is near everything that person said,
-whatever the subject. The name is therefore removed before embedding, and used as a prior instead.
+Every turn starts with its speaker's name. A query with that name is therefore similar to everything that person said,
+on any subject. So the name is removed before embedding and used as a prior instead.
 """
 
 import json
@@ -23,7 +23,7 @@ SPEAKER = "substr(content, 1, instr(substr(content, 1, 42), ': ') - 1)"
 IS_TURN = "thread IS NOT NULL AND seq IS NOT NULL AND retired_at IS NULL"
 
 _TURNS = f"FROM revision INDEXED BY revision_speaker WHERE {IS_TURN}"
-# This skips from one name to the next in the index, so the cost does not depend on the number of turns.
+# This query skips from one name to the next in the index, so its cost does not depend on the number of turns.
 _SPEAKERS = f"""
     WITH RECURSIVE speaker (project, name) AS (
         SELECT value, (SELECT min({SPEAKER}) {_TURNS} AND project_id = value AND {SPEAKER} > '') AS first
@@ -36,22 +36,22 @@ _SPEAKERS = f"""
     WHERE (SELECT 1 {_TURNS} AND project_id = project AND {SPEAKER} = name LIMIT 1 OFFSET 1)
 """
 
-# A name ends where a script without spaces begins: "Anaの趣味".
+# A name also ends where text in a language without spaces begins: "Anaの趣味".
 _SPACED_LETTER = r"(?=\w)[\x00-\u0dff\u10a0-\u10ff\u1200-\u137f\u1e00-\u1fff]"
 
-# Chat roles are also ordinary words, so they count only before one of these verbs: "what did the user say" names a
-# speaker, but "the user table" and "Claude Code hooks" do not. "Developer" is treated the same, although
+# Chat roles are also ordinary words, so they count as speakers only before one of these verbs. "What did the user say"
+# has a speaker, but "the user table" and "Claude Code hooks" do not. This also applies to "developer", although
 # `classify_speaker` gives it no role because it can be either side.
 _SPEAKS = r"(?= (?:answer|ask|like|mention|prefer|recommend|repl|said|say|suggest|tell|think|told|want|write|wrote))"
-# Copied chats label the user's turns with these words. In a query, "you" means the other side.
+# Copied chats label the user's turns with these words. In a query, though, "you" means the assistant.
 _PRONOUNS = frozenset({"you", "me"})
 
 
 @dataclass(frozen=True)
 class Speakers:
-    """All speakers of the searched projects, those that the query names, and the query without their names.
+    """All speakers of the searched projects, the speakers in the query, and the query without their names.
 
-    `asked_role` is the role in an assistant conversation whose statements the query asks about.
+    `asked_role` says whether the query asks about the user's or the assistant's statements.
     """
 
     known: frozenset[str]
@@ -90,7 +90,7 @@ def _is_name(name: str) -> bool:
 
 
 def _take_names(question: str, known: frozenset[str]) -> tuple[frozenset[str], str]:
-    """Return the speakers that a query names in full or by first name, and the rest of the query."""
+    """Return the speakers that a query mentions by full or first name. Also return the rest of the query."""
     named: set[str] = set()
     lower = question.lower()
     forms: dict[str, set[str]] = {}

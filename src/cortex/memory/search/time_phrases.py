@@ -30,7 +30,7 @@ _TRIGGERS = frozenset(
 # These words mark a deadline or schedule, which describes a fact's content and not its date.
 _NOT_PAST = frozenset({"next", "every", "each", "coming", "per", "by", "until", "till"})
 _LEAD_INS = frozenset({"back", "earlier", "early", "sometime", "about", "roughly", "just", "as", "at"})
-# The part of a period that a word names, as fractions of its length.
+# Maps a word such as "early" to a part of a period, given as fractions of the period's length.
 _PARTS = {
     **dict.fromkeys(("early", "beginning", "start"), (0.0, 0.4)),
     **dict.fromkeys(("mid", "middle"), (0.3, 0.7)),
@@ -43,12 +43,12 @@ _PRESENT = frozenset({"is", "are", "do", "does", "will", "should", "can", "must"
 
 
 class TimePhrase(NamedTuple):
-    """A time phrase as typed, the period that it names, and the query without it.
+    """A time phrase as typed, the period that it means, and the query without the phrase.
 
     The period is [`since`, `until`), in the stored time format. `others` are less likely readings, such as the Octobers
-    of earlier years. `spellings` are the ways in which a fact's text may name the same time. `tense` is the query's
-    tense. `is_date` is true for a day of a month, and `is_past` for wording that looks back ("last week", but not "on
-    Monday").
+    of earlier years. `spellings` are the ways in which a fact's text may write the same time. `tense` is the query's
+    tense. `is_date` is true for a day of a month. `is_past` is true for wording such as "last week", but not "on
+    Monday".
     """
 
     text: str
@@ -75,7 +75,7 @@ def find_time_phrase(query: str, now: str) -> TimePhrase | None:
         if not any(words[at] in _TRIGGERS or not words[at].isalpha() for at in range(len(tokens))):
             return None
         if len(tokens) == 1 and words[0] in known.MONTH_NUMBERS:
-            return None  # a search for the word itself
+            return None  # a month name alone is a search for that word
         at = 0
         while at < len(tokens):
             reading = _read_phrase(words, at)
@@ -104,7 +104,7 @@ def _is_bare_weekday(words: Words, at: int, reading: Reading) -> bool:
 
 
 def find_expiry(phrase: TimePhrase, now: str) -> str:
-    """Return when a phrase may come to mean another period: the next midnight, or for hours the next minute."""
+    """Return the time at which a phrase's meaning may change: next midnight, or the next minute if it counts hours."""
     is_whole_days = phrase.since == EARLIEST or times.read_span("today", phrase.since)[0] == phrase.since
     return times.find_next_midnight(now) if is_whole_days else times.add_seconds(f"{now[:17]}00.000000Z", seconds=60)
 
@@ -162,7 +162,7 @@ def _read_phrase(words: Words, at: int) -> Reading | None:
 
 
 def _read_range(words: Words, at: int, joints: set[str]) -> Reading | None:
-    """Parse two periods into the range that spans them. A missing year is chosen to make the range shortest."""
+    """Parse two periods into one range that spans both. If a year is missing, choose it to make the range shortest."""
     first = _read_period(words, at, is_expected=True)
     if first is None or words[first.end] not in joints:
         return None
@@ -181,7 +181,7 @@ def _read_range(words: Words, at: int, joints: set[str]) -> Reading | None:
 
 
 def _read_period(words: Words, at: int, *, is_expected: bool) -> Reading | None:
-    """Parse a span or one derived from it: "late May", "the first week of June", "the week before May 3"."""
+    """Parse a plain or relative span: "late May", "the first week of June", "the week before May 3"."""
     at = words.skip(at, "the")
     word, following = words[at], words[at + 1]
     if word in _PARTS and (inner := _read_inner(words, words.skip(at + 1, "of"))):

@@ -1,7 +1,7 @@
 """BM25 statistics of selected projects, read from the full-text index: matching rows, phrase counts, row lengths.
 
-SQLite does the per-row work. There are several ways to read the same numbers, and the choice depends on the size of
-other projects. All ways must agree exactly, so all numbers are integers.
+SQLite does the per-row work. There are several ways to read the same numbers, and the size of the other projects
+decides which is used. All ways must agree exactly, so all numbers are integers.
 """
 
 import operator
@@ -20,12 +20,12 @@ from cortex.retrieval.index.full_text import Index
 
 # The number of matches read for one query. Each phrase gets an equal share.
 MATCHES_MAX = 200_000
-# The most projects that a query lists. With more, it is faster to look up the project of each match.
+# A query lists at most this many projects. With more, it is faster to look up the project of each match.
 PROJECTS_NAMED_MAX = 20
-# That lookup is also faster if the matches are fewer than this fraction of the listed projects' rows.
+# Looking up each match is also faster if there are fewer matches than this fraction of the projects' rows.
 LOOKUP_SHARE = 0.1
-# Projects with less than this fraction of all rows are counted by a callback for each of their matches. A callback
-# costs about ten times as much as an entry in SQLite's occurrence list, but that list covers all projects.
+# If the projects hold less than this fraction of all rows, count with a callback per match. A callback costs about ten
+# times as much as an entry in SQLite's occurrence list, but that list covers all projects.
 CALLBACK_SHARE = 0.08
 # The value of one occurrence in a column of weight 1. This scale makes all weights integers.
 UNITS = 10
@@ -46,14 +46,14 @@ class PhraseCounts(NamedTuple):
 
 
 class WordCounter:
-    """A counter of phrases in some projects' rows of one index. `rows` is the number of their revisions."""
+    """Counts phrases in one index, restricted to some projects. `rows` is the number of revisions in those projects."""
 
     def __init__(self, tx: Tx, index: Index, projects: tuple[int, ...]) -> None:
         self._tx, self._index, self._projects = tx, index, projects
         self._weights = [round(float(weight) * UNITS) for weight in index.weights.split(",")]
         name, *arguments = full_text.TOKENIZER.split()
         self._tokenizer = tx.fts5_tokenizer(name, arguments)
-        # If there are fewer other projects, it is faster to list and exclude those.
+        # If most projects are included, it is faster to list and exclude the others.
         self._names_others = 2 * len(projects) > query_integer(tx, "SELECT count(*) FROM project")
         self._named = tuple(self._read_json(_OTHER_PROJECTS, _encode(projects))) if self._names_others else projects
         self.rows, total = (
@@ -83,7 +83,7 @@ class WordCounter:
         return dict(zip(rows, map(lengths.__getitem__, sizes), strict=True))
 
     def _list_occurrences(self, phrase: str, limit: int) -> list[list[int]]:
-        """Return, for each searched column, the row of every occurrence in the entire index.
+        """For each searched column, return the row of each occurrence of the phrase in the entire index.
 
         The result is empty if there are `limit` or more occurrences, or if the phrase is not a single token.
         """

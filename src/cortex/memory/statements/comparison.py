@@ -1,7 +1,7 @@
 """Detection of paraphrases and contradictions. Results are suggestions for a person, and never remove a fact.
 
-Similar vectors or words show that two statements have the same topic. The differing words decide the relation: another
-value for the same subject is a conflict, and another subject makes them unrelated.
+Similar vectors or words show that two statements have the same topic. The differing words then decide the relation. A
+different value for the same subject is a conflict. A different subject makes the statements unrelated.
 """
 
 import functools
@@ -15,13 +15,13 @@ from cortex.retrieval.index import unspaced
 
 Relation = Literal["paraphrase", "denial", "other value"]
 
-# From the first cosine, two statements have the same topic. From the second, they may be paraphrases.
+# Two cosine thresholds: one for statements on the same topic, and a higher one for possible paraphrases.
 RELATED_COSINE = 0.70
 _PARAPHRASE_COSINE = 0.80
-# The fraction of terms that paraphrases must share, with similar vectors and without vectors.
+# The fraction of terms that paraphrases must share. It is lower if their vectors are similar.
 _OVERLAP_WITH_VECTORS = 0.2
 _OVERLAP_ALONE = 0.66
-# The most terms that may appear in only one of two paraphrases.
+# Two paraphrases may have at most this many terms that they do not share.
 _OWN_TERMS_MAX = 5
 _CACHED_WORDS = 1 << 15
 
@@ -32,7 +32,7 @@ _ENDING = re.compile(r"(?<=\w{3})(?:ing|ed|e?s(?<!ss)|e)\Z")
 _NO_SUBJECT = re.compile(
     r"(?:Returns:?|Return (?:an?|the)|Args:|Outputs|Raises|Yields|This is|Same|Defaults? (?:is|to)) (?!are |is )"
 )
-# "Open a Zip archive" does not deny "Open a Tar archive".
+# Matches an indefinite object. "Open a Zip archive" does not contradict "Open a Tar archive".
 _INDEFINITE_OBJECT = re.compile(r"(?!Use|Prefer|Is )[A-Z][a-z]+ an? (?:new )?[A-Z_]")
 _SKIPPED = lists.ARTICLES | lists.AUXILIARIES | lists.FILLERS | (lists.PREPOSITIONS - {"before", "after"})
 _VERBS = frozenset({*lists.AUXILIARIES, *lists.PRESENT_FORMS, *lists.FOREIGN_AUXILIARIES})
@@ -49,7 +49,7 @@ class Term(NamedTuple):
 class ParsedStatement(NamedTuple):
     """The terms of a text in order. The first `subject_length` terms precede the verb.
 
-    `single_valued` is true if the verb excludes a second value, as "listens on" does and "supports" does not.
+    `single_valued` is true if the verb allows only one value. That holds for "listens on" but not for "supports".
     """
 
     terms: tuple[Term, ...]
@@ -187,8 +187,8 @@ def _values_conflict(
     """Check whether the differing values of the kinds in `clashes` describe the same thing."""
     if one.negated or other.negated or not (one.single_valued and other.single_valued):
         return False
-    # With two differing kinds, one qualifies the other: "Go with tabs", "Python with spaces". A number and its unit
-    # count as one.
+    # If two kinds of value differ, one qualifies the other: "Go with tabs", "Python with spaces". A number and its unit
+    # count as one kind.
     if len(clashes - lists.UNIT_GROUPS if _NUMBER in clashes else clashes) > 1:
         return False
     if min(sum(term.kind == _NUMBER for term in terms) for terms in differences) > 1:
@@ -197,7 +197,7 @@ def _values_conflict(
     if any(term.kind == _SCOPE for term in (*ours, *theirs)):
         return False
     if _NAME in clashes:
-        # Any two names differ, so everything else must be equal.
+        # Different names are weak evidence of a conflict, so everything else must be equal.
         takes_many = not lists.MANY_NAMED_VERBS.isdisjoint([*one.stems, *one.frame.split()])
         return not (ours or theirs or takes_many) and one.subject_length > 0 and min(map(len, differences)) == 1
     if not ours and not theirs:
@@ -206,7 +206,7 @@ def _values_conflict(
 
 
 def _swaps_a_word(one: ParsedStatement, other: ParsedStatement) -> bool:
-    """Check whether two sentences differ only by substituted words, which changes the meaning but barely the vector."""
+    """Check whether two sentences differ only in replaced words. That changes the meaning but barely the vector."""
     if len(one.terms) != len(other.terms) or one.frame != other.frame:
         return False
     return any(ours.stem != theirs.stem for ours, theirs in zip(one.terms, other.terms, strict=True))

@@ -5,7 +5,7 @@ import re
 from cortex.memory.statements import statement_words as lists
 
 _LETTERS = re.compile(r"[^\W\d_]+")
-# Every run of letters that normalisation can add or remove. "ca" and "wo" are the remains of "can't" and "won't".
+# Every word or fragment that normalisation can add or remove. "ca" and "wo" are left over from "can't" and "won't".
 _REWRITTEN = frozenset(
     _LETTERS.findall(
         repr([lists.NUMBERS, lists.SPELLINGS, lists.PHRASES, lists.SAME_VERBS, lists.PARTICIPLES, lists.PRESENT_FORMS])

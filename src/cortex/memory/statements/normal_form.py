@@ -1,8 +1,8 @@
-"""A normal form for statements. Texts with the same form certainly say the same, and can be folded safely.
+"""A normal form for statements. Texts with the same form have the same meaning and can be collapsed safely.
 
-Only meaning-preserving rewrites apply: case, articles, contractions, spelled-out numbers, a few synonyms, the passive
-voice, and a leading phrase of time or place. All other words and symbols, and their order, must be equal. Vectors would
-not work, because a model puts "port 8080" nearer to "port 9090" than to most paraphrases.
+The rewrites preserve meaning. They cover case, articles, contractions, spelled-out numbers, a few synonyms, the passive
+voice, and a leading phrase of time or place. All other words and symbols must be equal and in the same order. Vectors
+would not work, because a model puts "port 8080" nearer to "port 9090" than to most paraphrases.
 """
 
 import re
@@ -12,7 +12,7 @@ from cortex.memory.statements import statement_words as lists
 # Longer texts are not normalised, and match only if they are equal apart from whitespace.
 STATEMENT_CHARS_MAX = 500
 
-# Quoted code, a word with the symbols in it, or punctuation.
+# Matches quoted code, a word including any symbols in it, or punctuation.
 _TOKEN = re.compile(r"`[^`]*`|[^\s`]*[^\s`.,;:!。]|[^\s`]+|`")
 _UNIT = re.compile(r"[KMGTkmgt]i?[BbW](?:ps)?")
 _CONTRACTIONS = {"can't": "can", "cannot": "can", "won't": "will"}

@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 from cortex.memory.statements.comparison import RELATED_COSINE, ParsedStatement, Relation, compare_statements
 
-# A statement is indexed under each pair of its rarest terms, and compared with the last few entries under that pair.
+# Index each statement under every pair of its rarest terms. Compare it with the last few entries for each pair.
 _RARE_TERMS = 3
 _CANDIDATES_PER_KEY = 4
-# This many statements that differ in one value form a list ("room 1 …", "room 2 …") and are not in conflict.
+# If this many statements differ in one value, they are a list ("room 1 …", "room 2 …") rather than a conflict.
 _SERIES_MIN = 5
 
 

@@ -30,7 +30,7 @@ PHRASES = {
     ("every", "week"): "weekly", ("every", "month"): "monthly", ("every", "hour"): "hourly", ("by", "hand"): "manually",
     ("prior", "to"): "before", ("located", "in"): "in", ("pull", "request"): "pr", ("pull", "requests"): "prs",
 }  # fmt: skip
-# A word next to one of these is a name and must not be normalised: "the db folder", "is called docs".
+# A word next to one of these is a name, so it must not be normalised: "the db folder", "is called docs".
 NAMING_VERBS = _split_words("called named run make use say write")
 NAMING_WORDS = NAMING_VERBS | _split_words("""
     name folder directory file module package branch table column field key flag option command function
@@ -71,7 +71,7 @@ PARTICIPLES = {add_ending(verb, "d"): verb for verb in _REGULAR_VERBS} | {
 }
 PRESENT_FORMS = {form: verb for verb in PARTICIPLES.values() for form in (verb, add_ending(verb, "s"))}
 
-# The lists below are used only for suggestions that a person checks, because these words are similar but not equal.
+# The lists below hold words that are similar but not equal. They are used only for suggestions that a person checks.
 CLOSE_WORDS = _map_to_first("""
     need require, store keep save persist, start begin, delete remove purge, prefer like love favor,
     short brief concise, answer reply response, maximum limit most, deploy deployment, night nightly,

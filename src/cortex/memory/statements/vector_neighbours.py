@@ -13,7 +13,7 @@ def find_neighbours(codes: Sequence[bytes], cosine_min: float) -> Iterator[tuple
     """Yield (earlier index, index, cosine) for each vector's nearest predecessors. Vectors are signed bytes."""
     vectors = np.frombuffer(b"".join(codes), dtype=np.int8).reshape(len(codes), -1).astype(np.float32)
     vectors /= np.maximum(np.sqrt(np.einsum("ij,ij->i", vectors, vectors)), 1)[:, None]
-    # Unrelated texts have a cosine of 0.7 in some models and 0 in others, so rescale from this sample's baseline.
+    # Unrelated texts have a cosine of 0.7 in some models and 0 in others. Estimate that baseline from a sample.
     sample = vectors[:: 1 + len(vectors) // _BLOCK_ROWS]
     floor = float(np.clip(np.quantile(sample @ sample.T, 0.1), 0, 0.9)) if len(sample) >= _SAMPLE_MIN else 0.0
     threshold = floor + cosine_min * (1 - floor)

@@ -23,9 +23,9 @@ from cortex.retrieval.index.vector_store import PASSAGE
 
 NEIGHBOURS_MAX = 20
 OUTCOME_NEIGHBOURS_MAX = 12
-# With up to this many facts in scope per text, all are compared. That is exact, and no slower than the index.
+# Up to this many candidate facts per text, compare them all. That is exact and no slower than the index.
 EXACT_PER_TEXT = 250
-# From this many texts on, each is compared only with the WINDOW facts stored around it, so a rebuild takes linear time.
+# With this many texts or more, compare each only with the WINDOW facts stored near it. This keeps a rebuild linear.
 BULK_TEXTS = 48
 WINDOW = 4_000
 # The number of recent sessions and lessons that are compared.
@@ -96,7 +96,7 @@ class VectorFinder:
         return pool
 
     def _search_index(self, text: ComparedText) -> Near:
-        # A filter that rejects most rows would make the index read all of them, so turns and status are dropped later.
+        # Drop turns and status facts afterwards. A filter that rejects most rows would make the index read all rows.
         narrow = VectorFilter("1", {}, tuple(self._projects), believed=True)
         hits = self._index.find_nearest(self._tx, _decode(text.codes)[0], PASSAGE, NEIGHBOURS_MAX, narrow)
         return [(hit.revision_id, hit.cosine) for hit in hits]
@@ -142,7 +142,7 @@ def _decode(codes: bytes) -> NDArray[np.float32]:
 
 
 def score_status(text: ComparedText) -> float:
-    """Return the log-odds that a text is a status report, from its words and the English model's vector."""
+    """Return the log-odds that a text is a status report. Use its words and its vector from the English model."""
     by_words = zip(weights.STATUS, signals.read_status_signals(text.content), strict=True)
     return sum(weight * signal for weight, signal in by_words) + float(_decode(text.codes)[0] @ _read_direction())
 

@@ -18,7 +18,7 @@ CANDIDATES_MAX = 16
 _WORDS_MAX = 8
 _OUTCOME_WORDS_MAX = 40
 _FACTS_PER_WORD = 60
-# This many rows after the text's own row are searched too, since they may have an earlier date.
+# Also search this many rows after the text's own row, since they may have an earlier date.
 ROWS_AHEAD = 500
 
 # A shared unit of measure says nothing about the subject.

@@ -1,4 +1,4 @@
-"""Pure functions that decide which neighbours a fact repeats, and which it may update."""
+"""Pure functions that decide which similar facts a fact repeats and which it may update."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -16,7 +16,7 @@ LINKS_MAX = 3
 OUTCOME_LINKS_MAX = 3
 # If this many facts share a long run of words, they are boilerplate.
 FORMULA_FACTS = 5
-# The number of later-dated neighbours that are judged again when an earlier-dated fact arrives.
+# When a backdated fact arrives, up to this many later-dated neighbours are judged again.
 REJUDGED_MAX = 4
 
 # The minimum similarity between a session's best sentence and another text.
@@ -25,10 +25,10 @@ _OUTCOME_LIKENESS_MIN = {WORDS: 0.3, model_files.ENGLISH.version: 0.44, model_fi
 _OUTCOME_SCORE_SLOPE = 14
 # A minor text (probable status or boilerplate) needs this score to count as an update.
 _MINOR_SCORE_MIN = 0.5
-# Log-odds penalties for each minor text of a pair, and for an update that is a document section.
+# Log-odds penalties: one for each minor text in a pair, and one if the update is a document section.
 _MINOR_PENALTY = 2.0
 _SECTION_PENALTY = 1.5
-# A text that is barely nearer to one fact than to three others updates none of them, unless it is nearly identical.
+# A text updates no fact if it is about equally near to four of them, unless it is nearly identical to one.
 _MARGIN_MIN = 0.03
 # Facts about competing tools have the same subject, even if the model does not know the tools.
 _RIVAL_TOOLS_ABOVE_MIN = 1.0
@@ -50,7 +50,7 @@ class Link(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """The repeats and links of one fact. `boilerplate` lists the facts that share its template, including itself."""
+    """The repeats and links of one fact. `boilerplate` lists this fact and the others that share its template."""
 
     text: ComparedText
     repeats: list[ComparedText]
@@ -59,7 +59,7 @@ class Judgement(NamedTuple):
 
 
 def judge(text: ComparedText, neighbours: Sequence[Neighbour], model: str) -> Judgement:
-    """Compare a fact with its neighbours. This sets its `group`, so that the round's next facts can see it."""
+    """Compare a fact with its neighbours. This sets its `group`, which later facts in the round can then use."""
     if text.project != USER:
         return _judge_among(text, neighbours, model)
     # Judge one project at a time, so that a project hidden from a reader cannot affect the links of another.
@@ -94,7 +94,7 @@ def _judge_among(text: ComparedText, neighbours: Sequence[Neighbour], model: str
 
 
 def list_affected(text: ComparedText, neighbours: Sequence[Neighbour], model: str) -> list[ComparedText]:
-    """Return the nearest later-dated facts, which must be judged again if they were judged without this one."""
+    """Return the nearest later-dated facts that were judged without this fact and must be judged again."""
     floor = weights.LINKS[model if text.codes else WORDS].floor
     later = [one for one in neighbours if one.text.order > text.order and one.likeness >= floor]
     return [one.text for one in sorted(later, key=lambda one: -one.likeness)[:REJUDGED_MAX]]
@@ -107,17 +107,17 @@ def _list_comparable(text: ComparedText, neighbours: Sequence[Neighbour], method
     def can_follow(old: ComparedText) -> bool:
         if old.id == text.id or old.trait == STATUS or not old.is_linked_at_all:
             return False
-        # Captured text is unconfirmed, so it must not enter a briefing as the update of a stored fact.
+        # Captured text is unconfirmed, so a briefing must not show it as the update of a stored fact.
         if is_observation and not (old.is_outcome or old.is_lesson):
             return False
-        # A session that ended with a lesson only repeats that lesson. After more turns it may correct it.
+        # If the session ended with this lesson, it only repeats the lesson. If it continued, it may correct the lesson.
         if text.is_outcome and old.is_lesson and old.since == text.since and old.content in text.content:
             return False
         if (text.document is not None and text.document == old.document) or wording.are_numbered_apart(
             text.wording, old.wording
         ):
             return False
-        # Within one database, the key already decides which value is current, and briefings flag conflicts with `user`.
+        # Within one database, the key decides which value is current. Briefings flag conflicts with `user` facts.
         return text.key is None or (text.file, text.key) != (old.file, old.key)
 
     comparable = [one for one in neighbours if one.likeness >= floor and can_follow(one.text)]
@@ -125,7 +125,7 @@ def _list_comparable(text: ComparedText, neighbours: Sequence[Neighbour], method
 
 
 def _list_distinct(new: Wording, earlier: Sequence[Neighbour]) -> list[Neighbour]:
-    """Return the nearest few neighbours and those that name a competing tool, with one wording per statement."""
+    """Return the nearest few neighbours, plus any that mention a competing tool. Keep one wording per statement."""
     distinct: list[Neighbour] = []
     seen: set[str] = set()
     tools = new.tools
@@ -158,7 +158,7 @@ def _is_repeat(new: ComparedText, neighbour: Neighbour, method: str) -> bool:
 
 def _score_links(new: ComparedText, statements: list[Neighbour], method: str) -> Iterator[Link]:
     floor, score_min, fitted = weights.LINKS[method]
-    # Versions that differ only in a number count as one rival, represented by the latest.
+    # Versions that differ only in a number count as one competing candidate. The latest represents them.
     versions = {one.text.wording.terms: one for one in sorted(statements, key=lambda one: one.text.order)}
     statements = [one for one in statements if versions[one.text.wording.terms] is one]
     for old, likeness in statements:
@@ -182,8 +182,8 @@ def _score_links(new: ComparedText, statements: list[Neighbour], method: str) ->
 def _is_doubtful(new: ComparedText, old: ComparedText) -> bool:
     """Check whether a link has too little evidence.
 
-    That is the case if the only shared word is an everyday verb. It is also the case if nothing signals a change, and
-    the facts either have the same date or are a `user` fact and a project fact with one shared term.
+    That is the case if the only shared word is an everyday verb. If nothing signals a change, there are two more cases:
+    the facts have the same date, or a `user` fact and a project fact share only one term.
     """
     ours, theirs = new.wording, old.wording
     if not new.codes and (common := ours.terms & theirs.terms) and common <= _EVERYDAY_VERBS:
@@ -199,7 +199,7 @@ def _is_doubtful(new: ComparedText, old: ComparedText) -> bool:
 
 
 def _find_boilerplate(text: ComparedText, near: Sequence[Neighbour]) -> list[ComparedText]:
-    """Return the text and its neighbours that share a long run of words, if there are enough. Rules are excluded."""
+    """Return the text and the neighbours that share a long run of words with it, if there are enough. Exclude rules."""
 
     def can_be_boilerplate(candidate: ComparedText) -> bool:
         is_chosen_type = candidate.type in {"decision", "error"} or candidate.is_lesson
@@ -208,11 +208,11 @@ def _find_boilerplate(text: ComparedText, near: Sequence[Neighbour]) -> list[Com
     alike = [one for one, likeness in near if likeness >= _FORMULA_LIKENESS_MIN and can_be_boilerplate(one)]
     if len(alike) < FORMULA_FACTS - 1 or not can_be_boilerplate(text) or not text.wording.phrases:
         return []
-    # Texts can share ten consecutive words only if they share most words, which is faster to check.
+    # Check word overlap first, which is faster. Texts with ten consecutive words in common must share many words.
     words = set(text.wording.words)
     alike = [one for one in alike if len(words.intersection(one.wording.words)) >= wording.FORMULA_WORDS - 2]
     sharing = [text, *(one for one in alike if not text.wording.phrases.isdisjoint(one.wording.phrases))]
-    # Repeats, and versions that differ only in a number, are not a template.
+    # Repeats do not count as a template, nor do versions that differ only in a number.
     if len({one.wording.terms for one in sharing}) < FORMULA_FACTS:
         return []
     return [one for one in sharing if not status.sounds_lasting(one.content)]

@@ -1,4 +1,4 @@
-"""One round of linking: facts are judged against their neighbours in a snapshot, and the results are written."""
+"""One round of linking. It compares facts with their neighbours in a snapshot, then writes the results."""
 
 from collections.abc import Collection, Sequence
 from functools import partial
@@ -20,15 +20,15 @@ _BULK_ROWS = 48
 _IS_WAITING = f"SELECT 1 FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?"
 _IS_CURRENT = "SELECT 1 FROM revision WHERE id = ? AND rev = ? AND retired_at IS NULL"
 _INCOMING = f"SELECT earlier, score, repeats FROM fact_link AS l WHERE later = ? AND score < {REPLACED_SCORE}"
-# A link from a retracted fact stays, since the chain runs through it.
+# Keep a link from a retracted fact, since the chain of updates runs through that fact.
 _FROM_OWN_FILE = f"{_INCOMING} AND EXISTS (SELECT 1 FROM revision WHERE fact_id = l.earlier AND retired_at IS NULL)"
 _FROM_SHARED_FILE = f"{_INCOMING} AND NOT EXISTS (SELECT 1 FROM fact WHERE id = l.earlier)"
 
 
 def judge_rows(reader: FileReader, row_ids: Sequence[int], model: str) -> list[Judgement]:
-    """Judge revisions within their own database, and judge again the later neighbours that they affect.
+    """Judge revisions within their own database. Re-judge the later neighbours that they affect.
 
-    A bulk load is judged from its last row backwards, so its later rows have already seen these revisions.
+    A bulk load is judged from its last row backwards, so its later rows were already compared with these revisions.
     """
     subjects = reader.read_subjects(row_ids)
     near = reader.find_neighbours(subjects)
@@ -48,14 +48,14 @@ def judge_rows(reader: FileReader, row_ids: Sequence[int], model: str) -> list[J
 
 
 def judge_across(readers: Sequence[FileReader], row_ids: Sequence[Sequence[int]], model: str) -> list[Judgement]:
-    """Judge revisions of the shared and private databases against both. `row_ids` has one list per database."""
+    """Judge each revision against both the shared and the private database. `row_ids` has one list per database."""
     near: dict[ComparedText, list[Neighbour]] = {}
     for _ in range(2):
         subjects = [reader.read_subjects(rows) for reader, rows in zip(readers, row_ids, strict=True)]
         affected: tuple[set[int], set[int]] = set(), set()
         for file, texts in enumerate(subjects):
             others = readers[1 - file].find_neighbours(texts)
-            # A text's own database only supplies rivals, so it is searched only if the other has earlier neighbours.
+            # A text's own database only adds competing candidates. Skip it unless the other has earlier neighbours.
             rivalled = [text for text in others if any(one.text.order < text.order for one in others[text])]
             same_db = readers[file].find_neighbours(rivalled)
             for text in texts:
@@ -68,7 +68,7 @@ def judge_across(readers: Sequence[FileReader], row_ids: Sequence[Sequence[int]]
 
 
 def write_judgements(tx: Tx, judgements: Sequence[Judgement], done: Collection[int]) -> None:
-    """Store one database's judgements for the revisions that are still current, and dequeue the rows in `done`."""
+    """Store one database's judgements, skipping revisions that are no longer current. Dequeue the rows in `done`."""
     changed: set[str] = set()
     finished = set(done)
     for text, repeats, links, boilerplate in judgements:
@@ -105,8 +105,8 @@ def add_judgements(tx: Tx, judgements: Sequence[Judgement]) -> None:
 
 def write_across(tx: Tx, judgements: Sequence[Judgement], *, only_adds: bool) -> None:
     changed: set[str] = set()
-    # The shared database cannot notify the private one of a changed text, so drop its links here. Its later neighbours
-    # were judged again.
+    # The shared database cannot notify the private one when a text changes, so drop the text's links here. Its later
+    # neighbours have already been judged again.
     revised = [(one.text.id,) for one in judgements if one.text.file == SHARED and one.text.is_revised]
     tx.executemany(
         f"DELETE FROM fact_link WHERE earlier = ? AND score < {REPLACED_SCORE}", [] if only_adds else revised
@@ -141,7 +141,7 @@ def _write_trait(tx: Tx, text: ComparedText, trait: int | None) -> bool:
 
 
 def _write_replacements(tx: Tx, text: ComparedText) -> bool:
-    """Store explicit replacements as links, so that other wordings of a replaced fact also lead to its successor."""
+    """Store explicit replacements as links. Other wordings of a replaced fact then also lead to its successor."""
     before = tx.total_changes()
     if text.is_revised:
         tx.execute(f"DELETE FROM fact_link WHERE earlier = ? AND score >= {REPLACED_SCORE}", (text.id,))
@@ -151,7 +151,7 @@ def _write_replacements(tx: Tx, text: ComparedText) -> bool:
 
 
 def _replace_links(tx: Tx, text: ComparedText, rows: list[tuple[str, float, int]], query: str) -> bool:
-    """Replace the links to a text that `query` finds with `rows`. Return False if nothing changed."""
+    """Replace a text's incoming links with `rows`. `query` selects the old links. Return False if nothing changed."""
     stored: list[Any] = tx.execute(query, (text.id,)).fetchall()
     if set(stored) == set(rows):
         return False

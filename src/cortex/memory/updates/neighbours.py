@@ -17,7 +17,7 @@ from cortex.settings.project_detection import USER
 if TYPE_CHECKING:
     from cortex.retrieval.index.vector_index import VectorIndex
 
-# The log-odds from which a text of each type may be status. A fact of the type `task` is usually a progress report.
+# For each type, the log-odds at which a text may be a status report. A `task` usually is a progress report.
 _STATUS_SCORES_MIN = {"task": -2.5, "decision": 2.5, "error": 3.0}
 _STATUS_SCORE_MIN = 1.7
 
@@ -30,14 +30,14 @@ class Neighbour(NamedTuple):
 
 
 class FileReader:
-    """A caching reader of one database's texts for one round. `model` is the embedder's name, or WORDS."""
+    """Reads and caches one database's texts for one round. `model` is the embedder's name, or WORDS."""
 
     def __init__(self, tx: Tx, file: int, model: str, open_index: Callable[[], "VectorIndex"]) -> None:
         self.tx, self._file, self._model, self._open_index = tx, file, model, open_index
         self._texts: dict[int, ComparedText | None] = {}
 
     def read_subjects(self, row_ids: Sequence[int]) -> list[ComparedText]:
-        """Read the texts to judge, with their vectors and the trait that each has regardless of its neighbours."""
+        """Read the texts to judge, with their vectors. Also set the trait that follows from each text alone."""
         subjects = self._read(row_ids)
         if self._model != WORDS:
             is_english = self._model == model_files.ENGLISH.version
@@ -93,7 +93,7 @@ class FileReader:
         return [text for row_id in dict.fromkeys(row_ids) if (text := self._texts[row_id])]
 
     def _guess_trait(self, text: ComparedText) -> int | None:
-        """Return MAYBE_STATUS for a text that looks like status without containing a definite status phrase."""
+        """Return MAYBE_STATUS if a text looks like a status report but has no definite status phrase."""
         if text.is_lesson or not status.can_fade(text.content, text.type, text.key, None):
             return None
         if text.codes and self._model == model_files.ENGLISH.version:

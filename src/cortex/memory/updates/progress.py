@@ -11,9 +11,9 @@ from cortex.retrieval.index.vector_store import PASSAGE
 
 # A backlog up to this size is small, and takes about a second to process.
 SMALL_BACKLOG = 1_000
-# The number of rows of an upgraded database that one transaction checks for status or queues.
+# After an upgrade, one transaction checks this many rows for status reports, or queues this many for linking.
 UPGRADE_ROWS = 2_000
-# The number of queued rows that are searched for rows of one project.
+# Search this many queued rows to find rows of the same project.
 _LOOKED_AT = 4_000
 _KEPT_FRESH = 16
 
@@ -47,7 +47,7 @@ def count_waiting(tx: Tx) -> Waiting:
 
 
 def choose_rows(tx: Tx, task: int, limit: int, *, embedded: bool) -> list[int]:
-    """Return the last waiting row and earlier ones in its project. With `embedded`, only rows that have vectors."""
+    """Return the last waiting row and earlier rows of its project. With `embedded`, return only rows with vectors."""
     rows: list[Any] = tx.execute(
         "SELECT r.id, r.project_id FROM (SELECT revision_id FROM link_queue WHERE task = ? ORDER BY revision_id DESC"
         f" LIMIT {_LOOKED_AT}) AS w CROSS JOIN revision AS r ON r.id = w.revision_id"
@@ -58,7 +58,7 @@ def choose_rows(tx: Tx, task: int, limit: int, *, embedded: bool) -> list[int]:
 
 
 def postpone_fresh(tx: Tx) -> None:
-    """Move all but the latest fresh rows to the backlog, after a bulk load or sync has queued too many."""
+    """Move all but the latest fresh rows to the backlog. This is needed after a large bulk load or sync."""
     last = query_value(
         tx, f"SELECT revision_id FROM link_queue WHERE task = {FRESH} ORDER BY 1 DESC LIMIT 1 OFFSET {_KEPT_FRESH}"
     )
@@ -68,7 +68,7 @@ def postpone_fresh(tx: Tx) -> None:
 
 
 def has_stray_rows(tx: Tx, task: int) -> bool:
-    """Check whether the last queued row has no current revision and would wait forever, as in an altered database."""
+    """Check whether the last queued row has no current revision. It would wait forever. Tampering can cause this."""
     last = "SELECT max(revision_id) AS revision_id FROM link_queue WHERE task = ?"
     return query_value(tx, f"SELECT revision_id FROM ({last}) WHERE {_IS_STRAY}", (task,)) is not None
 
@@ -78,7 +78,7 @@ def delete_stray_rows(tx: Tx) -> None:
 
 
 def list_unembedded_sessions(tx: Tx, model: str, rows: list[int]) -> list[tuple[int, str, str]]:
-    """Return the row, `rev` and text of the saved sessions among these rows whose sentences have no vectors."""
+    """Return the row, `rev` and text of each saved session in `rows` that has no sentence vectors yet."""
     sessions: list[Any] = tx.execute(
         "SELECT r.id, r.rev, r.content FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
         f" WHERE {kept_sessions.IS_SAVED_SESSION} AND r.retired_at IS NULL"
@@ -104,7 +104,7 @@ def needs_upgrade_step(tx: Tx) -> bool:
 
 
 def take_upgrade_step(tx: Tx) -> None:
-    """Mark status in one batch of pre-upgrade facts or, once all are marked, queue one batch. Latest first."""
+    """Flag the status reports in one batch of pre-upgrade facts, latest first. Once all are done, queue one batch."""
     name = "unread_up_to" if _read(tx, "unread_up_to") is not None else "unlinked_up_to"
     last = _read(tx, name) or 0
     first = (_read(tx, "unlinked_after") or 0) if name == "unlinked_up_to" else 0
@@ -118,20 +118,20 @@ def take_upgrade_step(tx: Tx) -> None:
 
 
 class Crossing(NamedTuple):
-    """Each database's next rows to compare with the other, and the progress marks to store afterwards."""
+    """Each database's next rows to compare with the other database, and the cursors to store afterwards."""
 
     rows: tuple[list[int], list[int]]
     marks: dict[str, Any]
 
 
 def choose_crossing(shared: Tx, private: Tx, model: str, limit: int, *, embedded: bool) -> Crossing:
-    """Choose the next rows after each database's progress mark. The private database stores both marks."""
+    """Choose the next rows after each database's cursor. The private database stores both cursors."""
     newest = query_integer(shared, "SELECT ifnull(max(id), 0) FROM revision")
     starts = [_find_mark(tx, _read(private, name)) for tx, name in ((shared, "shared"), (private, "private"))]
     marks: dict[str, Any] = {}
     compared_by = _read(private, "compared_by")
     has_new_model = compared_by != model and (embedded or compared_by is None)
-    # Comparing all private facts again finds the same links, and there are far fewer of them.
+    # Compare all private facts again instead. That finds the same links, and there are far fewer private facts.
     if has_new_model or newest - starts[0] > SMALL_BACKLOG:
         starts, marks = [newest, 0], {"private": None}
         marks["shared"] = _make_mark(shared, starts[0])
@@ -158,7 +158,7 @@ def is_behind(private: Tx, shared: Tx) -> bool:
 
 
 def list_latest_uncrossed(shared: Tx, private: Tx) -> tuple[list[int], list[int]]:
-    """Return the last row of each database, if it is after that database's progress mark."""
+    """Return the last row of each database, if it is after that database's cursor."""
 
     def list_latest(tx: Tx, name: str) -> list[int]:
         newest = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
@@ -177,7 +177,7 @@ def _make_mark(tx: Tx, row_id: int) -> Any:
 
 
 def _find_mark(tx: Tx, mark: str | None) -> int:
-    """Return a mark's row. If a forget or restore let its id be reused, return the last row that is not newer."""
+    """Return a cursor's row. If its id was reused after a forget or restore, return the last row that is not newer."""
     row_id, _, rev = (mark or "0").partition(" ")
     query = "SELECT ifnull((SELECT id FROM revision WHERE id <= ? AND +rev <= ? ORDER BY id DESC LIMIT 1), 0)"
     return query_integer(tx, query, (int(row_id), rev))

@@ -1,4 +1,4 @@
-"""Reading of status, repeats and links to later facts. Hooks import this, so it needs no model and few imports.
+"""Queries for status reports, repeats and updates. Hooks import this, so it uses no model and few imports.
 
 Every function takes the databases that are read together: the shared one, and the private one if it exists.
 """
@@ -26,19 +26,19 @@ LASTING = "NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r
 
 # The number of wordings of one statement that are read, latest first.
 WORDINGS_MAX = 50
-# A fact is shown with its most likely successors, and with the end of the most likely chain from each of them.
+# Show a fact with up to this many likely successors, plus the newest fact in each successor's most likely chain.
 SUCCESSORS_MAX = 2
 CHAIN_STEPS_MAX = 12
 # The number of linked facts examined in one step, including those hidden from the reader.
 LOOKED_AT_MAX = 24
-# If a link has at least this score, repeating the old statement after its update counts as reverting to it.
+# If an old statement is repeated after its update, that counts as a revert. The link must score at least this.
 WAY_BACK_SCORE_MIN = 0.0
 # A briefing has little room, so it follows only likely links. Search and show follow all links.
 BRIEFING_SCORE_MIN = -1.8
 # The score of a link that represents an explicit replacement.
 REPLACED_SCORE = 100.0
 
-# An expression on `r` that orders facts with the same date.
+# An SQL expression on revision `r` that breaks ties between facts with the same date.
 FIRST_REV = "iif(r.number = 1, r.rev, (SELECT min(rev) FROM revision WHERE fact_id = r.fact_id))"
 
 _EMPTY_TABLES = (
@@ -68,14 +68,14 @@ Source = FactSource
 
 
 class Wordings(NamedTuple):
-    """The latest visible wording of a statement, which may be the fact itself, and the number of wordings."""
+    """The latest visible wording of a statement, and the number of wordings. The latest may be the fact itself."""
 
     latest: Fact
     total: int
 
 
 def widen_filters(source: Source) -> Source:
-    """Drop the type, tag and date filters, which do not apply to later facts. Access, trust and verdicts still do."""
+    """Drop the type, tag and date filters, which do not apply to later facts. Keep access, trust and verdicts."""
     filters = structs.replace(
         source.filters.with_dates(None, None), types=(), tags=(), sessions="with", without_documents=(), vouched=True
     )
@@ -91,7 +91,7 @@ def add_placeholder_tables(tx: Tx) -> None:
 
 
 def build_latest_wording_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    """Return SQL on `r` that excludes a fact with a later visible wording in the same database, and its bindings."""
+    """Return SQL on `r` and its bindings. It excludes facts with a later visible wording in the same database."""
     visible, bindings = _build_visible_sql(filters, view)
     return (
         "NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
@@ -115,7 +115,7 @@ class LinkCache:
     def __init__(self) -> None:
         self.statements: dict[str, _Statement] = {}
         self.first_revs: dict[str, str] = {}
-        # For each fact, its likely predecessors that another fact repeats.
+        # For each fact, the likely predecessors that are repeated by another fact.
         self.repeated: dict[str, set[str]] = {}
 
 
@@ -129,7 +129,7 @@ def find_later(
 ) -> dict[str, list[Fact]]:
     """Map each fact to the visible, later-dated facts on its subject, newest first. Facts with none are omitted.
 
-    Search passes `reworded`, which adds less likely links, and a fact's own latest wording if its words differ.
+    Search passes `reworded`. This adds less likely links, and the fact's own latest wording if that uses other words.
     """
     graph = _Graph(sources, view, facts, float("-inf") if reworded else BRIEFING_SCORE_MIN, cache)
     later_by_id = {}
@@ -162,12 +162,12 @@ def _to_json(values: Iterable[Any]) -> str:
 
 
 def read_marks(sources: Sequence[Source], facts: Sequence[Fact]) -> dict[str, int | None]:
-    """Return the stored trait of each fact. Texts that have not been checked since an upgrade are checked here."""
+    """Return each fact's stored trait. If a text was not checked since an upgrade, check it now."""
     revisions = _to_json((fact.id, fact.revision) for fact in facts)
     rows: list[Any] = [row for source in sources for row in source.tx.execute(_MARKS, (revisions,))]
     marks = {fact_id: trait for fact_id, trait, _ in rows}
     if unread := {fact_id for fact_id, trait, is_unread in rows if is_unread and trait is None}:
-        from cortex.memory.updates import status  # its patterns take a millisecond or two to compile
+        from cortex.memory.updates import status  # imported lazily: its patterns take 1-2 ms to compile
 
         sure = (
             one for one in facts if one.id in unread and status.is_status(one.content, one.type, one.key, one.thread)
@@ -213,7 +213,7 @@ _LINKS = (
 
 
 class _Statement(NamedTuple):
-    """The facts that say the same, visible or not, and the scores of the facts linked to any of them."""
+    """The facts that say the same thing, including hidden ones, and the scores of all their links."""
 
     members: frozenset[str]
     successors: dict[str, float]
@@ -221,7 +221,7 @@ class _Statement(NamedTuple):
 
 
 class _Graph:
-    """The link graph of all databases, loaded lazily. A traversal passes through facts hidden from the reader."""
+    """The lazily loaded link graph of all databases. Traversals also pass through facts hidden from the reader."""
 
     def __init__(
         self,
@@ -269,7 +269,7 @@ class _Graph:
         return fact.valid_from, self._first_revs[fact.id]
 
     def follow(self, fact_id: str) -> list[Fact]:
-        """Return the latest wordings of a fact's most likely successors and of their chains' ends, newest first."""
+        """Return a fact's likely successors and the end of each chain, in their latest wording, newest first."""
         seen = set(self._read_statement(fact_id).members)
         successors = self._find_successors(fact_id, seen, SUCCESSORS_MAX)
         for first in successors[:]:
@@ -313,7 +313,7 @@ class _Graph:
         return bool(theirs and ours) and self.get_sort_key(theirs[0]) > self.get_sort_key(ours[0])
 
     def _load_links(self, fact_ids: set[str]) -> None:
-        """Load the statements of the facts with a single wording, the usual case, in a few bulk queries."""
+        """Load the links of facts that have a single wording, which is the usual case. This uses a few bulk queries."""
         if len(unread := fact_ids.difference(self._statements)) < _LOADED_TOGETHER_MIN:
             return
         single = unread.difference(one for (one,) in self._query(_REPEATED, _to_json(unread)))

@@ -22,9 +22,9 @@ STATUS_SIGNALS = ("always", "hint", "lasting", "short")
 def read_link_signals(
     new: Wording, old: Wording, likeness: float, rivals: Sequence[tuple[Wording, float]], floor: float
 ) -> tuple[float, ...]:
-    """Compute the LINK_SIGNALS for `new` being an update of `old`.
+    """Compute the LINK_SIGNALS that indicate whether `new` updates `old`.
 
-    `likeness` is their cosine or word overlap. `rivals` are the other earlier statements near `new` with their
+    `likeness` is their cosine or word overlap. `rivals` are the other earlier statements near `new`, each with its
     likeness, nearest first. `floor` is used as the likeness of missing rivals.
     """
     others = [*(max(each, floor) for _, each in rivals[:3]), floor, floor, floor]

@@ -1,6 +1,6 @@
 """Phrase-based detection of task status reports and session boilerplate. English only.
 
-A fact classified as definite status drops out of briefings, so a text with a rule, cause or change never counts.
+A definite status report is dropped from briefings, so a text that states a rule, cause or change never counts as one.
 """
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
@@ -8,13 +8,13 @@ from cortex.memory.updates.openers import strip_opener
 
 STATUS_CHARS_MAX = 300
 
-# Facts of these types are never status, because the author chose the type or they record an event on purpose.
+# These types are never status reports. Either the author chose the type, or the fact is meant to record an event.
 _LASTING_TYPES = frozenset({"preference", "episode", "pattern"})
 _IMPERATIVES = frozenset(
     """
     todo to-do add ask check delete document drop enable finish fix follow implement investigate migrate move remember
     remove rename renew replace rotate set upgrade update write
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 _DOING = "(?:work|investigat|look|debugg|wait|try|fix|implement|refactor|writ|add|review|test|updat|explor|migrat)ing"
 _CHECK = r"(?:tests?|specs?|test suite|suite|checks?|ci|build|lint(?:er|ing)?|type ?check(?:s|ing)?|pipeline)"
@@ -83,7 +83,7 @@ _HINT = compile_lazily(
 
 
 def can_fade(text: str, kind: str, key: str | None, thread: str | None) -> bool:
-    """Check whether a fact can be status at all. A key or thread means that its author manages it."""
+    """Check whether a fact could be a status report. A fact with a key or thread cannot: its author manages it."""
     return key is None and thread is None and kind not in _LASTING_TYPES and len(text) <= STATUS_CHARS_MAX
 
 

@@ -1,4 +1,4 @@
-"""Upkeep of traits, repeats and links when a revision is added, retired or deleted, in the same transaction."""
+"""Updates traits, repeats and links in the transaction that adds, retires or deletes a revision."""
 
 from typing import Any
 
@@ -11,10 +11,10 @@ from cortex.memory.updates.reading import STATUS
 FRESH, BACKLOG = 4, 5
 # A transaction with at least this many facts counts as a bulk load.
 BULK_FACTS = 200
-# The number of links on each side of a forgotten fact that are reconnected.
+# When a fact is forgotten, up to this many links on each side are reconnected.
 _BRIDGED_MAX = 4
 
-# A condition on `r` that excludes dialogue turns. Document sections also have a thread, but are kept by their key.
+# SQL that excludes dialogue turns (`r`). Document sections also have a thread, but their key keeps them in.
 LINKABLE = "r.retired_at IS NULL AND (r.thread IS NULL OR instr(r.key, '#'))"
 
 _STATUS_FIELDS = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.thread"
@@ -31,7 +31,7 @@ _QUEUE = f"INSERT OR IGNORE INTO link_queue SELECT ?, r.id FROM revision AS r WH
 
 
 def add_revision(tx: Tx, row_id: int) -> None:
-    """Mark a new revision if it is definite status, and queue it. A changed text or date drops its links."""
+    """Queue a new revision, and flag it if it is a definite status report. A new text or date drops its links."""
     row: Any = tx.execute(_ADDED, (row_id,)).fetchone()
     fact_id, is_linkable, previous, has_changed, *fields = row
     if status.is_status(*fields):
@@ -51,7 +51,7 @@ def add_revisions_after(tx: Tx, last_id: int) -> None:
 
 
 def mark_status(tx: Tx, after: int, last: int) -> int:
-    """Mark the definite status facts in a range of rows, and return the number of rows in the range."""
+    """Flag the definite status reports in a range of rows. Return the number of rows in the range."""
     rows: list[Any] = tx.execute(
         f"SELECT r.id, {_STATUS_FIELDS} FROM revision AS r WHERE id > ? AND id <= ?", (after, last)
     ).fetchall()
@@ -98,7 +98,7 @@ def remove_revision(tx: Tx, row_id: int) -> None:
 
 
 def _detach(tx: Tx, fact_id: str) -> None:
-    """Remove a fact from its group and its links. Another wording of its statement inherits the links."""
+    """Remove a fact from its group of repeats. Another wording of its statement inherits its links."""
     group = query_value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))
     if group is not None:
         tx.execute("DELETE FROM fact_repeat WHERE fact_id = ?", (fact_id,))
@@ -113,7 +113,7 @@ def _detach(tx: Tx, fact_id: str) -> None:
 
 
 def join_repeats(tx: Tx, one: tuple[str, str], other: tuple[str, str]) -> bool:
-    """Merge the repeat groups of two facts, each passed as (id, date). Return False if they were already one."""
+    """Merge the repeat groups of two facts, each passed as (id, date). Return False if they share a group already."""
     read = "SELECT group_id FROM fact_repeat WHERE fact_id = ?"
     ours, theirs = (query_value(tx, read, (fact_id,)) for fact_id, _ in (one, other))
     if ours is not None and ours == theirs:
@@ -128,7 +128,7 @@ def join_repeats(tx: Tx, one: tuple[str, str], other: tuple[str, str]) -> bool:
 
 
 def rebuild(tx: Tx) -> None:
-    """Delete all link data, mark definite status again, and queue all facts."""
+    """Delete all link data, flag definite status reports again, and queue all facts."""
     for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress"):
         tx.execute(f"DELETE FROM {table}")
     sessions = f"SELECT r.id FROM revision AS r WHERE {kept_sessions.IS_SAVED_SESSION} AND r.retired_at IS NULL"

@@ -22,7 +22,7 @@ _SENTENCE_WORDS_MIN = 3
 
 _SENTENCE_END = re.compile(r"(?<=[.!?。])\s+")
 _COMMIT_START = re.compile(r"(?:^|, )[0-9a-f]{7,40} |, (?=[A-Z])")
-# Routine closing sentences, which most sessions have whatever their subject.
+# Routine closing sentences, which most sessions contain regardless of their subject.
 _ROUTINE = re.compile(
     r"\b(?:tests?|specs?|suite|checks?|lint|typecheck|ci|build)\b.{0,40}\b(?:pass\w*|green|clean|succeed\w*)\b"
     r"|^(?:let me know|i (?:also )?(?:added|wrote|updated) (?:\w+ ){0,2}(?:tests?|docs|readme)\b)"
@@ -56,9 +56,9 @@ OUTCOME_VECTORS = (
 
 
 class ComparedText:
-    """A current revision in one of the databases. It is valid from `since` to `until`, which is "~" for no end.
+    """A current revision in one of the databases. It is valid from `since` to `until`. "~" means no end.
 
-    `codes` holds its vectors as concatenated signed bytes, if it is to be compared by vectors.
+    If it is compared by vectors, `codes` holds them as concatenated signed bytes.
     """
 
     def __init__(self, file: int, row: Any) -> None:
@@ -86,12 +86,12 @@ class ComparedText:
 
     @property
     def is_linked_at_all(self) -> bool:
-        """False for patterns and for episodes that no hook wrote, since they record events that cannot be updated."""
+        """False for patterns and for episodes not written by a hook. They record events, which cannot be updated."""
         return self.is_outcome or self.type not in {"episode", "pattern"}
 
     @cached_property
     def wording(self) -> Wording:
-        """The wording of the full text, or for a session only of its sentences."""
+        """The wording of the full text. For a session, only its `sentences` are used."""
         return Wording(" ".join(list_sentences(self.content)) if self.is_outcome else self.content)
 
     @cached_property

@@ -14,7 +14,7 @@ class LinkWeights(NamedTuple):
     weights: tuple[float, ...]
 
 
-# By the name of the embedder, or WORDS.
+# The weights by embedder name, or WORDS.
 LINKS = {
     "all-MiniLM-L6-v2-int8-1": LinkWeights(
         0.2, -2.6, (-6.0, 8.2, 8.0, 4.4, 0.9, 0.4, 1.2, -1.9, -0.2, 1.0, 4.0, -4.3)
@@ -27,7 +27,7 @@ LINKS = {
     ),
 }  # fmt: skip
 
-# For `signals.STATUS_SIGNALS`, and for the English model's vector as signed bytes in base64, times a scale.
+# Weights for `signals.STATUS_SIGNALS` and for the English model's vector (scaled signed bytes, in base64).
 STATUS = (-4.5, 1.55, -2.28, 0.95)
 STATUS_SCALE = 0.03098
 STATUS_DIRECTION = (

@@ -15,7 +15,7 @@ from cortex.retrieval.index import full_text, languages, unspaced
 
 # Only the start of a text is compared.
 COMPARED_CHARS = 1_000
-# A run of this many words that several facts share indicates a template that an agent fills in.
+# If several facts share this many consecutive words, an agent is probably filling in a template.
 FORMULA_WORDS = 10
 
 _STEM_CHARS = 5
@@ -55,7 +55,7 @@ FILLERS = frozenset(
     """
     use uses used using now always all any each every only also because since after before until than instead must may
     need needs get gets go goes out up over per via through user prefer prefers like likes want wants never again
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 _SKIPPED = full_text.STOP_WORDS | languages.RUSSIAN.stop_words | FILLERS
 
@@ -121,7 +121,7 @@ class Wording:
 
     @cached_property
     def normal_form(self) -> tuple[str, ...]:
-        """A form that is equal for texts that certainly say the same."""
+        """A normal form. Texts with the same normal form have the same meaning."""
         return normalize_statement(self.text)
 
     @cached_property
@@ -162,7 +162,7 @@ def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferenc
         return False
     if measure_overlap(new, old) < _REPEAT_OVERLAP_MIN or new.numbers != old.numbers:
         return False
-    # The word lists that distinguish a paraphrase from another value cover only English.
+    # The word lists that tell a paraphrase from a changed value cover only English.
     if new.mentions_change != old.mentions_change or new.is_foreign or not (new.parsed and old.parsed):
         return False
     # The same terms in another order can say something else: "A goes to B" and "B goes to A".
@@ -175,7 +175,7 @@ def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferenc
 
 
 def _only_adds_or_drops(one: ParsedStatement, other: ParsedStatement) -> bool:
-    """Check whether the shared terms have the same order, and neither statement has a value that the other lacks."""
+    """Check whether the shared terms are in the same order and both statements have the same values."""
     unshared = [term for term in (*one.terms, *other.terms) if term.stem not in one.stems & other.stems]
     orders = [list(dict.fromkeys(term.stem for term in each.terms if term not in unshared)) for each in (one, other)]
     is_swap = len(one.terms) == len(other.terms) or bool(unshared and one.frame == other.frame)
@@ -189,7 +189,7 @@ def are_numbered_apart(one: Wording, other: Wording) -> bool:
 
 
 def has_other_subject(new: Wording, old: Wording) -> bool:
-    """Check whether two texts start with different words and then continue alike, and so describe two things."""
+    """Check whether two texts differ only at the start, which means that they describe different things."""
     if len(new.terms & old.terms) == 0:
         return False
     ours, theirs = ([_stem(word) for word in each.words[:12]] for each in (new, old))

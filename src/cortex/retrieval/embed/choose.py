@@ -1,4 +1,4 @@
-"""Selection of the configured embedder, and checks that it is available. Heavy imports wait until it is opened."""
+"""Selection of the configured embedder, and availability checks. Heavy imports happen only when it is opened."""
 
 import importlib
 from collections.abc import Callable, Iterator
@@ -56,7 +56,7 @@ def open_embedder(settings: Settings) -> "Embedder":
         return _open_local(settings)
     if (why := explain_unavailable(settings)) is not None:
         raise Unavailable(why, "see docs/concepts/search.md")
-    require_own_process()  # the resident process does not use the network
+    require_own_process()  # the resident process must not use the network
     http = importlib.import_module("cortex.retrieval.embed.http")
     opened = http.EndpointEmbedder(
         settings.embedder_url,
@@ -71,14 +71,14 @@ def open_reranker(settings: Settings) -> "Reranker":
     """Load the reranker. Raises Unavailable if it is missing or too large, and Corrupt if it was altered."""
     if (why := explain_unusable(settings, RERANKER)) is not None:
         raise Unavailable(why)
-    require_own_process()  # a second model would stay in the resident process
+    require_own_process()  # a second model would stay loaded in the resident process
     with _explain_load_errors():
         reranker = importlib.import_module("cortex.retrieval.embed.reranker")
         return cast("Reranker", reranker.Reranker(model_files.locate_model(settings, RERANKER)))
 
 
 def explain_too_big(settings: Settings, model: LocalModel) -> str | None:
-    """Return the reason that a model does not fit a small device, or None. The reranker must fit with the embedder."""
+    """Return why a model is too large for a small device, or None. A reranker must fit alongside the embedder."""
     needed, limit_mb = _RUNTIME_MEMORY_MB + model.memory_mb, settings.max_memory_mb
     if model.reads_pairs and settings.embedder_kind == "local":
         needed += model_files.get_configured_model(settings).memory_mb
@@ -103,8 +103,8 @@ def load_model(folder: Path, model: LocalModel) -> "Embedder":
 
 
 def load_models_with(source: ModelSource) -> None:
-    """Set the source of this process's local model. By default it loads its own."""
-    global _open_model  # noqa: PLW0603 - a property of the process, set once at its start
+    """Set the function that provides this process's local model. By default, the process loads the model itself."""
+    global _open_model  # noqa: PLW0603  # process-wide, and set once at start-up
     _open_model = source
 
 
@@ -115,7 +115,7 @@ def share_resident_model(*, may_start: bool = True) -> None:
     """
 
     def open_shared(settings: Settings, folder: Path, model: LocalModel) -> "Embedder":
-        from cortex.base import resident  # needed only for a vector
+        from cortex.base import resident  # imported lazily: needed only for embedding
 
         if not (resident.is_enabled(settings) and model_files.is_installed(folder, model)):
             return load_model(folder, model)

@@ -1,7 +1,7 @@
 """Fetching a local model from Hugging Face or from a local file.
 
-Hugging Face's own client does the download in a separate process. Its mirror, proxy, cache and certificate settings
-therefore apply, it can be stopped at any moment, and Cortex itself opens no connection. A file is trusted only if its
+Hugging Face's own client downloads the model, so its mirror, proxy, cache and certificate settings apply. It runs in a
+separate process, which can be stopped at any time. Cortex itself opens no connection. A file is trusted only if its
 SHA-256 matches.
 """
 
@@ -29,15 +29,15 @@ from cortex.retrieval.embed import model_files, model_install
 from cortex.retrieval.embed.model_files import LocalModel
 from cortex.retrieval.embed.model_install import DownloadedModel
 
-# The limit is twice the size of the published weights if that is larger.
+# For a large model, the limit is raised to twice the size of its published weights.
 MODEL_DOWNLOAD_BYTES_MAX = 256 << 20
 MODEL_LEFTOVER_SECONDS = 2 * limits.MODEL_PULL_SECONDS_MAX
-# The bytes of the downloader's output that are read, and the characters of its last line that are shown.
+# Limits on the bytes read from the downloader's output, and on the characters shown from its last line.
 MODEL_OUTPUT_BYTES_MAX = 1 << 20
 MODEL_ERROR_CHARS = 200
 
-# The models are public, and an expired login would be rejected, so a login is sent only to a mirror that demands one.
-# The script reports an error's cause, which is more useful: "connection refused" instead of "check your connection".
+# Send a login only to a mirror that requires one. The models are public, and an expired login would be rejected. The
+# script reports an error's underlying cause: "connection refused" is more useful than "check your connection".
 _FROM_HUB = """
 import hashlib, os, shutil, sys
 from huggingface_hub import hf_hub_download, try_to_load_from_cache
@@ -101,10 +101,10 @@ def pull(
     progress: Progress = ignore_progress,
     source: Source | None = None,
 ) -> str:
-    """Install the model in the folder `target` unless it is intact there, and return where it came from.
+    """Install the model in the folder `target` unless an intact copy is there. Return the model's source.
 
-    Raises Unavailable if there is no network, space or time, and Corrupt for a wrong download. Raises NotFound or
-    Invalid if the path `given` is missing or is not a model.
+    Raises Unavailable if the network, disk space or time runs out, and Corrupt if the download is wrong. Raises
+    NotFound or Invalid if the path `given` is missing or is not a model.
     """
     if given is None and model_files.read_state(target, model) == "whole":
         return "there already"
@@ -206,7 +206,7 @@ def _read_last_line(output_path: Path) -> str:
 
 @contextmanager
 def _create_work_folder(folder: Path) -> Iterator[Path]:
-    """Yield a temporary folder inside `folder`, after removing old ones that killed downloads left behind."""
+    """Yield a temporary folder inside `folder`. First remove any that killed downloads left behind."""
     folder.mkdir(parents=True, exist_ok=True)
     long_ago = time.time() - MODEL_LEFTOVER_SECONDS
     for leftover in folder.glob(f"{_WORKPLACE}*"):

@@ -59,7 +59,7 @@ def embed_texts(embedder: Embedder, texts: Sequence[str]) -> Vectors:
 
 
 def _to_array(output: object) -> Vectors | None:
-    """Convert output to float32. Return None for complex, masked or text values, which that would silently change."""
+    """Convert output to float32. Return None for complex, masked or text values, which conversion would distort."""
     # `numpy.ma` is slow to import, and no masked array can exist until it has been imported.
     if "numpy.ma" in sys.modules and np.ma.isMaskedArray(output):
         return None

@@ -17,7 +17,7 @@ from cortex.errors import Invalid, Unavailable
 from cortex.retrieval.embed.embedder import Vectors
 
 ENDPOINT_BYTES_MAX = 32 << 20
-# The longest Retry-After that is honored, and the longest that a call waits for instead of failing.
+# Limits on Retry-After: the longest pause that is honored, and the longest that a call sleeps instead of failing.
 RETRY_AFTER_SECONDS_MAX = 3_600
 SHORT_WAIT_SECONDS = 2
 ATTEMPTS_MAX = 3
@@ -44,7 +44,7 @@ class _Response(Struct):
 
 
 class EndpointEmbedder:
-    """The model `model` at `url`. Errors name the host, but never the API key or the rest of the URL."""
+    """An embedder for `model` at `url`. Errors show the host, but never the API key or the rest of the URL."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class EndpointEmbedder:
 
     @property
     def retry_after_seconds(self) -> float:
-        """The rest of the pause that the server asked for. No request is sent until it is over."""
+        """The time left in the pause that the server requested. No request is sent until it is over."""
         return max(0.0, self._not_before - time.monotonic())
 
     def embed(self, texts: Sequence[str], /) -> Vectors:

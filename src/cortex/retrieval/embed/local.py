@@ -1,4 +1,4 @@
-"""The local embedding model, which turns a text into 384 numbers on one thread and without a network."""
+"""The local embedding model. It turns a text into a 384-dimensional vector, on one thread and offline."""
 
 import os
 import re
@@ -23,7 +23,7 @@ from cortex.retrieval.embed.unigram import UnigramTokenizer
 
 _CHARS_PER_TOKEN_MAX = 64
 
-# A text counts as fragments from this many tokens per word, unless the tokens are long, as in compound words.
+# A text is "fragmented" at this many tokens per word or more, unless its tokens are long (compound words).
 _FRAGMENTS_PER_WORD = 2
 _FRAGMENT_LETTERS = 2.5
 _JUDGED_CHARS = 250
@@ -34,7 +34,7 @@ _NOT_LATIN_FROM = "\u0370"
 _REFUSALS = (refusals.Fail, refusals.InvalidGraph, refusals.NotImplemented, refusals.RuntimeException)
 
 
-# A batch uses two threads, and a query uses one. Either way, each text is embedded separately.
+# A batch uses two threads and a query uses one. Either way, each text is embedded separately.
 THREADS = min(2, machine.count_cores())
 _SHARED_TEXTS_MIN = 4
 
@@ -67,7 +67,7 @@ class LocalEmbedder:
         words = _WORD.findall(text[:_JUDGED_CHARS])
         letters = "".join(words)
         if 2 * sum(letter >= _NOT_LATIN_FROM for letter in letters) > len(letters):
-            return self._multilingual  # in other scripts, ordinary text has short tokens too
+            return self._multilingual  # in other writing systems, ordinary text has short tokens too
         tokens = len(self._tokenize(" ".join(words))) - 2
         return tokens < _FRAGMENTS_PER_WORD * len(words) or len(letters) > _FRAGMENT_LETTERS * tokens
 
@@ -81,7 +81,7 @@ class LocalEmbedder:
 
 
 def open_tokenizer(folder: Path, model: LocalModel) -> Callable[[str], list[int]]:
-    """Return a function that encodes a text as at most `model.tokens_max` tokens, including start and end marks."""
+    """Return a function that encodes a text in at most `model.tokens_max` tokens, including start and end tokens."""
     path = folder / model.tokenizer.name
     if model == model_files.MULTILINGUAL:
         unigram = UnigramTokenizer(path, model.tokens_max)
@@ -93,7 +93,7 @@ def open_tokenizer(folder: Path, model: LocalModel) -> Callable[[str], list[int]
 
 
 def _clip_text(text: str, model: LocalModel) -> str:
-    """Cut a text and replace lone surrogates. The tokenizer rejects those, and reads everything before truncating."""
+    """Truncate a text and replace lone surrogates. The tokenizer rejects surrogates and reads all of its input."""
     return text[: _CHARS_PER_TOKEN_MAX * model.tokens_max].encode(errors="replace").decode()
 
 
@@ -113,9 +113,9 @@ def _build_options() -> ort.SessionOptions:
     options = ort.SessionOptions()
     options.intra_op_num_threads = 1
     options.inter_op_num_threads = 1
-    # The graph is in its final form; see scripts/make_graph.py for what the optimizer would do to it.
+    # The graph must not be optimized further. scripts/make_graph.py explains what the optimizer would do to it.
     options.graph_optimization_level = ort.GraphOptimizationLevel.ORT_DISABLE_ALL
-    # Both options would permanently hold the memory for the longest text, without speeding up typical texts.
+    # Both options would permanently reserve memory for the longest text, without speeding up typical texts.
     options.enable_cpu_mem_arena = False
     options.enable_mem_pattern = False
     options.log_severity_level = 3

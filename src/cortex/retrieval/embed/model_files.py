@@ -41,7 +41,7 @@ class LocalModel(Struct, frozen=True, kw_only=True):
     tokens_max: int = limits.LOCAL_TOKENS_MAX
     # The memory that the model adds to a process, including working space.
     memory_mb: int
-    # For an embedder: the cosine below which two texts are unrelated. Without it, every search would find something.
+    # Embedders only: texts with a lower cosine are unrelated. Without this limit, every search would find something.
     alike_from: float = 0.0
 
     @property
@@ -50,7 +50,7 @@ class LocalModel(Struct, frozen=True, kw_only=True):
 
     @property
     def version(self) -> str:
-        """The name of its folder, which is also stored with each vector. A new conversion needs a new version."""
+        """The model's folder name. It is also stored with each vector, so a new conversion needs a new version."""
         return f"{self.name}-int8-1"
 
     @property
@@ -87,7 +87,7 @@ ENGLISH = LocalModel(
     layers=6,
     words=30_522,
     memory_mb=50,
-    # This threshold does not change the `retrieval` benchmark's scores. From 0.2 on, correct results are lost too.
+    # This threshold leaves the `retrieval` benchmark's scores unchanged. At 0.2 or more, correct results are lost.
     alike_from=0.15,
 )
 MULTILINGUAL = LocalModel(
@@ -106,7 +106,7 @@ MULTILINGUAL = LocalModel(
     layers=12,
     words=250_037,
     memory_mb=200,
-    # In tests/languages, about 1% of the correct facts score below this, and two thirds of all others do.
+    # In tests/languages, about 1% of the correct facts and two thirds of the other facts score below this.
     alike_from=0.15,
 )
 RERANKER = LocalModel(

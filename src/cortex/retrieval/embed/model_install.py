@@ -1,4 +1,4 @@
-"""Installation of a downloaded model: it is verified, converted, and moved into place one complete file at a time."""
+"""Installation of a downloaded model. It is verified and converted, then each file is moved into place atomically."""
 
 import importlib
 import os
@@ -23,7 +23,7 @@ class DownloadedModel(Struct, frozen=True):
 
 
 def from_path(path: Path, model: LocalModel) -> DownloadedModel:
-    """Verify a user's path: a weights file with `tokenizer.json` next to it, or the folder that has both."""
+    """Verify a path from the user. It is a weights file next to `tokenizer.json`, or the folder with both."""
     status = files.stat_or_none(path)
     if status is None:
         raise NotFound(f"{path} does not exist", _describe_accepted(model))
@@ -44,7 +44,7 @@ def from_folder(folder: Path, model: LocalModel) -> DownloadedModel:
 
 
 def install(downloaded: DownloadedModel, work: Path, target: Path, model: LocalModel) -> None:
-    """Move the model's files into `target`. One at a time is safe, because each file has only one valid content.
+    """Move the model's files into `target` one by one. That is safe, since each file has only one valid content.
 
     Raises OSError if `target` cannot be written.
     """

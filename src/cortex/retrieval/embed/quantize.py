@@ -1,12 +1,12 @@
 """Conversion of the published fp32 weights to the small int8 file that a model's graph reads, using only NumPy.
 
-Matrices get one scale for each output, and codes from -64 to 64, which is one bit less than a byte holds. Processors
-without VNNI multiply unsigned by signed bytes in pairs and add each pair in 16 bits. That silently overflows for 8-bit
-codes (2 * 255 * 127 > 32767) but never for these (2 * 255 * 64 < 32767), so products are the same on any processor. The
-price is that each weight is rounded to steps twice as large.
+Each matrix gets one scale per output. Quantized values range from -64 to 64, which is one bit less than a byte.
+Processors without VNNI multiply unsigned by signed bytes in pairs and add each pair in 16 bits. That silently overflows
+for 8-bit values (2 * 255 * 127 > 32767) but never for this range (2 * 255 * 64 < 32767). Products are thus the same on
+any processor. The price is that rounding steps are twice as large.
 
-IEEE 754 defines exactly one result for every step (maximum, division, rounding, one addition, no sums). The output is
-therefore the same file on every machine, and its hash is pinned too.
+IEEE 754 defines exactly one result for every operation used (maximum, division, rounding, one addition, no sums). The
+output file is therefore the same on every machine, and its hash is pinned too.
 """
 
 import hashlib
@@ -42,7 +42,7 @@ _MATRICES = {
 _SHAPES = {"qkv": (WIDTH, 3 * WIDTH), "mix": (WIDTH, WIDTH), "up": (WIDTH, INNER), "down": (INNER, WIDTH)}
 _NORMS = {"mixed": "attention.output.LayerNorm", "out": "output.LayerNorm"}
 
-# The reranker's last two layers, with their source tensors and output sizes. They see one token, and stay in fp32.
+# The source tensors and output sizes of the reranker's last two layers. They process one token and stay in fp32.
 _HEAD = {"pooler": ("pooler.dense", WIDTH), "classifier": ("classifier", 1)}
 
 _MATRIX_CODE = 64
@@ -176,7 +176,7 @@ def _read_norm(source: "_Source", origin: str) -> Iterator[Array]:
 
 
 def _compute_scales(rows: Array, code: int) -> Array:
-    """Return the step for each row that maps its largest magnitude to `code`."""
+    """Return each row's quantization step, chosen so that the row's largest magnitude maps to `code`."""
     steps = np.abs(rows).max(axis=1, keepdims=True) / np.float32(code)
     return np.where(steps == 0, np.float32(1), steps).astype(np.float32)
 
@@ -201,7 +201,7 @@ class _Source:
             raise self._make_mismatch_error(str(error)[:100]) from None
 
     def read_tensor(self, name: str, *shape: int) -> Array:
-        """Return the fp32 tensor with this name and shape. A model with a head has its encoder under `bert`."""
+        """Return the fp32 tensor with this name and shape. If the model has a head, its encoder is under `bert`."""
         try:
             entry = msgspec.convert(self._entries.get(name) or self._entries.get(f"bert.{name}"), _Entry)
         except msgspec.ValidationError:

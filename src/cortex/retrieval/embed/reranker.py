@@ -1,4 +1,4 @@
-"""The reranker: a cross-encoder that reads a question together with a text and scores how well it answers."""
+"""The reranker: a cross-encoder that scores how well a text answers a question."""
 
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +9,7 @@ import numpy as np
 from cortex.retrieval.embed import local, model_files
 from cortex.retrieval.embed.model_files import RERANKER
 
-# The time of a call grows with the tokens of all its pairs.
+# A call's duration grows with the total number of tokens in its pairs.
 CALL_TOKENS_MAX = 768
 PAIR_TOKENS_MIN = 48
 
@@ -38,8 +38,7 @@ class Reranker:
         return list(self._pool.map(lambda answer: self._score_pair(question_tokens, answer, max_tokens), answers))
 
     def _score_pair(self, question: list[int], text: list[int], max_tokens: int) -> float:
-        # The pair is joined here, because the tokenizer would also encode every combination of the parts that it cuts
-        # off.
+        # Join the pair here. The tokenizer would also encode every combination of the truncated parts.
         question = _truncate(question, max(max_tokens // 2, max_tokens - len(text)))
         text = _truncate(text, max_tokens - len(question))
         types = [0] * len(question) + [1] * len(text)

@@ -1,4 +1,4 @@
-"""The local model of the resident process, used from another process so that a machine loads it only once."""
+"""Access to the resident process's model from other processes, so that a machine loads the model only once."""
 
 import marshal
 import os
@@ -19,14 +19,14 @@ from cortex.retrieval.embed.embedder import Embedder, Vectors
 from cortex.retrieval.embed.model_files import DIMENSION, LocalModel
 from cortex.settings import Settings
 
-# The most texts in one message. Between messages, the resident process can exit or serve another client.
+# The maximum number of texts per message. Between messages, the resident process can exit or serve others.
 TEXTS_MAX = 16
-# After this long without a response, this process loads the model itself. It is below `embedder.timeout_ms`.
+# After this long without a response, load the model in this process. This is less than `embedder.timeout_ms`.
 ANSWER_SECONDS = 7
 
 
 class SharedEmbedder:
-    """An embedder that uses the resident process, starting it if `may_start`, and otherwise loads the model itself."""
+    """An embedder that uses the resident process, or its own model as a fallback. `may_start` lets it start one."""
 
     def __init__(self, settings: Settings, folder: Path, model: LocalModel, *, may_start: bool = True) -> None:
         """Connect, or load the model. Raises the same errors as `LocalEmbedder`."""
@@ -65,13 +65,13 @@ class SharedEmbedder:
             (question, str(self._folder), self._model.version, value, os.nice(0) if os.name == "posix" else 0)
         )
         check = launch.limit_wait(self._files, seconds=ANSWER_SECONDS)
-        with suppress(OSError, TimedOut):  # a sandbox, or a process that hangs
+        with suppress(OSError, TimedOut):  # blocked by a sandbox, or the process hangs
             while (answer := self._exchange(order, check)) is None:
                 if not resident.start(self._settings, may_spawn=self._may_start):
                     return None
                 check()
                 time.sleep(launch.POLL_SECONDS)
-            return marshal.loads(answer)  # noqa: S302 - from a process of this user  # nosec B302
+            return marshal.loads(answer)  # noqa: S302 - sent by this user's own process  # nosec B302
         return None
 
     def _exchange(self, order: bytes, check: launch.WaitCheck) -> bytes | None:

@@ -1,4 +1,4 @@
-"""A test embedder without a model, for which texts that share words are similar."""
+"""A test embedder that needs no model. Texts that share words get similar vectors."""
 
 import hashlib
 import re

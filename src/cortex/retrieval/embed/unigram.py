@@ -1,8 +1,8 @@
 """The tokenizer of the multilingual model: each word becomes the likeliest sequence of known pieces (Unigram).
 
-It gives the tokens that the package `tokenizers` gives, which needs 280 MB and a second to build a tree of the 250,000
-pieces, in every process that searches. A dictionary needs a fraction of both. Names of special tokens in a text, such
-as `<s>`, are read as text.
+It produces the same tokens as the `tokenizers` package. That package needs 280 MB and a second in every process to
+build a tree of the 250,000 pieces. A dictionary needs a fraction of both. Special tokens in a text, such as `<s>`, are
+treated as plain text.
 """
 
 import math
@@ -47,7 +47,7 @@ class UnigramTokenizer:
         self._scores = array("d", (piece.score for piece in file.model.vocab))
         self._scores[_UNKNOWN] = min(self._scores) - _UNKNOWN_PENALTY
         texts = [piece.text for piece in file.model.vocab]
-        del file  # the dictionary reuses its memory
+        del file  # free this memory for the dictionary to reuse
         self._ids = dict(zip(texts, range(len(texts)), strict=True))
         for name in _SPECIAL:
             del self._ids[name]

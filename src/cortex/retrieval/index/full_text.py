@@ -1,7 +1,7 @@
 """The FTS5 full-text index, and safe conversion of user input into FTS5 queries.
 
-A query is a set of words joined by OR and ranked by BM25. Stop words are dropped, operators are not supported, and each
-word is passed as a quoted string of letters and digits. Scripts without spaces (such as Chinese, Japanese, Korean and
+A query is a set of words joined by OR and ranked by BM25. Stop words are dropped and operators are not supported. Each
+word is passed as a quoted string of letters and digits. Languages without spaces (such as Chinese, Japanese, Korean and
 Thai) are indexed as overlapping character pairs in a separate column. Those pairs are also joined by OR, because two
 texts rarely share a whole sentence. Non-English words are also looked up by their stems, as prefixes.
 """
@@ -21,8 +21,8 @@ from cortex.retrieval.index import languages, unspaced
 class Index(Struct, frozen=True):
     """An external-content FTS5 table, with its source view, columns and column weights.
 
-    The last column is the project, which only filters and has no weight. `reading`, `adding` and `removing` are the SQL
-    statements that select, index and unindex a row.
+    The last column is the project. It is used only for filtering and has no weight. `reading`, `adding` and `removing`
+    are the SQL statements that select, index and unindex a row.
     """
 
     table: str
@@ -61,23 +61,23 @@ _PHRASES_MAX = 2 * limits.QUERY_TERMS_MAX
 # Combining accents are part of the word. FTS5 strips them.
 _WORD = compile_lazily("[^\\W_](?:[^\\W_]|[\u0300-\u036f])*")
 _ASCII_WORD = re.compile("[A-Za-z0-9]+")
-# Query words also include the vowel and tone marks of Thai, Lao, Burmese and Khmer, at which the index splits words.
+# Query words also include the vowel and tone marks of Thai, Lao, Burmese and Khmer. The index splits words there.
 _QUERY_WORD = compile_lazily("[^\\W_](?:[^\\W_]|[\u0300-\u036f\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff])*")
-# Matches decomposed Korean letters and Japanese voicing marks. Only these are composed, since full NFC is not linear.
+# Matches decomposed Korean letters and Japanese voicing marks. Only these are composed: full NFC is superlinear.
 _DECOMPOSED = compile_lazily("[\u1100-\u1112][\u1161-\u1175][\u11a8-\u11c2]?|[\u3040-\u30ff][\u3099\u309a]")
 STOP_WORDS = frozenset(
     """
     a about an and are as at be been but by can could did do does for from had has have how i if in into is it its me
     my no not of on or our should so that the their them then there these they this those to was we were what when
     where which who whom why will with would you your
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 
 
 class Query(Struct, frozen=True):
     """An FTS5 expression built from user input, with the words that were used and ignored.
 
-    `parts` are the character pairs from unspaced scripts, `prefixes` are the stems of non-English words, and
+    `parts` are the character pairs from languages without spaces. `prefixes` are the stems of non-English words.
     `spellings` are alternative spellings of the terms.
     """
 
@@ -150,12 +150,12 @@ def _quote_part(part: str) -> str:
         return f'"{part}" *'  # matches the start of a pair, or the last character of a run
     if len(part) == 2:
         return f'"{part}"'
-    # the marks in between split it into the end of one run and the start of the next
+    # the index splits this pair at its vowel or tone marks, so match both halves
     return f'"{part[0]} {part[-1]}" *'
 
 
 def _limit_word_length(word: str) -> str:
-    """Drop an overlong word, or truncate it if it is a sentence in an unspaced script."""
+    """Drop an overlong word. If it is a sentence in a language without spaces, truncate it instead."""
     if len(word) <= _TERM_CHARS_MAX:
         return word
     start = word[:_TERM_CHARS_MAX]
@@ -171,7 +171,7 @@ def _split_terms(terms: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:
 
 
 def build_unspaced_grams(text: str) -> str | None:
-    """Return the `grams` column: character pairs, the last character of each run, and attached other-script words."""
+    """Return the `grams` column: character pairs, each run's last character, and adjoining words in other alphabets."""
     if text.isascii():
         return None
     text = _compose_characters(text)
@@ -207,10 +207,10 @@ def remove(tx: Tx, row_id: int, index: Index = FACTS) -> None:
 
 
 def sweep_leftovers(tx: Tx) -> None:
-    """Delete words of removed texts that FTS5 still uses as page separators.
+    """Delete the words of removed texts if FTS5 still uses them as page separators.
 
-    FTS5 stores a prefix of each page's first word in its `_idx` table, and keeps it after the page or the word is
-    deleted. Call this only after the removal is committed, because FTS5 has not written it before then.
+    FTS5 stores a prefix of each page's first word in its `_idx` table. It keeps the prefix after the page or word is
+    deleted. Call this only after the removal is committed, because FTS5 buffers the removal until then.
     """
     for index in (FACTS, WINDOWS):
         tx.execute(

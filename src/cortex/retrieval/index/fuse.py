@@ -5,8 +5,8 @@ the range 0 to 1, and summed with a weight per list (Bruch, Gai and Ingber, "An 
 retrieval", TOIS 2023). `rrf` is reciprocal rank fusion, in which each list contributes 1 / (C + rank) with C = 5
 (Cormack, Clarke and Büttcher, SIGIR 2009). Both are normalized so that a result ranked first in every list scores 1.
 
-Ranks hide how far one result is ahead of the next. On the benchmark data sets, reciprocal rank fusion puts
-fewer relevant results in the top five than vectors alone, while the convex combination puts more there.
+Ranks hide how far one result is ahead of the next. On the benchmarks, `rrf` puts fewer relevant results in the top five
+than vector search alone. `scores` puts more there.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -25,7 +25,7 @@ Ranked: TypeAlias = Sequence[tuple[int, float]]
 
 # In a vector list shorter than this, even the last result gets a score above 0.
 SHORT = 10
-# Very common words have BM25 scores near 0. Without this minimum, scaling would make them count as much as a rare name.
+# Very common words have BM25 scores near 0. Without this minimum, scaling would give them the weight of rare words.
 BM25_MIN = 0.01
 _WORDS = frozenset({"text", "text-window"})
 WEIGHTS: Mapping[ListName, float] = {"text": 0.35, "text-window": 0.35, "vector": 0.65, "vector-window": 0.65}
@@ -103,13 +103,13 @@ def normalize_lists(lists: Mapping[ListName, Ranked], how: Fusion) -> dict[ListN
         for name, ranked in lists.items()
     }
     if how == "scores" and _get_top_score(lists, "text-window") < BM25_MIN <= _get_top_score(lists, "text"):
-        # The words occur in nearly every window, so only the list of facts can distinguish the results.
+        # The words occur in nearly every window, so only the per-fact list can tell the results apart.
         del normalized["text-window"]
     return normalized
 
 
 def weigh_turn_lists(share: float, judged: list[ListName], by_words: float) -> dict[ListName, float]:
-    """Return the list weights for a dialogue turn. If its window was not scored, the turn gets that weight too."""
+    """Return a dialogue turn's list weights. If its window has no score, the turn gets the window's weight too."""
     words, meaning = share * ("text-window" in judged), share * ("vector-window" in judged)
     return {
         "text": by_words * (1 - words),

@@ -29,8 +29,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-# A graph is rebuilt once more than one in four vectors is newer than it. A builder's claim expires after 60 idle
-# seconds.
+# Rebuild a graph once over a quarter of the vectors are newer than it. A builder's claim expires after 60 idle seconds.
 SIDECAR_NEWER_ONE_IN = 4
 SIDECAR_CLAIM_SECONDS = 60
 
@@ -38,7 +37,7 @@ KINDS = (PASSAGE, WINDOW)
 INSTALL_HINT = "pip install 'cortex-memory[scale]'"
 
 _LIBRARY = "usearch"
-# The links per vector, and the candidates considered for them. With these values, recall matches a full scan.
+# The links per vector, and the candidates considered for those links. These values give the recall of a full scan.
 _CONNECTIVITY = 16
 _EXPANSION = 128
 # Vectors added per step. A step takes a fraction of a second, and a build can be stopped between steps.
@@ -48,7 +47,7 @@ _TOKEN_BYTES = 16
 
 @dataclass(frozen=True)
 class GraphExpectation:
-    """The database's record of a graph file: its digest, its identity and the last vector that it includes."""
+    """The database's record of a graph file: its digest, its file identity and the last vector that it includes."""
 
     kind: int
     last_id: int
@@ -146,7 +145,7 @@ def open_graph(path: Path, expected: GraphExpectation, dimension: int) -> HnswGr
 
 
 class Sidecars:
-    """The open graphs of one database, by kind. Use it only while holding the vector index's lock.
+    """The open graphs of one database, by kind of vector. Use this only while holding the vector index's lock.
 
     A kind gets a graph once it has `min_vectors` vectors. A value of 0 disables graphs.
     """
@@ -174,7 +173,7 @@ class Sidecars:
                 self._try_open(wanted, dimension)
 
     def is_build_due(self, kind: int, count: int, newer: int) -> bool:
-        """Check whether to build a graph for `count` vectors, of which `newer` are missing from the current graph."""
+        """Check whether to build a graph. Of the `count` vectors, `newer` are not in the current graph."""
         return self._has_enough_vectors(count) and (kind not in self._open or newer * SIDECAR_NEWER_ONE_IN > count)
 
     def close(self) -> None:
@@ -197,8 +196,8 @@ class Sidecars:
 class GraphBuild:
     """A graph under construction. Call `step` until it returns False, then `save` and `publish`. Always call `end`.
 
-    A claim file next to the database marks the build as in progress. The build is abandoned if another process deletes
-    that file, either because it forgot a fact or because the claim expired.
+    A claim file next to the database shows that the build is in progress. Another process may delete that file if it
+    forgets a fact or finds the claim expired. The build is then abandoned.
     """
 
     def __init__(self, database: Path, source: GraphInput) -> None:
@@ -285,7 +284,7 @@ class GraphBuild:
         return True
 
     def end(self) -> None:
-        """Free the index and delete the claim file, unless it was published."""
+        """Free the index. Delete the claim file unless the graph was published."""
         with self._lock:
             if self._claimed and self.holds_claim:
                 self._path.unlink(missing_ok=True)
@@ -335,7 +334,7 @@ def _claim_file(path: Path, token: bytes) -> bool:
     """Create the claim file. Return False if another process holds the claim."""
     try:
         if os.path.lexists(path) and time.time() - path.lstat().st_mtime > SIDECAR_CLAIM_SECONDS:
-            path.unlink(missing_ok=True)  # its builder has died
+            path.unlink(missing_ok=True)  # the process that held the claim has died
         with os.fdopen(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600), "wb") as file:
             file.write(token)
     except FileExistsError:

@@ -1,7 +1,7 @@
 """Detection, stop words and word endings for languages other than English.
 
-The index stems only by English rules, so a word in another language is also looked up as a prefix without its ending.
-That finds its inflections and the compounds that start with it, without any change to the index.
+The index stems words by English rules only. A word in another language is therefore also searched as a prefix, without
+its ending. That finds its inflections and compounds without any change to the index.
 """
 
 import re
@@ -118,9 +118,9 @@ _AMBIGUOUS = frozenset(
     al am au aux c ce chi come comment con d da dal de del dell den der des di die door dos dove du e el em en er es est
     et ha han hat hay ho im ins j l la las le lo los m ma mag met mi mis mit mon n na nas ne o om op ou par per pour s
     sa se ser ses si son su t te um un van von war wat y ya yo
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
-# These are so common in technical English that not even several of them count: "eu-west-1", "per ci run".
+# These are common in technical English, so they never count as evidence: "eu-west-1", "per ci run".
 _TECHNICAL = frozenset({"ai", "bin", "cet", "ci", "com", "dat", "eu", "man", "non", "os"})
 _CYRILLIC = re.compile("[\u0400-\u04ff]")
 
@@ -131,9 +131,9 @@ def find_acronyms(words: Collection[str]) -> set[str]:
 
 
 def detect_latin(words: Collection[str], english: frozenset[str]) -> Language | None:
-    """Return the Latin-script language of the words, or None if it is English or unclear.
+    """Return the language of words in the Latin alphabet, or None if it is English or unclear.
 
-    The language must have more evidence than English, whose stop words are passed as `english`.
+    The language must have more evidence than English. `english` holds the English stop words.
     """
     distinct = set(map(str.lower, words)) - _TECHNICAL
     if (distinct & _LATIN_STOP_WORDS) <= english and all(map(str.isascii, words)):

@@ -18,16 +18,16 @@ _SPARSE = 4
 _BLOCK = 32_768
 # The bit count of three 64-bit words fits in one byte, and adding bytes is fastest.
 _WORDS_IN_BYTE = 3
-# One in this many distances is sampled to estimate the cut-off for the smallest ones.
+# To estimate the cut-off for the smallest distances, sample one in this many.
 _SAMPLE_ONE_IN = 16
 
 Ints = NDArray[np.int64]
 
 
 class SignBits:
-    """The sign bits of vectors, ordered by ID. Adding and removing need the caller's lock, but searching does not.
+    """The sign bits of vectors, ordered by ID. The caller must hold a lock to add or remove, but not to search.
 
-    Searches are safe because the arrays are only appended to, replaced, or blanked at removed vectors.
+    Searches are safe because the arrays only grow, get replaced, or have removed vectors blanked out.
     """
 
     def __init__(self, words: int) -> None:
@@ -68,7 +68,7 @@ class SignBits:
         self._is_current[self._locate_ids(ids)] = False
 
     def remove(self, ids: Ints) -> None:
-        """Erase these vectors. Setting the project to -1, which no project has, hides them from searches."""
+        """Erase these vectors. Setting their project ID to the unused value -1 hides them from searches."""
         places = self._locate_ids(ids)
         self._columns[:, places] = 0
         self._projects[places] = -1
@@ -101,7 +101,7 @@ class SignBits:
         return self._ids[places], np.ascontiguousarray(self._columns[:, places].T)
 
     def compact(self) -> "SignBits":
-        """Return a copy without the removed vectors if there are many, and otherwise `self`."""
+        """If many vectors were removed, return a copy without them. Otherwise return `self`."""
         live = np.flatnonzero(self._projects[: self._count] >= 0)
         if self._count - len(live) < max(_START, self._count // _SPARSE):
             return self

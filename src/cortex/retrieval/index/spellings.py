@@ -1,7 +1,7 @@
 """Alternative spellings of search words: `strasse` finds Straße, `Łódź` finds lodz, `getUser` finds getUserProfile.
 
-The index drops accents, but keeps letters such as ß and ł and stores an identifier as one word. Expanding the query
-instead of the index keeps writes cheap and adds no data that would have to be erased on forgetting.
+The index drops accents, but keeps letters such as ß and ł and stores an identifier as one word. Spellings are added to
+the query instead of the index. That keeps writes cheap and adds no data to erase when a fact is forgotten.
 """
 
 import re
@@ -36,8 +36,8 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
         return None
     typed = dict.fromkeys(name.lower() for name in _CAMEL_CASE.findall(words[: WORDS_MAX * WORD_CHARS_MAX]))
     names = [name for name in typed if name in parsed.terms][:WORDS_MAX]
-    # The stemmer also shortens prefixes ("getuser" to "getus", "getkey" to "getkei"). If an e is appended, it removes
-    # only that.
+    # The stemmer also changes prefixes ("getuser" to "getus", "getkey" to "getkei"). Append an e, so that it strips
+    # only the e.
     extended = [name for name in names if _has_match(tx, parsed, f'"{name}e" * NOT "{name}"')]
     prefixes = [*(f"{name}e" for name in extended), *_respell(tx, parsed, parsed.prefixes)]
     # An exact name is listed twice, so that it ranks above longer names that start with it.
@@ -68,7 +68,7 @@ def _find_spellings(tx: Tx, parsed: Query, word: str) -> list[str]:
 
 
 def _replace_next(start: str, rest: str) -> Iterator[tuple[str, str]]:
-    """For each possible special letter in `rest`, yield the word up to and including it, and the remainder."""
+    """For each possible special letter in `rest`, split the word just after that letter and yield both parts."""
     for form, letter in _PAIRS:
         at = rest.find(form)
         while at >= 0:

@@ -1,4 +1,4 @@
-"""Query terms for scripts that omit spaces between words or attach particles to them.
+"""Query terms for languages that omit spaces between words or attach particles to them.
 
 Such text is matched by any of its character pairs. Purely grammatical pairs occur almost everywhere, so they are
 dropped unless nothing else remains.
@@ -35,9 +35,9 @@ _GRAMMAR = frozenset(
 
     니다 습니 입니 합니 됩니 나요 까요 어요 아요 해요 세요 에요 예요 인가 가요 있나 있습 있어 있는 있다 하는 하나 한다
     된다 되나 에서 에게 으로 부터 까지 무엇 무슨 언제 어디 디에 디서 어떻 떻게 어떤 어느 누가 누구 얼마 우리
-    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+    """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
-# Thai words are longer than a pair, so grammatical words are removed whole.
+# Thai words are longer than two characters, so grammatical words are removed as whole words.
 _THAI_GRAMMAR = compile_lazily(
     "อะไร|อย่างไร|ยังไง|เมื่อไหร่|เมื่อไร|เท่าไหร่|เท่าไร|ที่ไหน|แค่ไหน|ไหน|ทำไม|ใคร|หรือเปล่า|หรือไม่|หรือ|ไหม|บ้าง"
     "|ครับ|ค่ะ|ของ|และ|เป็น|อยู่|ได้|ต้อง|ควร|เรา|จะ"
@@ -48,7 +48,7 @@ _MARKED_PAIR = compile_lazily(r"(?=(\w\W*\w))")
 
 @functools.cache
 def compile_patterns() -> tuple[re.Pattern[str], re.Pattern[str]]:
-    """Return a pattern for unspaced runs and one for any run. They are cached, as compiling takes milliseconds."""
+    """Return two patterns, for runs of unspaced text and for any run. They are cached, as compiling is slow."""
     return _RUN(), re.compile(f"[{_UNSPACED}]+|[^{_UNSPACED}]+")
 
 
@@ -57,7 +57,7 @@ def contains_any(text: str) -> bool:
 
 
 def _is_plain_word(text: str) -> bool:
-    """Check for a word whose code points all precede the unspaced scripts, which avoids compiling a pattern."""
+    """Check whether all code points are below the ranges of unspaced languages. This avoids compiling a pattern."""
     return text.isalnum() and max(text) < _UNSPACED[0]
 
 

@@ -1,11 +1,11 @@
 """Nearest-neighbour search: in-memory sign bits select candidates, and the stored int8 vectors rank them.
 
-The in-memory index holds the sign bits and most common filter fields for one embedder, but the database is
-authoritative. Before each search the index catches up with the search's snapshot, so it reflects other processes'
-writes. Candidates are scored and filtered (including by valid and recorded time) in that same snapshot, so deleted data
-cannot reappear.
+The in-memory index holds one embedder's sign bits and the most common filter fields. The database is authoritative.
+Before each search, the index catches up with the search's snapshot, so it reflects other processes' writes. Candidates
+are scored and filtered in that same snapshot, including by valid and recorded time. Deleted data therefore cannot
+reappear.
 
-If too few candidates pass a filter, the search is repeated among only the matching revisions, so it always returns as
+If too few candidates pass a filter, the search is repeated among only the matching revisions. It therefore returns as
 many results as exist, up to the limit.
 """
 
@@ -31,15 +31,15 @@ CANDIDATES_ONE_IN = 200
 SHORTLIST_MIN = 64
 SHORTLIST_ONE_IN = 1_000
 EXACT_MAX = 1_000
-# The size of the cache of recently scored vector rows, which is about 10,000 rows for the local model.
+# The cache size for recently scored vector rows. With the local model, it holds about 10,000 rows.
 VECTOR_ROWS_KEPT_BYTES = 6 << 20
-# The number of candidates requested from the HNSW graph, and the share of vectors that must pass the filter to use it.
+# Request this many candidates from the HNSW graph. Use the graph only if this share of vectors passes the filter.
 SIDECAR_CANDIDATES_MIN = 1_000
 SIDECAR_CANDIDATES_ONE_IN = 1_000
 SIDECAR_SHARE_ONE_IN = 4
 
 Query: TypeAlias = NDArray[np.float32]
-# A row holds the revision ID, the part's start and end, the scale and the codes.
+# A row holds the revision ID, the passage's start and end, the scale and the quantised vector.
 _Row: TypeAlias = list[Any]
 # The memory overhead of a cached row, excluding its codes.
 _ROW_BYTES = 250
@@ -110,7 +110,7 @@ class VectorIndex:
     def _search_filtered(
         self, tx: Tx, query: Query, signs: SignBits, depth: int, narrow: VectorFilter
     ) -> list[VectorHit]:
-        """Search only the revisions that pass the filter. The search widens if one long text fills the candidates."""
+        """Search only revisions that pass the filter. Widen the search if one long text supplies most candidates."""
         revisions = _select_matching_revisions(tx, narrow)
         passing = signs.find_by_revisions(revisions)
         limit = max(EXACT_MAX, 4 * depth)
@@ -163,7 +163,7 @@ class VectorIndex:
                 self._sidecars.close()
 
     def catch_up(self, tx: Tx) -> bool:
-        """Update the index to the snapshot of `tx`. Return False if the index is already ahead of that snapshot."""
+        """Bring the index up to the snapshot of `tx`. Return False if the index is already ahead of that snapshot."""
         seq = query_integer(tx, "SELECT change_seq FROM file_state")
         if seq == self._seen:
             return True
@@ -318,7 +318,7 @@ def _select_matching_revisions(tx: Tx, narrow: VectorFilter) -> NDArray[np.int64
 
 
 def _filter_hits(tx: Tx, ranked: Iterator[VectorHit], depth: int, narrow: VectorFilter) -> list[VectorHit]:
-    """Return the first `depth` hits that pass the filter. They are checked in small batches, as most usually pass."""
+    """Return the first `depth` hits that pass the filter. Check them in small batches, since most hits pass."""
     hits: list[VectorHit] = []
     while len(hits) < depth and (batch := list(islice(ranked, depth - len(hits) + _SPARE))):
         # CROSS JOIN forces SQLite to start from these few IDs and apply the filter afterwards.
@@ -337,7 +337,7 @@ _SPARE = 6
 
 
 def _rank_revisions(rows: Sequence[_Row], cosines: NDArray[np.float64]) -> Iterator[VectorHit]:
-    """Yield each revision once with its nearest part, nearest first."""
+    """Yield each revision once, with its nearest passage. The nearest revision comes first."""
     revisions = np.array([row[0] for row in rows], dtype=np.int64)
     order = np.lexsort((revisions, -cosines))
     seen: set[int] = set()

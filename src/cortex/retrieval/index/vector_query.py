@@ -14,7 +14,7 @@ class VectorFilter:
     """A search filter, as SQL over `r` (revision) and `p` (project) with its bindings.
 
     `projects` lists the project IDs that `sql` allows, or is None for all. `believed` means that `sql` allows only
-    current revisions. `apart` means that other projects' data must not influence the search, so that nothing about them
+    current revisions. `apart` means that other projects must not influence the search, so that nothing about them
     leaks.
     """
 

@@ -38,7 +38,7 @@ def read_records(
 
 
 def pack_segment(tx: Tx, embedder: str, damaged: Sequence[int] = ()) -> int:
-    """Pack one segment of unpacked vectors, and return their number, or 0 if nothing is left.
+    """Pack unpacked vectors into one new segment. Return their number, or 0 if none are left.
 
     Call this in a write transaction. It first deletes the `damaged` segments and prunes old change records.
     """

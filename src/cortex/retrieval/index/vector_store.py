@@ -17,7 +17,7 @@ SEGMENT_VECTORS = 4_096
 PASSAGE, WINDOW = 1, 2
 RETIRED, REMOVED = 1, 2
 
-# The SQL condition for an intact `vector` row, with the dimension as its binding. Searches skip other rows, and
+# An SQL condition for an intact `vector` row. Its one parameter is the dimension. Searches skip damaged rows, and
 # `reindex` rebuilds them. The scale of a unit vector is at most 1 / 127.
 SOUND = "length(codes) = ? AND scale > 0 AND scale < 0.01 AND kind IN (1, 2) AND project_id BETWEEN 1 AND 2147483647"
 
@@ -42,7 +42,7 @@ def ensure_embedder(tx: Tx, name: str, dimension: int) -> int:
     tx.execute("INSERT OR IGNORE INTO embedder (name, dimension) VALUES (?, ?)", (name, dimension))
     existing_id = query_value(tx, "SELECT id FROM embedder WHERE name = ? AND dimension = ?", (name, dimension))
     if not isinstance(existing_id, int):
-        # The same name now has another dimension, so the stored vectors are no longer comparable.
+        # If this name was stored with a different dimension, its vectors are no longer comparable.
         number = query_value(tx, "SELECT id FROM embedder WHERE name = ?", (name,))
         forget_embedder(tx, number)
         return ensure_embedder(tx, name, dimension)
@@ -134,7 +134,7 @@ def find_next_range_to_pack(tx: Tx) -> tuple[int, int] | None:
         if first > reached + 1 and _find_nth_id(tx, reached, first, 0) is not None:
             return reached + 1, _find_nth_id(tx, reached, first, SEGMENT_VECTORS - 1) or first - 1
         reached = last
-    # Quick check: fewer new IDs than a segment holds means that there cannot be enough new vectors.
+    # Quick check: if there are fewer new IDs than a segment holds, there cannot be enough new vectors.
     if query_integer(tx, "SELECT coalesce(max(id), 0) FROM vector") - reached < SEGMENT_VECTORS:
         return None
     end = _find_nth_id(tx, reached, None, SEGMENT_VECTORS - 1)
