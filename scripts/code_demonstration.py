@@ -19,12 +19,12 @@ SESSIONS = {
     "irregular-plurals": (
         "claude-code",
         "Make irregular plurals a keyword argument.",
-        [(PLURALS, "one: str, many", "one: str, *, many")],
+        [(PLURALS, "singular: str, plural", "singular: str, *, plural")],
     ),
     "ages-in-words": (
         "cursor",
         "Spell out the ages on the dashboard.",
-        [("src/cortex/server/dashboard/rendering.py", '"just now"', 'counted(int(seconds), "second", "seconds")')],
+        [("src/cortex/server/dashboard/rendering.py", '"just now"', 'format_count(int(seconds), "second", "seconds")')],
     ),
 }
 
@@ -42,7 +42,7 @@ def populate_workspace(home: Path) -> None:
                 memory.vfs_edit(path, old_text=old, new_text=new, tree=name)
     with chdir(root), cortex.open(agent="lena", **options) as memory:
         memory.code_index()
-        memory.store("Only a count of exactly 1 takes the singular.", at=[f"{PLURALS}:counted"])
+        memory.store("Only a count of exactly 1 takes the singular.", at=[f"{PLURALS}:format_count"])
         memory.vfs_edit(PLURALS, old_text="count == 1", new_text="abs(count) == 1")
         memory.lock_take("src/cortex/db/migrations", reason="adding a migration")
 
