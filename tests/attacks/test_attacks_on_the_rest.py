@@ -385,7 +385,7 @@ def test_damaged_saved_state_is_an_error(built: Path, tmp_path: Path) -> None:
     (kept,) = (attacked.home / "verified").glob("*.json")
     kept.write_text("{")
 
-    with pytest.raises(Exception, match="cannot be read"):
+    with pytest.raises(Exception, match=r"cannot read .*, the verified state of"):
         attacked.verified()
 
 
