@@ -391,7 +391,7 @@ NAMED_ALIKE = WitnessSigner(WITNESS.name, b"\x08" * 32)
         (200, line(LOG.note(9))[:-1], Corrupt, "does not end in a newline"),
         (200, b"\n" + line(LOG.note(9)), Corrupt, "malformed signature line"),
         (200, b"<html>\n", Corrupt, "malformed signature line"),
-        (200, b"\xff\n", Corrupt, "no text"),
+        (200, b"\xff\n", Corrupt, "not UTF-8 text"),
         (200, b"x" * (client.WITNESS_ANSWER_BYTES_MAX + 1), Unavailable, "more than"),
         (409, b"10\n", Conflict, "ROLLBACK"),
         (409, b"9\n", Conflict, "SPLIT_VIEW"),

@@ -253,7 +253,7 @@ def test_audit_reports_its_range_and_continues_with_older_facts(
 
     screen = Screen(width=None, color=False, now=parse(memory.clock()))
     assert "checked 4 of 7 facts; nothing was changed" in renderers.render_result(first, screen)
-    assert "looked at 3 of 7 facts; nothing was changed" in renderers.render_result(second, screen)
+    assert "checked 3 of 7 facts; nothing was changed" in renderers.render_result(second, screen)
     assert (4, 7, 4, 3) == (first.looked_at, first.facts, first.projects[0].junk, len(first.findings))
     assert (3, None) == (second.looked_at, second.next)
     assert {f"word{number}" for number in range(3)} == {each.facts[0].says for each in second.findings}

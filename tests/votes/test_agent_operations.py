@@ -424,7 +424,7 @@ def test_trust_needs_the_admin_key_a_known_agent_and_a_change(memory: Memory) ->
     memory.call(AddAgent(name="bob"))
 
     refused(memory, TrustAgent(name="eve", level="standard"), NotFound, "unknown agent eve")
-    refused(memory, TrustAgent(name="bob", level="standard"), Conflict, "is standard already")
+    refused(memory, TrustAgent(name="bob", level="standard"), Conflict, "is already standard")
     without_admin(memory)
     refused(memory, TrustAgent(name="bob", level="trusted"), Forbidden, "is not on this machine")
     refused(memory, RevokeAgent(name="bob"), Forbidden, "is not on this machine")

@@ -235,7 +235,7 @@ def test_resolution_needs_the_newest_revision_of_an_existing_fact(remote: Remote
     remote.refused(requests[1], Retracted, "was retracted")
     remote.refused(requests[2], Forgotten, "was forgotten")
     nobodys = "00000000-0000-7000-8000-000000000000"
-    remote.refused(remote.resolve(revised.id, fact=nobodys), NotFound, "no fact")
+    remote.refused(remote.resolve(revised.id, fact=nobodys), NotFound, "no such fact")
 
 
 def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory: Memory) -> None:
@@ -246,14 +246,14 @@ def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory
 
     remote.refused(remote.agent(ANN, log=other_log), WrongLog, "the event is for the log")
     remote.refused(remote.agent(ANN, at=late), ClockAhead, "dated in the future")
-    remote.refused(remote.agent(ANN, agent="bob"), Conflict, "an agent bob already")
+    remote.refused(remote.agent(ANN, agent="bob"), Conflict, "agent bob already exists")
     remote.refused(remote.agent(ANN, agent=".."), Invalid, "invalid agent name")
     remote.refused(remote.agent(ANN, custody="server"), Invalid, "cannot have custody server")
-    remote.refused(remote.agent(ANN, trust="trusted"), Invalid, "without the admin key")
+    remote.refused(remote.agent(ANN, trust="trusted"), Invalid, "requires the admin key")
     remote.refused(remote.agent(ANN, EVE, admin=public(EVE), trust="trusted"), KeyNotValid, "not the admin key")
-    remote.refused(remote.agent(ANN, EVE), BadSignature, "2 signatures")
+    remote.refused(remote.agent(ANN, EVE), BadSignature, "signatures: expected 1, got 2")
     remote.refused(remote.key(ANN, EVE, agent="bob"), KeyNotValid, "does not belong to agent bob")
-    remote.refused(remote.key(ANN, EVE), NotFound, "no agent ann")
+    remote.refused(remote.key(ANN, EVE), NotFound, "unknown agent ann")
     remote.refused(
         remote.by_admin("policy", policy=policy.Policy(floor_e6=950_000)),
         Invalid,

@@ -42,7 +42,7 @@ def last(memory: Memory, log: str = "votes") -> LastRun:
 def shown(memory: Memory) -> list[str]:
     found: Status = memory.call(ReadStatus())
     lines = reports.render_status(found, Screen(width=None, color=False, now=parse(START)))
-    return [line for line in lines if "verified" in line or "runs" in line]
+    return [line for line in lines if "verified" in line or "verification records" in line]
 
 
 def check(memory: Memory, name: str) -> Check:
