@@ -194,27 +194,27 @@ def test_identical_documents_are_deduplicated(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
-        ("", "line 1: JSON is expected"),
-        ("once upon a time", "line 1: JSON is expected"),
+        ("", "line 1: invalid JSON"),
+        ("once upon a time", "line 1: invalid JSON"),
         ('[{"conversation": {}},\n{"conversation": \n', "line 3: no JSON"),
         ("[]", "line 1: a list of conversations"),
         ('{"query": "a", "relevant": "b"}\n{"query": \n', "line 2: no JSON"),
-        ('{"query": "a", "relevant": "b"}\n7\n', "line 2: an object is expected"),
+        ('{"query": "a", "relevant": "b"}\n7\n', "line 2: expected a JSON object"),
         ('{"query": "a", "relevant": "b"}\n\n{"question": "c"}\n', "line 3: expected"),
-        ('{"query": " ", "relevant": "b"}\n', "line 1: `query` is no text"),
+        ('{"query": " ", "relevant": "b"}\n', "line 1: `query` must be a non-empty string"),
         ('{"query": "a"}\n', "line 1: `relevant` is neither"),
         ('{"query": "a", "relevant": [["b"]]}\n', "line 1: `relevant` is neither"),
         ('{"id": "x", "text": "b"}\n{"query": "a", "relevant": "y"}\n', "line 2: `relevant` names 'y'"),
-        ('{"id": "x", "text": "b"}\n{"id": "x", "text": "c"}\n', "line 2: the id 'x' is there already"),
-        ('{"id": "x", "text": 8}\n', "line 1: `text` and `id` are texts"),
-        ('{"query": "a", "relevant": []}\n', "no question whose answer is in it"),
+        ('{"id": "x", "text": "b"}\n{"id": "x", "text": "c"}\n', "line 2: duplicate id 'x'"),
+        ('{"id": "x", "text": 8}\n', "line 1: `text` and `id` must be strings"),
+        ('{"query": "a", "relevant": []}\n', "no question has a relevant document"),
         ('{"query": "\\ud800", "relevant": "b"}\n', "line 1: no JSON"),
-        ('{"id": "x", "text": "b"}\n', "no question whose answer is in it"),
+        ('{"id": "x", "text": "b"}\n', "no question has a relevant document"),
         (json.dumps([sample([], session_1={"a": 1})]), "sample 1, session_1: a list of turns"),  # type: ignore[arg-type]
         (json.dumps([sample([], session_1=["hi"])]), "sample 1, session_1, turn 1: an object"),  # type: ignore[list-item]
         (json.dumps([sample(["why?"], **SESSIONS)]), "sample 1, question 1"),  # type: ignore[list-item]
         (json.dumps([sample([], **SESSIONS), 5]), "sample 2: an object with"),
-        (json.dumps([sample([], **SESSIONS)]), "no question whose answer is in it"),
+        (json.dumps([sample([], **SESSIONS)]), "no question has a relevant document"),
         ("[" * 100_000, "nested too deeply"),
     ],
 )
@@ -230,11 +230,11 @@ def test_invalid_file_is_refused_with_location_and_reason(tmp_path: Path, conten
     [
         ({"corpus.jsonl": '{"title": "a"}\n'}, None, "corpus.jsonl line 1: `_id` is missing"),
         ({"queries.jsonl": '{"_id": "q1", "text": "a"\n'}, None, "queries.jsonl line 1: no JSON"),
-        ({}, {}, "there is no .tsv file"),
+        ({}, {}, "the folder has no .tsv file"),
         ({}, {"test.tsv": "q1 d1 1\n"}, "test.tsv line 1: expected query-id"),
         ({}, {"test.tsv": "q1\td1\tmuch\n"}, "test.tsv line 1: expected query-id"),
         ({}, {"test.tsv": "q1\td1\tnan\n"}, "test.tsv line 1: expected query-id"),
-        ({}, {"test.tsv": "q1\tgone\t1\n"}, "no question whose answer is in it"),
+        ({}, {"test.tsv": "q1\tgone\t1\n"}, "no question has a relevant document"),
     ],
 )
 def test_invalid_folder_is_refused_with_location_and_reason(

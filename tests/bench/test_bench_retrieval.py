@@ -65,7 +65,7 @@ def test_only_full_text_is_measured_without_an_embedder(data: Path, tmp_path: Pa
     found = run("--data", "dialogue.json", "--results", "results.jsonl", cwd=tmp_path, CORTEX_EMBEDDER_KIND="none")
 
     assert (None, None, None) == (found["semantic"], found["hybrid"], found["embedder"])
-    assert "no embedder is wanted" in found["notes"][0]
+    assert "embedding is turned off" in found["notes"][0]
     assert (5, 2, {"questions of category 5": 1}) == (found["facts"], found["questions"], found["left_out"])
     assert {*MEASURES, "latency_ms"} == set(found["text"])
     assert all({"mean", "low", "high"} == set(found["text"][name]) for name in MEASURES)
@@ -100,7 +100,7 @@ def test_existing_results_file_is_not_overwritten(data: Path, tmp_path: Path) ->
         (Options(suite="memory", data="x"), "the suite memory takes no --data"),
         (Options(suite="retrieval", against=("chromadb",)), "the suite retrieval takes no --against"),
         (Options(suite="vectors", entries=(5,)), "the suite vectors takes no --entries"),
-        (Options(suite="memory", against=("usearch",)), "'usearch' cannot be measured"),
+        (Options(suite="memory", against=("usearch",)), "cannot compare with 'usearch'"),
     ],
 )
 def test_options_of_another_suite_are_refused(options: Options, expected: str) -> None:

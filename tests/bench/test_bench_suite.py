@@ -201,8 +201,8 @@ def test_failed_probe_reports_its_reason(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "found"),
     [
-        (suites.Options(suite="speed"), "there is no suite 'speed'"),
-        (suites.Options(against=("other",)), "'other' cannot be measured"),
+        (suites.Options(suite="speed"), "unknown suite 'speed'"),
+        (suites.Options(against=("other",)), "cannot compare with 'other'"),
         (suites.Options(facts=(0,)), "facts of 0"),
         (suites.Options(entries=(10**9,)), "entries of 1000000000"),
         (suites.Options(facts=(1, 2, 3, 4, 5)), "facts of 1, 2, 3, 4, 5"),

@@ -50,7 +50,7 @@ def test_a_quick_run_simulates_every_scenario(ran: Benchmark) -> None:
     simulated = {figure.name.rpartition(": ")[0] for figure in ran.figures}
 
     assert {scenario.name for scenario in QUICK.values()} == simulated
-    assert {"", "there were none"} == {figure.note for figure in ran.figures}
+    assert {"", "no run had any such facts"} == {figure.note for figure in ran.figures}
 
 
 def test_text_output_has_one_row_per_scenario(ran: Benchmark) -> None:
@@ -180,7 +180,7 @@ def test_plot_does_not_overwrite_a_file(tmp_path: Path) -> None:
 
 @needs_matplotlib
 def test_plot_requires_an_existing_folder(tmp_path: Path) -> None:
-    with pytest.raises(Invalid, match="there is no folder"):
+    with pytest.raises(Invalid, match=r"the folder .* does not exist"):
         suites.run(suites.Options(suite="trust", plot=str(tmp_path / "none" / "plot.svg")))
 
 
@@ -193,7 +193,7 @@ def test_plot_is_drawn_from_available_runs(tmp_path: Path) -> None:
 
 
 def test_other_formats_are_refused_before_anything_is_simulated(tmp_path: Path) -> None:
-    with pytest.raises(Invalid, match=r"plot\.pdf is neither \.svg nor \.png"):
+    with pytest.raises(Invalid, match=r"unsupported plot format: plot\.pdf"):
         suites.run(suites.Options(suite="trust", plot=str(tmp_path / "plot.pdf")))
 
 

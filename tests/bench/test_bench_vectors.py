@@ -63,7 +63,7 @@ def test_only_vectors_are_measured_without_a_model(tmp_path: Path) -> None:
     reasons = {figure.note for figure in found.figures if figure.verdict == "not measured"}
     assert ALONE == [name for name in names if name.startswith("vectors")]
     assert reasons
-    assert all(reason.startswith("the model all-MiniLM-L6-v2 is not there") for reason in reasons)
+    assert all(reason.startswith("the model all-MiniLM-L6-v2 is missing") for reason in reasons)
     assert [] == list(tmp_path.iterdir())
 
 

@@ -101,7 +101,7 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
     stranger = RosterEntry(id="0" * 64, node="other", host=issuer.host, port=issuer.port, etcd_port=1)
     foreign_token = tokens.issue_token(tmp_path / "tokens", stranger, uses=1, now="", expires_at="9")
     for line, refusal in [
-        (f"{join} node1", "is a member already"),
+        (f"{join} node1", "is already a member"),
         (f"{join} node2", "--discard-votes"),
         (f"cluster join --token {foreign_token}", "is not the member that issued"),
     ]:
@@ -110,7 +110,7 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
 
     run(f"--db n2.db {join} node2 --discard-votes --region eu")
     _, url2 = serve(stack, "n2.db")
-    assert "votes wait for a third member, while facts already sync" in run(f"--url {url2} cluster status")["summary"]
+    assert "voting needs a third member; facts already sync" in run(f"--url {url2} cluster status")["summary"]
     assert 401 == httpx2.get(f"{url2}/v1/cluster/status", trust_env=False, timeout=60).status_code
     assert "no majority" in httpx2.get(f"{url2}/health", trust_env=False, timeout=60).text
     wait_for("facts to sync", lambda: len(query("n1.db", "SELECT id FROM fact")) == 2)
@@ -118,7 +118,7 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
     # A node that already serves becomes a member, and a single node again, on the same port.
     _, url3 = serve(stack, "n3.db")
     run(f"--db n3.db {join} node3")
-    with pytest.raises(CortexError, match="used up"):
+    with pytest.raises(CortexError, match="no uses left"):
         run(f"--db n4.db {join} node4")
     monkeypatch.setenv("CORTEX_KEY", key)
     status = wait_for("all members", lambda: (s := run(f"--url {url3} cluster status"))["state"] == "ok" and s)
@@ -203,7 +203,7 @@ def test_cluster_is_rebuilt_after_losing_etcd_data_or_two_members(tmp_path: Path
             node.kill()
             shutil.rmtree(f"{node.db}.cluster/etcd")
         two.start()
-        wait_for("a warning", lambda: "data is lost" in str(two.call("GET", "/v1/cluster/status")["warnings"]))
+        wait_for("a warning", lambda: "lost its data" in str(two.call("GET", "/v1/cluster/status")["warnings"]))
         two.stop()
         for node in cluster.nodes:
             node.run("cluster", "leave", "--force")

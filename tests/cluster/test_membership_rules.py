@@ -74,14 +74,14 @@ def test_missing_etcd_error_has_an_install_hint() -> None:
 
 @pytest.mark.parametrize(
     ("version", "verdict"),
-    [("3.4.21", "refused"), ("3.4.22", "out of date"), ("3.5.5", "refused"), ("3.5.6", "3.5.26"), ("3.5.28", None), ("3.7.0", None)],
+    [("3.4.21", "unsupported"), ("3.4.22", "out of date"), ("3.5.5", "unsupported"), ("3.5.6", "3.5.26"), ("3.5.28", None), ("3.7.0", None)],
 )  # fmt: skip
 def test_unsupported_etcd_versions_are_refused_or_warned_about(version: str, verdict: str | None) -> None:
     write_program(Path("etcd"), f"echo etcd Version: {version}")
 
     answer = run("cluster init")
 
-    assert (3 if verdict == "refused" else 0) == answer.exit_code
+    assert (3 if verdict == "unsupported" else 0) == answer.exit_code
     assert verdict in str(answer.body) if verdict else f"etcd {version}" not in str(answer.body)
 
 
@@ -188,5 +188,5 @@ def test_a_single_node_imports_nothing_of_the_cluster() -> None:
 
 
 def test_an_endpoint_with_an_impossible_host_name_is_refused() -> None:
-    with pytest.raises(Invalid, match="not an endpoint"):
+    with pytest.raises(Invalid, match="invalid etcd endpoint"):
         EtcdClient(["http://etcd..invalid:2379"])

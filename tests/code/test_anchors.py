@@ -238,14 +238,14 @@ def test_a_store_says_when_code_memory_was_too_slow(memory: SyncCortex, monkeypa
         late = memory.store("cart.py:add_tax doubles")
         batch = memory.store_batch([{"content": "Plain words"}, {"content": "cart.py:add_tax rounds"}])
 
-    assert "No anchors were added: code memory did not answer in time" in late.notes[0]
+    assert "No anchors were added: code memory did not respond in time" in late.notes[0]
     assert [[], late.notes] == [one.notes for one in batch.facts]
     assert ["add_tax"] == [one.name for one in memory.revise(late.id, confirm=True).anchors]
 
 
 def test_a_wrong_name_stores_nothing(shop: Repository, memory: SyncCortex) -> None:
     shop.write({"legacy.py": CHARGE})
-    for name, message in [("billing.py:charges", "no unit"), ("charge", "fits 2"), ("../x.py:f", "outside")]:
+    for name, message in [("billing.py:charges", "no symbol"), ("charge", "matches 2"), ("../x.py:f", "outside")]:
         with pytest.raises(cortex.CortexError, match=message):
             memory.store("Retried", at=[name])
 

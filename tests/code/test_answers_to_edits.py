@@ -122,6 +122,6 @@ def test_path_in_another_worktree_gets_a_hint_naming_that_tree(shop: Repository)
     other = shop.add_worktree("task")
     name = f"{other.root}/billing.py:charge"
 
-    with pytest.raises(Invalid, match="in another worktree"):
+    with pytest.raises(Invalid, match="in a different worktree"):
         shop.ask(AssessImpact(name=name))
     assert 1 == shop.ask(AssessImpact(name=name, tree=str(other.root))).edges.certain

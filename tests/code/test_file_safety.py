@@ -215,7 +215,7 @@ def test_a_flush_to_a_plain_folder_keeps_what_it_overwrites(repository, tmp_path
         repository.ask(BY_NAME["flush.resolve"].request(**place, use="tree"))
         return repository.ask(BY_NAME["flush.run"].request(**place))
 
-    with pytest.raises(Conflict, match="cannot be kept"):
+    with pytest.raises(Conflict, match="cannot be saved"):
         overwrite()
     target.write({"notes.txt": MARK})
     repository.ask(jobs.RestoreFiles(source=overwrite().snapshot, folder=str(tmp_path / "back")))
@@ -241,7 +241,7 @@ def test_write_reports_that_no_version_is_stored_without_a_budget(tmp_path):
     with CodeHome(tmp_path / "home", code_versions_mb=0) as home:
         tree = Repository(tmp_path / "shop", home).write({"notes.txt": MARK})
 
-        assert "not kept" in tree.ask(jobs.WriteFile(path="notes.txt", content="new")).tree.describe()
+        assert "not saved" in tree.ask(jobs.WriteFile(path="notes.txt", content="new")).tree.describe()
 
 
 @pytest.mark.parametrize("has_git", [True, False])
@@ -280,5 +280,5 @@ def test_an_anchor_shows_no_diff_of_a_secrets_file(repository):
 
     found = repository.write({"secrets.yaml": f"db: {MARK}2\n"}).run_cli("search", "login", "--json").stdout
 
-    assert "changes of a secrets file are not shown" in found
+    assert "changes to a secrets file are not shown" in found
     assert MARK not in found

@@ -46,7 +46,7 @@ def test_http2_refuses_a_second_port() -> None:
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
     assert 2 == done.returncode
-    assert "one port only" in done.stderr
+    assert "cannot be served with a second port" in done.stderr
 
 
 def test_a_hub_in_the_settings_is_checked_only_when_it_changes(tmp_path: Path) -> None:

@@ -176,7 +176,7 @@ def test_a_different_memory_needs_a_rebuild(opening: Opening, mirror: Mirror) ->
     memory.path.write_bytes(b"")
     opening().store("second")
 
-    assert "different memory file" in mirror.fail("sync")["message"]
+    assert "different database" in mirror.fail("sync")["message"]
     assert ["first"] == mirror.list_contents()
     mirror.run("rebuild")
     assert ["second"] == mirror.list_contents()
@@ -192,7 +192,7 @@ def test_a_mirror_that_lost_data_is_filled_again(memory: Memory, mirror: Mirror,
     else:
         mirror.query("REMOVE TABLE fact")
 
-    assert "filled again" in mirror.run("sync")["notes"][0]
+    assert "being rebuilt" in mirror.run("sync")["notes"][0]
     assert ["one"] == mirror.list_contents()
 
 
@@ -201,7 +201,7 @@ def test_a_rebuild_keeps_other_tables(memory: Memory, mirror: Mirror, place: str
     mirror.run("sync")
     mirror.query(f"{place} CREATE customer:1")
 
-    assert "more than the mirror" in mirror.run("rebuild")["notes"][0]
+    assert "also holds other data" in mirror.run("rebuild")["notes"][0]
     assert ["customer:1"] == mirror.query(f"{place} SELECT VALUE id FROM customer")
 
 

@@ -129,7 +129,7 @@ def test_named_backup_object_includes_workspace_databases(prefix, repository, tm
     monkeypatch.setenv("CORTEX_HOME", "new")
 
     assert 1 == succeed(f"restore {prefix}monday")["workspaces"]
-    assert "exists already" in fail(f"backup {prefix}monday")
+    assert "already exists" in fail(f"backup {prefix}monday")
 
 
 def test_clock_jump_does_not_affect_backup_order_or_retention(folder, monkeypatch):
@@ -190,7 +190,7 @@ def test_a_bad_object_or_passphrase_changes_nothing(prefix, seaweed, monkeypatch
     assert b"Invoices" not in good
     assert "wrong passphrase" in fail(f"{read} {prefix} --passphrase-file other")
     for cause, content in {
-        "cut off": good[:-21],
+        "truncated": good[:-21],
         "damaged": good[:300] + bytes([good[300] ^ 1]) + good[301:],
         "not an encrypted": Path("old/cortex.db").read_bytes(),
     }.items():
@@ -204,7 +204,7 @@ def test_invalid_settings_and_targets_are_reported(prefix, monkeypatch):
         ("S3_SECRET_KEY", "wrong", "SignatureDoesNotMatch"),
         ("S3_ACCESS_KEY", "nobody", "InvalidAccessKeyId"),
         ("S3_ACCESS_KEY", "reader", "AccessDenied"),
-        ("S3_ACCESS_KEY", "", "half of the S3 key"),
+        ("S3_ACCESS_KEY", "", "only one of the S3 access key and secret key"),
         ("BACKUP_PASSPHRASE", "", "needs a passphrase"),
     ]:
         with monkeypatch.context() as patch:
@@ -269,11 +269,11 @@ def test_a_connection_lost_between_parts_loses_nothing(prefix, seaweed, monkeypa
         good = succeed(f"backup {prefix}")["path"]
 
     with cut_connections_after(6 << 20, seaweed.port):
-        assert "cannot be written" in fail(f"backup {prefix} --keep 1")
+        assert "cannot write" in fail(f"backup {prefix} --keep 1")
     assert "the last attempt failed" in fail("doctor")
     monkeypatch.setenv("CORTEX_HOME", "new")
     with cut_connections_after(3 << 20, seaweed.port):
-        assert "cannot be read" in fail(f"restore {prefix}")
+        assert "cannot read" in fail(f"restore {prefix}")
 
     assert ([good], []) == (list_paths(prefix), [*Path("new").iterdir()])
     assert 1 == succeed(f"restore {prefix}")["facts"]
@@ -370,7 +370,7 @@ def test_remote_callers_cannot_choose_a_server_side_target(prefix, folder, share
     monkeypatch.setenv("CORTEX_PROJECT", "storage-elsewhere")
     succeed("store on-the-node")
 
-    assert "works on a file" in fail(f"backup {prefix}")
+    assert "needs a local database" in fail(f"backup {prefix}")
     assert 1 == succeed(f"export --output {prefix}")["facts"]
     assert 1 == succeed(f"import {prefix}")["duplicates"]
 

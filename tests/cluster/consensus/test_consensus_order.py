@@ -207,7 +207,7 @@ def test_second_process_uses_the_local_node_or_is_refused(cluster: Members) -> N
     assert 1 == cluster.count_agreed_votes()
     with pytest.raises(Invalid, match=cluster.fact):
         n2.call_beside(r.ForgetFact(id=cluster.fact[-8:]))
-    with pytest.raises(Conflict, match="a running node serves"):
+    with pytest.raises(Conflict, match="in use by a running cluster member"):
         n2.start()
     n2.stop()
     for request in (vote, r.CreateKey(name="ci"), r.ListAgents(consistency="linearizable")):
@@ -244,14 +244,14 @@ def test_partitioned_member_reports_unknown_outcome_and_still_reads(cluster: Mem
 
     stopping: list[asyncio.Task[None]] = []
     n2.etcd.disturb = stop_after
-    with pytest.raises(Unavailable, match=f"outcome unknown: retry with the same vote_id .{vote_id}"):
+    with pytest.raises(Unavailable, match=f"outcome is unknown: retry on any member with the same vote_id .{vote_id}"):
         n2.vote(vote_id=vote_id)
     assert n1.vote(vote_id=vote_id).repeated
     n2.etcd.is_cut_off = True
     n2.start()
     n2.wait_for("unreachable")
 
-    with pytest.raises(Unavailable, match="no majority"):
+    with pytest.raises(Unavailable, match="cannot reach a majority"):
         cluster.run(n2.journal.catch_up(0.01))
     assert [-1] == [vote.vote for vote in n2.call(r.ReadVotes(id=cluster.fact)).votes]
 
@@ -307,7 +307,7 @@ def test_etcd_data_loss_halts_all_until_the_longest_log_restarts(cluster: Member
     n1.start()
 
     for node in (n1, n2, n3):
-        assert "its data was lost" in node.wait_for("halted")
+        assert "it lost its data" in node.wait_for("halted")
         with pytest.raises(Unavailable, match="longest votes log"):
             node.vote()
         cluster.leave(node)
@@ -333,7 +333,7 @@ def test_etcd_rollback_halts_even_members_that_cannot_detect_it(cluster: Members
     n1.wait_for("halted")
     n2.start()
 
-    assert "etcd has lost changes that n1 has applied" in n2.wait_for("halted")
+    assert "it has lost changes that n1 has already applied" in n2.wait_for("halted")
 
 
 def test_an_unknown_command_halts_and_is_never_skipped(cluster: Members) -> None:

@@ -173,7 +173,7 @@ def test_a_write_key_imports_no_decisions(sites: Sites) -> None:
 
     report = asyncio.run(other.app.call(ask.ImportFiles(paths=[export(site)]), context=as_key))
 
-    assert any("review decisions are not imported" in notice for notice in report.files[0].notices)
+    assert any("review decisions were not imported" in notice for notice in report.files[0].notices)
     assert (["update", "duplicates", "junk"], [NEW]) == (kinds(other), later(other))
 
 

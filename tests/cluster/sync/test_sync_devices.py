@@ -90,7 +90,7 @@ def test_hub_api_key_is_private_and_deleted_by_unset(sites: Sites, hub: Site) ->
     laptop.call(SetHub(url=hub.url, key=key))
     with pytest.raises(Unauthenticated):
         laptop.call(SetHub(url=hub.url, key="ctx_wrong"))
-    with pytest.raises(Invalid, match="this very file"):
+    with pytest.raises(Invalid, match="cannot be its own hub"):
         hub.call(SetHub(url=hub.url, key=key))
     assert [str(laptop.settings.hub_file)] == files_with(key, laptop.folder)
     assert 0o600 == laptop.settings.hub_file.stat().st_mode & 0o777

@@ -61,7 +61,7 @@ def test_ballots_signed_offline_count_once_and_in_order(hub: Site, laptop: Site,
     with pytest.raises(Conflict, match="2 votes"):
         laptop.call(UnsetHub())
     hub.online, hub.loses = True, "/v1/votes/batch"
-    with pytest.raises(Unavailable, match="proxy answers with status 502"):
+    with pytest.raises(Unavailable, match="proxy returned status 502"):
         laptop.sync()
     hub.loses = ""
 

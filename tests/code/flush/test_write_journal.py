@@ -208,7 +208,7 @@ def test_nothing_is_written_outside_through_a_link_or_into_git(place: Observer, 
             write(place, {path: REGULAR})
     with pytest.raises(SyncConflict, match="link"):
         write(place, {"link/x": REGULAR})
-    with pytest.raises(Invalid, match="below a file"):
+    with pytest.raises(Invalid, match="one of its parent folders is a file"):
         write(place, {"a": LINK, "a/x": REGULAR})
 
     assert (before, {}) == (describe_folder(place.root), describe_folder(tmp_path / "outside"))

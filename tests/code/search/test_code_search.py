@@ -192,7 +192,7 @@ def test_a_search_embeds_its_matches_and_new_files_first(shop: Repository, embed
     embedded_early = list(embedder.texts)
     waited = shop.ask(SearchCode(query="money", wait=True))
 
-    assert first.notes[0].endswith("of 392 units. The rest need `cortex code embed`.")
+    assert first.notes[0].endswith("of 392 symbols. The rest need `cortex code embed`.")
     assert {"charge. Take money from a customer.", "greet. def greet pass"} <= set(embedded_early)
     assert len(embedded_early) < len(embedder.texts)
     assert [] == waited.notes
@@ -203,7 +203,7 @@ def test_long_running_process_embeds_in_the_background(shop: Repository, embedde
 
     hits = shop.ask(SearchCode(query="money"), face="mcp")
 
-    assert "follow in the background" in hits.notes[0]
+    assert "are being embedded in the background" in hits.notes[0]
     wait_for_vectors(shop, VectorSpace(embedder.name, 256))
 
 

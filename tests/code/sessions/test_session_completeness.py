@@ -181,7 +181,7 @@ def test_a_folder_that_git_has_forgotten_is_not_merged_from_memory(shop: Reposit
     start(shop).write({"a.txt": "current"})
     shutil.rmtree(shop.root / ".git/worktrees")
 
-    with pytest.raises(errors.Conflict, match="no worktree of this repository"):
+    with pytest.raises(errors.Conflict, match="no longer a worktree of this repository"):
         merge(shop)
 
 

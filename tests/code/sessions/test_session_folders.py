@@ -185,7 +185,7 @@ def test_a_target_that_was_a_session_and_has_ended_has_to_be_replaced(shop: Repo
     shop.ask(jobs.StartSession(name="inner", virtual=True, tree="outer"))
     merge(shop, "outer")
 
-    with pytest.raises(errors.Conflict, match="name another with into"):
+    with pytest.raises(errors.Conflict, match="choose another target with `into`"):
         shop.ask(jobs.PreviewMerge(session="inner"))
 
 

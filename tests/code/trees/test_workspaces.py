@@ -109,7 +109,7 @@ def test_the_home_folder_is_indexed_only_on_request(repository: Repository, monk
         monkeypatch.setenv(name, str(home.root))
 
     for folder in (home.root, home.root.parent):
-        with pytest.raises(Invalid, match="too wide"):
+        with pytest.raises(Invalid, match="too broad"):
             home.ask(IndexCode(), folder=folder)
     assert "notes" == home.ask(IndexCode(), folder=home.root / "notes").tree.workspace
 
@@ -187,7 +187,7 @@ def test_damaged_workspace_db_is_never_replaced(repository: Repository, tmp_path
     repository.home.close()
     path.write_bytes(b"junk" * 999)
 
-    with pytest.raises(CortexError, match="away to start anew"):
+    with pytest.raises(CortexError, match="away to start over"):
         repository.ask(IndexCode())
 
     assert "other" == Repository(tmp_path / "other", repository.home).ask(IndexCode()).tree.workspace

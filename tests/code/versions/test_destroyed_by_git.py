@@ -161,4 +161,4 @@ def test_restore_reports_when_watching_stopped(tmp_path):
         done = shop.run_cli("vfs", "restore", ".")
 
     assert 1 == done.returncode
-    assert "Nothing was watching since 2" in done.stdout
+    assert "No watcher was running since 2" in done.stdout

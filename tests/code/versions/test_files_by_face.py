@@ -142,7 +142,7 @@ def test_creating_a_file_does_not_reach_the_users_settings(repository, tmp_path,
 
     for name, root, path in (("home", home, ".zshenv"), ("ssh", home / ".ssh", "config")):
         repository.ask(CreateWorkspace(name=name, root_path=str(root)))
-        with pytest.raises(Forbidden, match="hidden files"):
+        with pytest.raises(Forbidden, match="hidden file in the home folder"):
             repository.ask(CreateFile(workspace=name, path=path, content="x"))
 
     task.ask(CreateFile(path=".gitignore", content="x"))

@@ -216,7 +216,7 @@ def test_older_facts_are_reached_by_links_and_can_be_decided(
     after = submit(visitor, address, action="retract", id0=item)
 
     assert memory.call(r.ShowFact(id=junk.id)).retired_at is not None
-    assert "Nothing waits for review among the facts examined" in after
+    assert "Nothing needs review among the facts examined" in after
 
 
 def test_a_locked_admin_key_is_explained_and_nothing_is_decided(memory: Memory, visitor: Visitor) -> None:

@@ -240,9 +240,9 @@ def test_the_owner_adds_a_private_fact_which_takes_no_votes(chromium: Any, tmp_p
 
         click(page, "Store", "Private")
 
-        expect(page.get_by_role("main")).to_contain_text("private facts take no votes")
+        expect(page.get_by_role("main")).to_contain_text("private facts cannot be voted on")
         expect(page.get_by_role("button", name="Vote for")).to_have_count(0)
         click(page, "Pin", "Pinned")
         page.goto(f"{dashboard.url}/facts")
         page.get_by_label("Select all").check()
-        click(page, "Vote for", "private facts take no votes")
+        click(page, "Vote for", "it is private")

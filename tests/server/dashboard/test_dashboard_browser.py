@@ -216,7 +216,7 @@ def test_the_graph_is_dragged_by_the_mouse_also_from_an_entity(opened_page: Read
     page.mouse.move(place["x"] + 60, place["y"] + 30, steps=5)
     page.mouse.up()
     moved = picture.get_attribute("viewBox")
-    page.get_by_role("button", name="All of it").click()
+    page.get_by_role("button", name="Show all").click()
 
     assert before != moved
     assert before == picture.get_attribute("viewBox")
@@ -292,7 +292,7 @@ def test_tampered_fact_is_reported_in_red(opened_page: Reader) -> None:
     fact = node.store("The safe holds 900 euros")
     opened_page.go("/ledger")
     page.get_by_role("button", name="Verify everything").click()
-    expect(page.locator("#verification")).to_contain_text("Nothing was changed", timeout=60_000)
+    expect(page.locator("#verification")).to_contain_text("No tampering found", timeout=60_000)
 
     with apsw.Connection(str(node.db)) as file:
         file.set_busy_timeout(10_000)
@@ -307,4 +307,4 @@ def test_tampered_fact_is_reported_in_red(opened_page: Reader) -> None:
     )
     assert red > 2 * max(green, blue)
     alarm.get_by_role("link", name=fact[-8:]).first.click()
-    expect(page.get_by_role("alert")).to_contain_text("This is not what was recorded")
+    expect(page.get_by_role("alert")).to_contain_text("This fact does not match the ledger")

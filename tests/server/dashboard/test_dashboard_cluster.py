@@ -73,7 +73,7 @@ def test_conflict_shows_both_texts_and_is_resolved_everywhere(pair: Pair, keep: 
     sync(*pair)
     assert content == pair[1].call(r.ShowFact(id=fact)).content
     assert "no open conflicts" in visitor.get("/conflicts").text
-    assert "conflict settled" in visitor.get(f"/facts/{fact}").text
+    assert "conflict resolved" in visitor.get(f"/facts/{fact}").text
 
 
 def test_checkpoints_of_several_nodes_name_their_origins(pair: Pair) -> None:

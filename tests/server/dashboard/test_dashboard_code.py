@@ -188,7 +188,7 @@ def test_forms_need_their_scope_and_our_origin(shop: Repository, visitor: Visito
         assert [403, 403, 303] == [answer.status_code for answer in answers], name
     text = read_page(reader, "/code/shop/sessions?state=all").text
     assert "abandoned" in text
-    assert "Nobody holds a lock" in text
+    assert "There are no locks" in text
 
 
 def test_a_key_for_another_project_sees_no_workspace(shop: Repository, memory: Memory) -> None:

@@ -111,7 +111,7 @@ def test_project_scoped_key_sees_no_other_projects(memory: Memory) -> None:
     assert "Parcels to Malta" in texts["/"]
     for page, text in texts.items():
         assert not re.search(r"[Ss]alaries are|office|Ann Lee|#pay", text), page
-    assert "a second" not in texts["/server"]
+    assert "per second" not in texts["/server"]
     assert 404 == visitor.get(f"/facts/{hidden.id}").status_code
     assert 404 == visitor.get(f"/facts/{hidden.id}/proof.json").status_code
     assert 403 == visitor.post("/ledger/verify").status_code

@@ -96,7 +96,7 @@ def test_key_gets_no_briefing_of_an_inaccessible_project(memory: Memory) -> None
 
     page = Visitor(memory).enter(projects=["shop"], scopes=["read"]).get("/?project=office").text
 
-    assert "does not reach" in read_panel(page, "briefing")
+    assert "has no access" in read_panel(page, "briefing")
     assert "Parcels" in read_panel(page, "recent")
     assert "Salaries" not in page
 
@@ -118,7 +118,7 @@ def test_fact_forgotten_elsewhere_leaves_the_overview_cache(visitor: Visitor, mo
     visitor.memory.call(r.ForgetFact(id=fact.id))
 
     routes: Any = visitor.dashboard._pages
-    assert "Salaries" not in repr(routes._kept._held)
+    assert "Salaries" not in repr(routes._slow_queries._entries)
     assert "Salaries" not in visitor.get("/").text
 
 

@@ -237,7 +237,7 @@ def test_fact_page_shows_votes_and_missing_support(memory: Memory) -> None:
 
     assert "Seen at noon" in shown
     assert "2.20" in shown
-    assert "A verdict still lacks" in shown
+    assert "A verdict still needs" in shown
 
 
 def test_downloaded_proofs_verify_independently(memory: Memory, tmp_path: Path) -> None:

@@ -261,5 +261,5 @@ def test_the_queue_works_without_scripts(desk: Desk) -> None:
     page.get_by_role("button", name="All 3: keep").click()
 
     expect(page.locator(".report")).to_contain_text("3 items: keep.")
-    expect(page.get_by_role("main")).to_contain_text("Nothing waits for review")
+    expect(page.get_by_role("main")).to_contain_text("Nothing needs review")
     assert {*TEXTS[:3], f"Staging is public\n{MARKUP}"} == desk.list_texts()

@@ -20,13 +20,16 @@ def test_agent_with_its_own_keys_cannot_be_impersonated(web: Web) -> None:
     named = web.key(name="ann", scopes=["write"]).secret
 
     assert "ann" == stored(web, own)["actor"]
-    assert "this key acts as 'ann', and not as 'bob'" == stored(web, own, **AS_BOB)["detail"]
+    assert "cannot act as 'bob': this API key is bound to the agent 'ann'" == stored(web, own, **AS_BOB)["detail"]
     assert "bob" == stored(web, team, **AS_BOB)["actor"]
     for key, headers in ((team, AS_ANN), (named, {})):
-        assert "agent ann has API keys of its own, and this is none of them" == stored(web, key, **headers)["detail"]
+        assert "cannot act as agent ann: that name is bound to another API key" == stored(web, key, **headers)["detail"]
     fact = web.ask("GET", "/v1/facts", key=team, params={"project": "billing"}).json()["facts"][0]["id"]
     vote = web.ask("POST", f"/v1/facts/{fact}/votes", key=team, json={"vote": 1, "agent": "ann"})
-    assert (403, True) == (vote.status_code, vote.json()["detail"].startswith("agent ann has API keys of its own"))
+    assert (403, True) == (
+        vote.status_code,
+        vote.json()["detail"].startswith("cannot act as agent ann: that name is bound"),
+    )
 
 
 @pytest.mark.parametrize("project", ["board", "nowhere"])
@@ -40,7 +43,7 @@ def test_inaccessible_project_is_forbidden_even_if_missing(web: Web, project: st
         web.ask("POST", "/v1/facts", key=key, json={"content": "x", "project": project}),
     ]
 
-    told = f"this key does not reach the project {project!r}"
+    told = f"this API key has no access to the project {project!r}"
     assert [(403, told, "it reaches billing*")] * 3 == [
         (answer.status_code, answer.json()["detail"], answer.json()["hint"]) for answer in answers
     ]

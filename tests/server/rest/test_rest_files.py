@@ -67,7 +67,8 @@ def test_request_path_never_refers_to_the_servers_disk(
     assert [] == [*temporary.iterdir()]
     if field.use != "made":
         assert answer.status_code in {400, 403}
-        assert f"{field.name} names" in answer.json()["detail"]
+        verb = "refers to a private key" if field.use == "private" else "names"
+        assert f"{field.name} {verb}" in answer.json()["detail"]
 
 
 def test_every_field_described_as_a_file_is_declared_as_one() -> None:
@@ -223,9 +224,13 @@ def test_a_key_without_the_scope_sends_no_files(web: Web) -> None:
     ("content_type", "body", "told"),
     [
         ("multipart/form-data", b"", "no boundary"),
-        ("multipart/form-data; boundary=x", b"--xnothing", "cannot be taken apart"),
+        ("multipart/form-data; boundary=x", b"--xnothing", "cannot parse the multipart body"),
         ("multipart/form-data; boundary=x", b"--x\r\n\r\n\r\n--x--", "no name"),
-        ("multipart/form-data; boundary=x", b'--x\r\nContent-Disposition: form-data; name="request"\r\n\r\n{}', "ends"),
+        (
+            "multipart/form-data; boundary=x",
+            b'--x\r\nContent-Disposition: form-data; name="request"\r\n\r\n{}',
+            "is truncated",
+        ),
         (
             "multipart/form-data; boundary=x",
             b'--x\r\nContent-Disposition: form-data; name="request"\r\n\r\n[]\r\n--x--',
@@ -234,7 +239,7 @@ def test_a_key_without_the_scope_sends_no_files(web: Web) -> None:
         (
             "multipart/form-data; boundary=x",
             b'--x\r\nContent-Disposition: form-data; name="format"; filename="a"\r\n\r\n[]\r\n--x--',
-            "'format' takes no file",
+            "'format' does not accept a file",
         ),
     ],
 )

@@ -31,7 +31,7 @@ def test_duplicate_critical_header_is_refused(web: Web) -> None:
 
     answer = web.ask("GET", "/v1/projects", key=None, headers=twice)
 
-    assert (400, "the header authorization came twice") == (answer.status_code, answer.json()["detail"])
+    assert (400, "duplicate authorization header") == (answer.status_code, answer.json()["detail"])
 
 
 def test_too_many_headers_and_long_urls_are_refused(web: Web) -> None:

@@ -137,7 +137,7 @@ def test_body_cannot_override_a_path_field(web: Web) -> None:
 
     answer = web.ask("PATCH", made, json={"id": "0123", "content": "No"})
 
-    assert (400, "id is given twice") == (answer.status_code, answer.json()["detail"])
+    assert (400, "id is specified twice") == (answer.status_code, answer.json()["detail"])
 
 
 def test_timeout_interrupts_the_read_and_is_reported(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -28,7 +28,7 @@ def test_query_string_and_body_are_equivalent(web: Web) -> None:
 @pytest.mark.parametrize(
     ("path", "told"),
     [
-        ("/v1/search?query=a&query=b", "query is given twice"),
+        ("/v1/search?query=a&query=b", "query is specified twice"),
         ("/v1/search?query=%ff", "the query is not percent-encoded UTF-8"),
         ("/v1/search?query=a&top_k=many", "top_k is the text 'many'"),
         ("/v1/search?query=a&topk=3", "memory.search has no field 'topk'"),
