@@ -21,12 +21,12 @@ SLOT = Slot("work", "zqa", "The port", [SlotState(0, 0, 0), SlotState(1, 100, 11
     ],
 )
 def test_query_may_return_any_value_current_while_it_ran(start: int, end: int, possible: set[int | None]) -> None:
-    assert possible == SLOT.possible(start, end)
+    assert possible == SLOT.find_possible_values(start, end)
 
 
 def test_values_of_a_key_are_extracted_from_a_response() -> None:
-    body = SLOT.content(7).encode()
+    body = SLOT.format_fact(7).encode()
 
     assert {7} == SLOT.parse_values(body)
-    assert {7, 8} == SLOT.parse_values(body + SLOT.content(8).encode())
+    assert {7, 8} == SLOT.parse_values(body + SLOT.format_fact(8).encode())
     assert {None} == SLOT.parse_values(b'{"hits":[]}')

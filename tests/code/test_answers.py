@@ -222,7 +222,7 @@ def test_impact_reaches_tests_through_calls_and_fixtures(shop: Repository) -> No
 
     assert [("charge", 1), ("checkout", 2), ("order", 3)] == [(unit.name, unit.depth) for unit in impact.affected]
     assert ["python -m pytest tests/test_orders.py::test_checkout tests/test_orders.py::test_order"] == impact.commands
-    assert "Risk: low (affects 2 units in 2 files; reached by 2 tests)" in text(impact)
+    assert "Risk: low (affects 2 symbols in 2 files; reached by 2 tests)" in text(impact)
     assert ["charge"] == names(shop.ask(ask.AssessImpact(name="add_tax", depth=1)).affected)
     assert impact.commands == shop.ask(ask.FindTests(name="shop/billing.py")).commands
 

@@ -126,7 +126,7 @@ def test_truncated_impact_is_reported_and_completed_by_a_higher_limit(tmp_path: 
         short, whole = (wide.ask(ask.AssessImpact(name="core", limit=limit)) for limit in (100, 500))
         tests = wide.ask(ask.FindTests(name="core"))
 
-    assert "the users of 10 affected units were not followed" in " ".join(short.notes)
+    assert "the users of 10 affected symbols were not followed" in " ".join(short.notes)
     assert ["test_far"] == [test.name for test in whole.tests or ()] == [test.name for test in tests.tests or ()]
 
 

@@ -56,7 +56,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[CodeHome]:
 
 
 def test_a_background_client_starts_no_worker(home: CodeHome) -> None:
-    with pytest.raises(Unavailable, match="has ended"):
+    with pytest.raises(Unavailable, match="has exited"):
         CodeClient(home.settings, may_start=False).run(Inspect(), CALLER)
 
     assert [] == launch.stop_workers(home.settings.code_folder)

@@ -197,11 +197,11 @@ def test_saved_session_records_test_outcome_and_lessons(
     tmp_path: Path, command: str, output: str, outcome: str
 ) -> None:
     log = SessionLog(tests_passed=False)
-    log.asked("Migrate <private>zebra</private>")
-    log.called("1", "Edit", {"file_path": "db.py"})
-    log.called("2", "Bash", {"command": command})
+    log.add_prompt("Migrate <private>zebra</private>")
+    log.add_call("1", "Edit", {"file_path": "db.py"})
+    log.add_call("2", "Bash", {"command": command})
     log.add_result("2", output)
-    log.answered("Added a migration. The cause was a lock. Next time ask zebra.\n- **Lesson:** stop the queue first.")
+    log.add_answer("Added a migration. The cause was a lock. Next time ask zebra.\n- **Lesson:** stop the queue first.")
     summary = summarize("Codex", log, tmp_path)
     assert summary
 
@@ -220,6 +220,6 @@ def test_a_model_records_episodes_and_reads_their_pattern(repository: Repository
         for outcome in ("failure", "success"):
             client.call("cortex_record_episode", {"task": "Count to three", "outcome": outcome, "lessons": ["Go slow"]})
 
-        assert "units: a.py:two" in client.text("cortex_list_episodes", {"outcome": "failure"})
+        assert "symbols: a.py:two" in client.text("cortex_list_episodes", {"outcome": "failure"})
         assert "succeeded in 1 of 2" in client.text("cortex_list_patterns", {"at": "two"})
         assert "Go slow" in client.text("cortex_draw_patterns", {})

@@ -90,7 +90,7 @@ def test_background_work_is_not_traced(traced: Traced) -> None:
 def test_without_otel_variables_nothing_of_opentelemetry_is_imported() -> None:
     code = (
         "import sys; from cortex.server.observe import traces\n"
-        "with traces.tracing_middleware({}) as wrap: assert wrap(1) == 1\n"
+        "with traces.enable_tracing({}) as wrap: assert wrap(1) == 1\n"
         "assert not [name for name in sys.modules if name.startswith('opentelemetry')]"
     )
 

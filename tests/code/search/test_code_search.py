@@ -140,7 +140,7 @@ def test_failing_embedder_falls_back_to_full_text(shop: Repository, embedder: Re
 
     hits = shop.ask(SearchCode(query="take money"))
 
-    assert ("charge", ["Searched by words only: the embedder is down."]) == (hits.results[0].name, hits.notes)
+    assert ("charge", ["Searched by text only: the embedder is down."]) == (hits.results[0].name, hits.notes)
 
 
 @pytest.mark.usefixtures("embedder")
@@ -228,7 +228,7 @@ def test_copies_are_found_similar_without_a_model(shop: Repository) -> None:
 
     assert ["copy.py:charge", "shop/pictures.py:deliver"] == [hit.address for hit in hits]
     assert 1 == hits[0].score > hits[1].score > 0.6
-    with pytest.raises(Invalid, match="2 units"):
+    with pytest.raises(Invalid, match="2 symbols"):
         shop.ask(FindSimilarCode(name="charge"))
 
 

@@ -66,5 +66,5 @@ def test_characters_of_several_bytes_are_read_across_chunks() -> None:
 def test_parsing_stops_at_its_limits() -> None:
     with pytest.raises(ParseError, match="took more than"):
         parsing.parse_source(b"f(a)\n" * 1_000, "python", seconds_max=-1)
-    with pytest.raises(ParseError, match="at most"):
+    with pytest.raises(ParseError, match="too large to parse"):
         parsing.parse_source(b" " * (parsing.PARSE_BYTES_MAX + 1), "python")

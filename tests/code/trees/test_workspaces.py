@@ -159,7 +159,7 @@ def test_kept_content_is_verified_and_not_deleted_by_accident(repository: Reposi
         db.execute("UPDATE content SET data = ?", (compress(b"other"),))
     assert not repository.ask(VerifyWorkspace()).ok
 
-    with pytest.raises(Conflict, match="keeps 1 file version"):
+    with pytest.raises(Conflict, match="stores 1 file version"):
         repository.ask(DeleteWorkspace(workspace="shop"))
     repository.ask(DeleteWorkspace(workspace="shop", force=True))
 

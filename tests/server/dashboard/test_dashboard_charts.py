@@ -17,7 +17,7 @@ MOMENTS = st.datetimes(timezones=st.just(times.parse(times.LAST).tzinfo)).map(ti
 
 @given(st.lists(MOMENTS, min_size=1, max_size=5), st.sampled_from([0.0, 0.02]))
 def test_any_time_range_has_a_few_ordered_round_ticks(moments: list[str], margin: float) -> None:
-    scale = TimeScale.over(moments, margin=margin)
+    scale = TimeScale.from_times(moments, margin=margin)
 
     ticks = scale.ticks()
     places = [scale.place(moment) for moment in sorted(moments)]
@@ -45,13 +45,13 @@ def test_line_needs_two_values_and_has_a_zero_baseline() -> None:
 
 def test_samples_record_latency_and_writes(memory: Memory) -> None:
     load = LoadSampler(memory.app.context.database)
-    load.look()
+    load.take_sample()
     for seconds in (0.002, 0.002, 0.002, 0.2):
         metrics.REQUEST_SECONDS.labels("/v1/search", "GET").observe(seconds)
     metrics.REQUEST_SECONDS.labels("dashboard", "GET").observe(9)
     memory.store("The sky is blue")
 
-    load.look()
+    load.take_sample()
 
     assert 2.5 == load.within_ms(0.5)
     assert 250 == load.within_ms(0.99)

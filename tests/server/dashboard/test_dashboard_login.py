@@ -148,7 +148,7 @@ def test_login_lockout_ends_after_a_minute() -> None:
     attempts = LoginAttempts(lambda: now[0])
     for _ in range(dashboard_sessions.LOGINS_FAILED_MAX):
         attempts.check("here")
-        attempts.failed("here")
+        attempts.record_failure("here")
 
     with pytest.raises(RateLimited):
         attempts.check("here")

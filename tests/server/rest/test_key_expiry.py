@@ -27,11 +27,11 @@ def test_open_connections_and_sessions_lose_an_expired_key(web: Web, memory: Mem
     secret, authenticator = web.key(name="ci", expires="90d").secret, Authenticator(memory.app)
     headers = {"authorization": f"Bearer {secret}"}
     clock.advance(days=89)
-    assert authenticator.known(headers) is not None
+    assert authenticator.recheck(headers) is not None
 
     clock.advance(days=1)
 
-    assert authenticator.known(headers) is None
+    assert authenticator.recheck(headers) is None
     with pytest.raises(Unauthenticated, match="expired"):
         authenticator.readmit(hash_secret(secret))
 
