@@ -130,7 +130,7 @@ def test_a_device_cannot_sign_the_hubs_records(hub: Site, laptop: Site) -> None:
     laptop.store("a fact")
     laptop.sync()
     text = checkpoint.split_note(hub.column("SELECT attribution_head FROM file_state")[0])[0]
-    signer = laptop.app.context.node_key.signer(laptop.column("SELECT origin FROM ledger_log WHERE active")[0])
+    signer = laptop.app.context.node_key.load_signer(laptop.column("SELECT origin FROM ledger_log WHERE active")[0])
 
     edit(hub, "UPDATE file_state SET attribution_head = ?", checkpoint.sign_text(text, signer))
 

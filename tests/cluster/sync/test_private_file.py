@@ -190,7 +190,7 @@ def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path
     stored = [laptop.store(f"Note {n} on tea", private=n % 2 == 0, tags=["t"]) for n in range(5)]
     laptop.sync()
     assert ["Note 1 on tea", "Note 3 on tea"] == hub.texts()
-    with pytest.raises(Invalid, match="no votes"):
+    with pytest.raises(Invalid, match=r"cannot vote on fact .*: it is private"):
         laptop.call(ask.CastVote(id=stored[0].id, vote=1))
 
     listed, cursor = [], None

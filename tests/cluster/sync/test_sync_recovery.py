@@ -86,7 +86,7 @@ def test_a_hub_skips_refused_entries(sites: Sites, hub: Site, laptop: Site) -> N
         laptop.join(hub, name="bound", agent="ana").sync()
     ana = sites("laptop", agent="ana")
     ana.store("wanted")
-    assert "held back" in ana.call(r.ForgetFact(id=ana.store("regretted").id)).note
+    assert "refuses this device's sync" in ana.call(r.ForgetFact(id=ana.store("regretted").id)).note
 
     assert 2 == hub.call(r.AdmitEntries(device="bound", skip=True)).skipped
     ana.sync()

@@ -162,4 +162,4 @@ def test_hub_error_is_attributed_to_the_hub(hub: Site, laptop: Site) -> None:
 
     assert laptop.call(CastVote(id=fact.id, vote=1)).queued
 
-    assert laptop.call(ReadHubStatus()).last_error.startswith("hub reports: this file ")
+    assert laptop.call(ReadHubStatus()).last_error.startswith("hub reports: this database ")

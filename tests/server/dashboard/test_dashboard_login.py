@@ -125,13 +125,13 @@ def test_session_has_absolute_and_idle_timeouts() -> None:
 
     lasted = []
     while now[0] < limits.SESSION_SECONDS + 1:
-        lasted.append((sessions.key(watched, present=True), sessions.key(refreshing, present=False)))
+        lasted.append((sessions.get_key_digest(watched, present=True), sessions.get_key_digest(refreshing, present=False)))
         now[0] += dashboard_sessions.SESSION_IDLE_SECONDS / 2
 
     assert (b"key", b"key") == lasted[0]
     assert (b"key", None) == lasted[3]
-    assert sessions.key(idle, present=True) is None
-    assert sessions.key(watched, present=True) is None
+    assert sessions.get_key_digest(idle, present=True) is None
+    assert sessions.get_key_digest(watched, present=True) is None
 
 
 def test_session_limit_evicts_the_oldest() -> None:
@@ -139,8 +139,8 @@ def test_session_limit_evicts_the_oldest() -> None:
 
     cookies = [sessions.begin(b"key") for _ in range(dashboard_sessions.SESSIONS_MAX + 1)]
 
-    assert sessions.key(cookies[0], present=True) is None
-    assert b"key" == sessions.key(cookies[1], present=True)
+    assert sessions.get_key_digest(cookies[0], present=True) is None
+    assert b"key" == sessions.get_key_digest(cookies[1], present=True)
 
 
 def test_login_lockout_ends_after_a_minute() -> None:

@@ -87,7 +87,7 @@ def test_each_typed_ahead_key_decides_one_item(desk: Desk) -> None:
     held[0].continue_()
     wait_until_idle(page)
 
-    expect(page.locator("#queue")).to_contain_text("1 item still waits")
+    expect(page.locator("#queue")).to_contain_text("1 item still needs review")
     assert [TEXTS[3]] == list_waiting(desk)
     assert {*TEXTS, f"{TEXTS[4]} rude"} - {TEXTS[2], TEXTS[4], TEXTS[10]} == desk.list_texts()
     assert {TEXTS[1], TEXTS[11]} == desk.list_texts("pinned=true")

@@ -44,7 +44,7 @@ def test_inaccessible_project_is_forbidden_even_if_missing(web: Web, project: st
     ]
 
     told = f"this API key has no access to the project {project!r}"
-    assert [(403, told, "it reaches billing*")] * 3 == [
+    assert [(403, told, "the key has access to billing*")] * 3 == [
         (answer.status_code, answer.json()["detail"], answer.json()["hint"]) for answer in answers
     ]
     assert {"projects": [], "current": None} == web.ask("GET", "/v1/projects", key=key).json()

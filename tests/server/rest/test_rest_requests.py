@@ -30,7 +30,7 @@ def test_query_string_and_body_are_equivalent(web: Web) -> None:
     [
         ("/v1/search?query=a&query=b", "query is specified twice"),
         ("/v1/search?query=%ff", "the query is not percent-encoded UTF-8"),
-        ("/v1/search?query=a&top_k=many", "top_k is the text 'many'"),
+        ("/v1/search?query=a&top_k=many", "top_k cannot be the text 'many'"),
         ("/v1/search?query=a&topk=3", "memory.search has no field 'topk'"),
     ],
 )
@@ -47,7 +47,7 @@ def test_invalid_query_gets_a_readable_error(web: Web, path: str, told: str) -> 
         (b"{", "the body is not JSON"),
         (b"[]", "the body is not an object"),
         (b"\xff", "the body is not JSON"),
-        (b'{"content": 3}', "content is 3"),
+        (b'{"content": 3}', "content cannot be 3"),
         (b"", "content is missing"),
         (b'{"content": "a", "valid_from": "2026-01-32"}', "valid_from"),
         (b'{"content": "a", "meta": ' + b'{"a": ' * 5000 + b"1" + b"}" * 5001, "nested"),
