@@ -69,7 +69,7 @@ def _read_objects(intake: Intake, path: Path) -> Iterator[tuple[str, dict[str, A
 def _read_id(intake: Intake, where: str, value: dict[str, Any]) -> str:
     record_id = to_text(value.get("_id"))
     if not record_id:
-        raise intake.make_error(where, "`_read_id` is missing")
+        raise intake.make_error(where, "`_id` is missing")
     return record_id
 
 
