@@ -84,8 +84,8 @@ def test_two_generated_sizes_give_every_published_row() -> None:
     [
         (Options(suite="code", repository="no such folder"), "not a git repository"),
         (Options(suite="code", repository=".", files=(10,)), "both --files and --repository"),
-        (Options(suite="code", files=(0,)), "files of 0"),
-        (Options(suite="memory", files=(10,)), "takes no --files"),
+        (Options(suite="code", files=(0,)), "invalid --files: 0"),
+        (Options(suite="memory", files=(10,)), "does not accept --files"),
     ],
 )
 def test_invalid_options_are_refused(options: Options, message: str) -> None:

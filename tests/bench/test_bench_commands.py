@@ -64,7 +64,7 @@ def test_a_command_that_ran_locally_does_not_count_as_forwarded(tmp_path: Path) 
     user = commands._User(tmp_path, tmp_path / "home", has_resident=True)
     row = commands._Row("never forwarded", lambda _: [*CORTEX, "config", "show"])
 
-    with pytest.raises(Unavailable, match="the resident process did not answer"):
+    with pytest.raises(Unavailable, match="the resident process did not handle the command"):
         commands._run_checked(user, row, 0, None)
 
 

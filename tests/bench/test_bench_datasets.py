@@ -194,26 +194,26 @@ def test_identical_documents_are_deduplicated(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
-        ("", "line 1: invalid JSON"),
-        ("once upon a time", "line 1: invalid JSON"),
-        ('[{"conversation": {}},\n{"conversation": \n', "line 3: no JSON"),
-        ("[]", "line 1: a list of conversations"),
-        ('{"query": "a", "relevant": "b"}\n{"query": \n', "line 2: no JSON"),
+        ("", "line 1: expected JSON"),
+        ("once upon a time", "line 1: expected JSON"),
+        ('[{"conversation": {}},\n{"conversation": \n', "line 3: invalid JSON"),
+        ("[]", "line 1: expected a list of conversations"),
+        ('{"query": "a", "relevant": "b"}\n{"query": \n', "line 2: invalid JSON"),
         ('{"query": "a", "relevant": "b"}\n7\n', "line 2: expected a JSON object"),
         ('{"query": "a", "relevant": "b"}\n\n{"question": "c"}\n', "line 3: expected"),
         ('{"query": " ", "relevant": "b"}\n', "line 1: `query` must be a non-empty string"),
-        ('{"query": "a"}\n', "line 1: `relevant` is neither"),
-        ('{"query": "a", "relevant": [["b"]]}\n', "line 1: `relevant` is neither"),
-        ('{"id": "x", "text": "b"}\n{"query": "a", "relevant": "y"}\n', "line 2: `relevant` names 'y'"),
+        ('{"query": "a"}\n', "line 1: `relevant` must be a string or a list"),
+        ('{"query": "a", "relevant": [["b"]]}\n', "line 1: `relevant` must be a string or a list"),
+        ('{"id": "x", "text": "b"}\n{"query": "a", "relevant": "y"}\n', "line 2: `relevant` refers to 'y'"),
         ('{"id": "x", "text": "b"}\n{"id": "x", "text": "c"}\n', "line 2: duplicate id 'x'"),
         ('{"id": "x", "text": 8}\n', "line 1: `text` and `id` must be strings"),
         ('{"query": "a", "relevant": []}\n', "no question has a relevant document"),
-        ('{"query": "\\ud800", "relevant": "b"}\n', "line 1: no JSON"),
+        ('{"query": "\\ud800", "relevant": "b"}\n', "line 1: invalid JSON"),
         ('{"id": "x", "text": "b"}\n', "no question has a relevant document"),
-        (json.dumps([sample([], session_1={"a": 1})]), "sample 1, session_1: a list of turns"),  # type: ignore[arg-type]
-        (json.dumps([sample([], session_1=["hi"])]), "sample 1, session_1, turn 1: an object"),  # type: ignore[list-item]
+        (json.dumps([sample([], session_1={"a": 1})]), "sample 1, session_1: expected a list of turns"),  # type: ignore[arg-type]
+        (json.dumps([sample([], session_1=["hi"])]), "sample 1, session_1, turn 1: expected an object"),  # type: ignore[list-item]
         (json.dumps([sample(["why?"], **SESSIONS)]), "sample 1, question 1"),  # type: ignore[list-item]
-        (json.dumps([sample([], **SESSIONS), 5]), "sample 2: an object with"),
+        (json.dumps([sample([], **SESSIONS), 5]), "sample 2: expected an object with"),
         (json.dumps([sample([], **SESSIONS)]), "no question has a relevant document"),
         ("[" * 100_000, "nested too deeply"),
     ],
@@ -229,11 +229,11 @@ def test_invalid_file_is_refused_with_location_and_reason(tmp_path: Path, conten
     ("files", "qrels", "expected"),
     [
         ({"corpus.jsonl": '{"title": "a"}\n'}, None, "corpus.jsonl line 1: `_id` is missing"),
-        ({"queries.jsonl": '{"_id": "q1", "text": "a"\n'}, None, "queries.jsonl line 1: no JSON"),
+        ({"queries.jsonl": '{"_id": "q1", "text": "a"\n'}, None, "queries.jsonl line 1: invalid JSON"),
         ({}, {}, "the folder has no .tsv file"),
-        ({}, {"test.tsv": "q1 d1 1\n"}, "test.tsv line 1: expected query-id"),
-        ({}, {"test.tsv": "q1\td1\tmuch\n"}, "test.tsv line 1: expected query-id"),
-        ({}, {"test.tsv": "q1\td1\tnan\n"}, "test.tsv line 1: expected query-id"),
+        ({}, {"test.tsv": "q1 d1 1\n"}, "test.tsv line 1: expected tab-separated query-id"),
+        ({}, {"test.tsv": "q1\td1\tmuch\n"}, "test.tsv line 1: expected tab-separated query-id"),
+        ({}, {"test.tsv": "q1\td1\tnan\n"}, "test.tsv line 1: expected tab-separated query-id"),
         ({}, {"test.tsv": "q1\tgone\t1\n"}, "no question has a relevant document"),
     ],
 )
@@ -249,7 +249,7 @@ def test_invalid_folder_is_refused_with_location_and_reason(
 def test_missing_dataset_is_reported(tmp_path: Path) -> None:
     with pytest.raises(NotFound):
         datasets.read(tmp_path / "none.json")
-    with pytest.raises(Invalid, match=r"a folder without corpus\.jsonl"):
+    with pytest.raises(Invalid, match=r"has no corpus\.jsonl"):
         datasets.read(tmp_path)
 
 
@@ -258,7 +258,7 @@ def test_oversized_file_is_not_read(tmp_path: Path) -> None:
     with large.open("wb") as file:
         file.truncate(limits.BENCH_DATA_BYTES_MAX + 1)
 
-    with pytest.raises(Invalid, match="more than"):
+    with pytest.raises(Invalid, match="the file is too large"):
         datasets.read(large)
 
 

@@ -101,7 +101,7 @@ def test_filled_logs_hold_votes_of_every_agent_on_each_fact(tmp_path: Path) -> N
 
 
 def test_ledger_suite_refuses_the_facts_option() -> None:
-    with pytest.raises(Invalid, match="the suite ledger takes no --facts"):
+    with pytest.raises(Invalid, match="the ledger suite does not accept --facts"):
         suites.run(suites.Options(suite="ledger", facts=(10,)))
 
 

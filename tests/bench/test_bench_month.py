@@ -153,7 +153,7 @@ def test_invalid_story_is_refused(tmp_path: Path, place: str, value: object, fau
     [
         (Options(suite="month", agent="lazy"), "unknown agent 'lazy'"),
         (Options(suite="month", data="missing.json"), "cannot read the story missing.json"),
-        (Options(agent="tidy"), "takes no --agent"),
+        (Options(agent="tidy"), "does not accept --agent"),
     ],
 )
 def test_invalid_options_are_refused(options: Options, fault: str) -> None:

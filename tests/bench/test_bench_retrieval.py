@@ -97,9 +97,9 @@ def test_existing_results_file_is_not_overwritten(data: Path, tmp_path: Path) ->
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
-        (Options(suite="memory", data="x"), "the suite memory takes no --data"),
-        (Options(suite="retrieval", against=("chromadb",)), "the suite retrieval takes no --against"),
-        (Options(suite="vectors", entries=(5,)), "the suite vectors takes no --entries"),
+        (Options(suite="memory", data="x"), "the memory suite does not accept --data"),
+        (Options(suite="retrieval", against=("chromadb",)), "the retrieval suite does not accept --against"),
+        (Options(suite="vectors", entries=(5,)), "the vectors suite does not accept --entries"),
         (Options(suite="memory", against=("usearch",)), "cannot compare with 'usearch'"),
     ],
 )
@@ -208,7 +208,7 @@ def test_score_regression_is_reported() -> None:
         published_scores.find_regressions({"set": {"text": {"mrr": 0.52, "any@5": 0.505}, "hybrid": {"mrr": 0.1}}}, one)
     )
 
-    assert ["set: mrr of text was 0.52 and is 0.5", "set: mrr of hybrid was 0.1 and is 0.0"] == fallen
+    assert ["set: mrr of text dropped from 0.52 to 0.5", "set: mrr of hybrid dropped from 0.1 to 0.0"] == fallen
     assert [] == list(published_scores.find_regressions({"another": {"text": {"mrr": 0.9}}}, one))
 
 

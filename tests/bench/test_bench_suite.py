@@ -203,9 +203,9 @@ def test_failed_probe_reports_its_reason(tmp_path: Path) -> None:
     [
         (suites.Options(suite="speed"), "unknown suite 'speed'"),
         (suites.Options(against=("other",)), "cannot compare with 'other'"),
-        (suites.Options(facts=(0,)), "facts of 0"),
-        (suites.Options(entries=(10**9,)), "entries of 1000000000"),
-        (suites.Options(facts=(1, 2, 3, 4, 5)), "facts of 1, 2, 3, 4, 5"),
+        (suites.Options(facts=(0,)), "invalid --facts: 0"),
+        (suites.Options(entries=(10**9,)), "invalid --entries: 1000000000"),
+        (suites.Options(facts=(1, 2, 3, 4, 5)), "invalid --facts: 1, 2, 3, 4, 5"),
     ],
 )
 def test_invalid_options_are_refused(options: suites.Options, found: str) -> None:

@@ -172,7 +172,7 @@ def test_plot_does_not_overwrite_a_file(tmp_path: Path) -> None:
     target = tmp_path / "plot.svg"
     target.write_text("mine")
 
-    with pytest.raises(Conflict, match=r"plot\.svg exists already"):
+    with pytest.raises(Conflict, match=r"plot\.svg already exists"):
         suites.run(suites.Options(suite="trust", plot=str(target), quick=True))
 
     assert "mine" == target.read_text()
@@ -207,5 +207,5 @@ def test_missing_matplotlib_gets_an_install_hint(tmp_path: Path, monkeypatch: py
 
 
 def test_only_trust_is_plotted(tmp_path: Path) -> None:
-    with pytest.raises(Invalid, match="the suite memory takes no --plot"):
+    with pytest.raises(Invalid, match="the memory suite does not accept --plot"):
         suites.run(suites.Options(plot=str(tmp_path / "plot.svg")))

@@ -63,7 +63,7 @@ def test_run_fills_its_rows_and_reports_missing_ones(publishing: ModuleType, tab
     chroma = PeerProduct(name="chromadb", version="1", figures=[make_figure("search: p50", "ms", [2.0])], ratios=[])
     before = publishing.render_page(tables).splitlines()
 
-    lacking = publishing.fill_tables(tables, "memory", publishing.cells_of(run_of(chroma)))
+    lacking = publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of(chroma)))
 
     changed = [line for line in publishing.render_page(tables).splitlines() if line not in before]
     assert [
@@ -78,15 +78,15 @@ def test_only_runs_with_peers_list_peer_versions(publishing: ModuleType, tables:
     tables["Comparison"].append(["version", "", "", ""])
     chroma = PeerProduct(name="chromadb", version="1.5", figures=[], ratios=[])
 
-    publishing.fill_tables(tables, "memory", publishing.cells_of(run_of(chroma)))
-    lacking = publishing.fill_tables(tables, "memory", publishing.cells_of(run_of()))
+    publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of(chroma)))
+    lacking = publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of()))
 
     assert publishing.render_page(tables).endswith("| version | 0.1.0 | 1.5 | |\n")
     assert "version" not in lacking
 
 
 def test_run_without_peers_preserves_peer_comparisons(publishing: ModuleType, tables: dict) -> None:
-    publishing.fill_tables(tables, "memory", publishing.cells_of(run_of()))
+    publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of()))
 
     assert publishing.render_page(tables).endswith("| search: p50 | | | 5 ms |\n")
 
@@ -99,14 +99,14 @@ def test_command_measurements_share_a_row_and_reach_the_readme(publishing: Modul
         make_figure("cortex list, 5,000 facts, without resident: wall", "ms", [420]),
         make_figure("cortex list, 200 facts, with resident: CPU", "times", [1]),
     ]
-    cells = publishing.cells_of(structs.replace(run_of(), suite="commands", figures=figures))
+    cells = publishing.collect_cells(structs.replace(run_of(), suite="commands", figures=figures))
     tables = json.loads(publishing.FIGURES.read_text())
 
     publishing.fill_tables(tables, "commands", cells)
 
     page = publishing.render_page(tables)
     assert "| cortex list | 2.5 | 4 | **27.0** | 26 | 41 ms | 420 ms |\n" in page
-    assert "| 41 ms (420 ms without the resident process) |" in publishing.with_headlines(
+    assert "| 41 ms (420 ms without the resident process) |" in publishing.update_headlines(
         "| `cortex list`, 5,000 facts | 1 ms |", page
     )
 
@@ -114,7 +114,7 @@ def test_command_measurements_share_a_row_and_reach_the_readme(publishing: Modul
 def test_readme_matches_the_results_page(publishing: ModuleType) -> None:
     readme, page = publishing.README.read_text(), publishing.PAGE.read_text()
 
-    assert publishing.with_headlines(readme, page) == readme
+    assert publishing.update_headlines(readme, page) == readme
     assert any(f"| {words} | " in readme for words in publishing.HEADLINES)
 
 
@@ -122,4 +122,4 @@ def test_the_results_page_is_up_to_date(publishing: ModuleType) -> None:
     page = publishing.render_page(json.loads(publishing.FIGURES.read_text()))
 
     assert page == publishing.PAGE.read_text(), "run scripts/publish_run.py"
-    assert "| |" not in publishing.with_headlines("\n".join(f"| {label} | |" for label in publishing.HEADLINES), page)
+    assert "| |" not in publishing.update_headlines("\n".join(f"| {label} | |" for label in publishing.HEADLINES), page)

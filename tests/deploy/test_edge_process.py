@@ -57,14 +57,14 @@ def test_a_hub_in_the_settings_is_checked_only_when_it_changes(tmp_path: Path) -
 
         assert hub_file.HubAddress(url=hub.url, key=key) == start_device(tmp_path, hub_url=f"{hub.url}/", hub_key=key)
         assert hub_file.HubAddress(url=hub.url, key=hub.key) == start_device(tmp_path, hub_url=hub.url, hub_key=hub.key)
-        with pytest.raises(CortexError, match="refuses"):
+        with pytest.raises(CortexError, match="refused the request"):
             start_device(tmp_path, hub_url=hub.url, hub_key=key)
 
 
 def test_a_device_verifies_in_the_background_without_a_second_process(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delattr(runner, "in_worker")
+    monkeypatch.delattr(runner, "run_in_worker")
     with fixture.open_throwaway(tmp_path / "device.db", edge_mode="on") as app:
         asyncio.run(fixture.store(app, corpus.generate_facts(3)))
         task = run.build_task(app.context, VerificationTask, incremental=False, nice=10)

@@ -99,7 +99,7 @@ def test_a_secret_is_refused_and_the_form_keeps_the_text(memory: Memory, visitor
     path = "/facts" if action == "add" else f"/facts/{fact.id}"
     answer = visitor.post(path, action=action, revision="1", content=text, reason=text)
 
-    assert (400, True, True) == (answer.status_code, "looks like a secret" in answer.text, text in answer.text)
+    assert (400, True, True) == (answer.status_code, "appears to contain a secret" in answer.text, text in answer.text)
     assert [fact.content] == [one.content for one in memory.call(r.ListFacts()).facts]
 
 

@@ -125,7 +125,9 @@ def test_session_has_absolute_and_idle_timeouts() -> None:
 
     lasted = []
     while now[0] < limits.SESSION_SECONDS + 1:
-        lasted.append((sessions.get_key_digest(watched, present=True), sessions.get_key_digest(refreshing, present=False)))
+        lasted.append(
+            (sessions.get_key_digest(watched, present=True), sessions.get_key_digest(refreshing, present=False))
+        )
         now[0] += dashboard_sessions.SESSION_IDLE_SECONDS / 2
 
     assert (b"key", b"key") == lasted[0]

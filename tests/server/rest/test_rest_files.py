@@ -78,7 +78,8 @@ def test_every_field_described_as_a_file_is_declared_as_one() -> None:
         if not issubclass(operation.request, Job)  # their paths lie in a workspace, and nothing travels
         for name, schema in build_request_schema(operation.request)["properties"].items()
         if name not in TreeJob.__struct_fields__
-        if schema.get("items", schema).get("maxLength") == 4096 or schema.get("description", "").startswith(("File", "Folder", "Write"))
+        if schema.get("items", schema).get("maxLength") == 4096
+        or schema.get("description", "").startswith(("File", "Folder", "Write"))
     }
 
     assert said == {
