@@ -256,7 +256,7 @@ def verify(signed: Signed, encoded: bytes | None = None) -> None:
     """Raise BadSignature unless every signature is valid. The log decides whether those keys may sign."""
     expected_keys = list_signers(signed.event)
     if len(expected_keys) != len(signed.sigs):
-        raise BadSignature(f"expected {len(expected_keys)} signatures, got {len(signed.sigs)}", _SIGN)
+        raise BadSignature(f"wrong number of signatures: expected {len(expected_keys)}, got {len(signed.sigs)}", _SIGN)
     payload = build_message(signed.event, encoded)
     for public, signature in zip(expected_keys, signed.sigs, strict=True):
         if not is_valid_signature(bytes.fromhex(public), payload, signature):
