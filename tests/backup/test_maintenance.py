@@ -135,7 +135,7 @@ def test_tampered_backup_is_refused_without_changes(home: Path, attack: Callable
     attack(connection)
     connection.close()
 
-    with pytest.raises(cortex.Corrupt, match="does not verify"):
+    with pytest.raises(cortex.Corrupt, match="failed verification"):
         maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert ["one", "two"] == contents(home / "a.db")
@@ -239,7 +239,7 @@ def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
     older(home / "old.bak", "a fact that no entry recorded")
     before = sorted(home.iterdir())
 
-    with pytest.raises(cortex.Corrupt, match="does not verify"):
+    with pytest.raises(cortex.Corrupt, match="failed verification"):
         maintenance.restore(configured(home / "a.db"), home / "old.bak", ignore_progress)
 
     assert ["one"] == contents(home / "a.db")
@@ -247,7 +247,7 @@ def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
 
 
 def test_missing_backup_is_reported(home: Path) -> None:
-    with pytest.raises(cortex.Unavailable, match="there is no file") as refused:
+    with pytest.raises(cortex.Unavailable, match="backup file not found") as refused:
         maintenance.restore(configured(home / "a.db"), home / "missing", ignore_progress)
 
     assert "backup" in refused.value.hint
@@ -261,7 +261,7 @@ def test_restore_reports_failure_to_save_verification_state(home: Path) -> None:
     restored = maintenance.restore(chosen, home / "b.bak", ignore_progress)
 
     assert restored.note is not None
-    assert "cannot be remembered" in restored.note
+    assert "cannot save the verified state" in restored.note
     assert ["one"] == contents(home / "a.db")
 
 
@@ -334,7 +334,7 @@ def test_hard_linked_database_is_refused(home: Path) -> None:
         memory.store("one")
     (home / "b.db").hardlink_to(home / "a.db")
 
-    with pytest.raises(cortex.Unavailable, match="2 names"), cortex.open(home / "b.db"):
+    with pytest.raises(cortex.Unavailable, match="2 hard links"), cortex.open(home / "b.db"):
         pass
 
 
@@ -447,7 +447,7 @@ def test_command_lists_undone_changes_and_how_to_redo_them(home: Path) -> None:
     told = told_by_the_command(home, "--restore-forgotten")
 
     lines = told.splitlines()
-    assert "1 fact that the replaced file had forgotten is there again; `cortex forget ID` erases it again:" in lines
+    assert "1 forgotten fact is back after the restore; run `cortex forget ID` to erase it again:" in lines
     assert f"  {fact}" in lines
     assert "  agent bob stays revoked" in lines
     assert "facts" == lines[5].split()[0]

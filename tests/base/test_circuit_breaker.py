@@ -22,20 +22,20 @@ class Seconds:
 
 def failing(breaker: Breaker, times: int) -> None:
     for _ in range(times):
-        breaker.failed()
+        breaker.record_failure()
 
 
 def test_only_consecutive_failures_open_the_breaker() -> None:
     breaker = Breaker(failures=3, clock=Seconds())
 
     failing(breaker, 2)
-    breaker.succeeded()
+    breaker.record_success()
     failing(breaker, 2)
-    before = breaker.state, breaker.allows()
-    breaker.failed()
+    before = breaker.state, breaker.allow_request()
+    breaker.record_failure()
 
     assert ("closed", True) == before
-    assert ("open", False) == (breaker.state, breaker.allows())
+    assert ("open", False) == (breaker.state, breaker.allow_request())
 
 
 def test_successful_trial_after_the_pause_closes_the_breaker() -> None:
@@ -44,11 +44,11 @@ def test_successful_trial_after_the_pause_closes_the_breaker() -> None:
     failing(breaker, circuit_breaker.BREAKER_FAILURES)
 
     clock.now += limits.BREAKER_PAUSE_SECONDS
-    trials = [breaker.allows() for _ in range(3)]
-    breaker.succeeded()
+    trials = [breaker.allow_request() for _ in range(3)]
+    breaker.record_success()
 
     assert [True, False, False] == trials
-    assert [True] * 3 == [breaker.allows() for _ in range(3)]
+    assert [True] * 3 == [breaker.allow_request() for _ in range(3)]
 
 
 def test_failed_trial_doubles_the_pause_up_to_a_limit() -> None:
@@ -57,10 +57,10 @@ def test_failed_trial_doubles_the_pause_up_to_a_limit() -> None:
     pauses = []
 
     for _ in range(4):
-        breaker.failed()
+        breaker.record_failure()
         pauses.append(breaker.left_ms)
         clock.now += breaker.left_ms / 1000
-        assert breaker.allows()
+        assert breaker.allow_request()
 
     assert [1000, 2000, 3000, 3000] == pauses
 
@@ -68,14 +68,14 @@ def test_failed_trial_doubles_the_pause_up_to_a_limit() -> None:
 def test_trial_without_an_outcome_times_out() -> None:
     clock = Seconds()
     breaker = Breaker(failures=1, clock=clock)
-    breaker.failed()
+    breaker.record_failure()
     clock.now += limits.BREAKER_PAUSE_SECONDS
-    assert breaker.allows()
+    assert breaker.allow_request()
 
-    early = breaker.allows()
+    early = breaker.allow_request()
     clock.now += circuit_breaker.BREAKER_TRIAL_SECONDS
 
-    assert (False, True) == (early, breaker.allows())
+    assert (False, True) == (early, breaker.allow_request())
 
 
 @given(st.lists(st.sampled_from(["allows", "succeeded", "failed", "wait"]), max_size=60))
@@ -90,7 +90,7 @@ def test_breaker_always_recovers_when_calls_succeed(steps: list[str]) -> None:
             act()
 
     clock.now += limits.BREAKER_PAUSE_SECONDS + circuit_breaker.BREAKER_TRIAL_SECONDS
-    assert breaker.allows()
-    breaker.succeeded()
+    assert breaker.allow_request()
+    breaker.record_success()
 
     assert "closed" == breaker.state

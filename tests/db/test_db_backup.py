@@ -60,7 +60,7 @@ def test_copy_never_overwrites_a_file(database: Database, tmp_path: Path) -> Non
     dangling.symlink_to(tmp_path / "nowhere")
 
     for existing in (target, dangling, database.path):
-        with pytest.raises(Conflict, match="exists already"):
+        with pytest.raises(Conflict, match="already exists"):
             _copy(database, existing)
 
     assert "something" == target.read_text()
@@ -68,7 +68,7 @@ def test_copy_never_overwrites_a_file(database: Database, tmp_path: Path) -> Non
 
 
 def test_a_copy_into_a_missing_folder_is_refused(database: Database, tmp_path: Path) -> None:
-    with pytest.raises(Unavailable, match="cannot be written"):
+    with pytest.raises(Unavailable, match="cannot write to"):
         _copy(database, tmp_path / "missing" / "copy.db")
 
 

@@ -79,8 +79,8 @@ def test_read_only_database_is_checked_as_far_as_possible(shared_folder: Path) -
         lines = list(iter(lambda: said(process), "done"))
 
     assert "text index|True|not checked: read-only" in lines
-    assert "forgetting|False|perhaps still in the raw files, which are read-only: 1 forgotten" in lines
-    assert "structure|True|every page is sound" in lines
+    assert "forgetting|False|1 forgotten fact may remain in the raw files, which are read-only" in lines
+    assert "structure|True|every page is intact" in lines
 
 
 def test_ledger_continued_without_its_key_is_reported(path: Path) -> None:
@@ -95,7 +95,7 @@ def test_ledger_continued_without_its_key_is_reported(path: Path) -> None:
         origins = asyncio.run(app.call(ReadStatus())).origins
     found = _check(path, "origins")
 
-    told = "the ledger has 3 origins: it was continued under a new one 2 times since the key before was not here"
+    told = "the ledger has 3 origins: a new log was started 2 times because the previous signing key was missing"
     assert (3, True, told) == (origins, found.ok, found.found)
 
 

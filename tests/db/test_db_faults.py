@@ -168,7 +168,7 @@ def test_uncheckable_failed_commit_is_reported_as_unknown(path: Path, disk: Disk
         asyncio.run(app.call(StoreFact(content="after")))
     assert ["unavailable"] == kinds(result)
     assert "outcome unknown" in str(result[0])
-    assert "look whether the change is there before trying again" in str(result[0])
+    assert "check whether the change was saved before trying again" in str(result[0])
     assert {"before", "after"} <= set(contents(path)) <= {"before", "unknown", "after"}
     assert verified(path).ok
 

@@ -149,7 +149,7 @@ def test_a_path_below_a_file_is_refused(path: Path) -> None:
 
 
 def test_missing_database_is_not_created_unless_requested(path: Path) -> None:
-    with pytest.raises(Unavailable, match="there is no file") as refused:
+    with pytest.raises(Unavailable, match=r"database .* does not exist") as refused:
         Database.open(path, create=False)
 
     assert not path.exists()
@@ -174,7 +174,7 @@ def test_read_only_database_allows_reads_and_explains_failed_writes(shared_folde
     with child(WITHOUT_PRIVILEGES, path) as process:
         answer = said(process), said(process)
 
-    assert ("['billing']", f"unavailable {path} is read-only here") == answer
+    assert ("['billing']", f"unavailable {path} is read-only") == answer
     assert [path] == list(shared_folder.iterdir())
 
 
@@ -190,7 +190,7 @@ def test_read_only_user_sees_commits_still_in_the_wal(shared_folder: Path) -> No
         with child(WITHOUT_PRIVILEGES, path) as process:
             answer = said(process), said(process)
 
-    assert ("['billing']", f"unavailable {path} is read-only here") == answer
+    assert ("['billing']", f"unavailable {path} is read-only") == answer
 
 
 @posix
@@ -201,7 +201,7 @@ def test_unwritable_folder_is_reported(shared_folder: Path) -> None:
     with child(WITHOUT_PRIVILEGES, path) as process:
         answer = said(process)
 
-    assert f"unavailable {path} cannot be created (Permission denied)" == answer
+    assert f"unavailable cannot create {path}: Permission denied" == answer
     assert [] == list(shared_folder.iterdir())
 
 

@@ -140,7 +140,7 @@ def test_doctor_finishes_scrubbing_blocked_by_a_reader(path: Path) -> None:
             well = asyncio.run(app.call(Diagnose()))
 
         assert "erased" == held.state
-        assert "A reader holds the write-ahead log" in held.note
+        assert "A reader is using the write-ahead log" in held.note
         assert ["forgetting"] == [check.name for check in ill.checks if not check.ok]
         assert [] == [check.found for check in well.checks if not check.ok]
         assert [] == _left(path, SECRET)
@@ -208,9 +208,9 @@ def test_residue_in_a_free_page_is_reported_until_doctor_rebuilds(path: Path) ->
         report = asyncio.run(app.call(Diagnose()))
 
         assert ("erased", 1, "scrubbed") == (receipt.state, receipt.residue, other.state)
-        assert "`cortex doctor` writes the file anew" in receipt.note
+        assert "`cortex doctor` rewrites the database" in receipt.note
         assert 1 == before
-        assert ["scrubbed now, by writing the file anew: 1 forgotten"] == [
+        assert ["rewrote the database to remove the traces of 1 forgotten fact"] == [
             check.found for check in report.checks if check.name == "forgetting" and check.ok
         ]
         assert 0 == asyncio.run(app.call(ReadStatus())).unscrubbed

@@ -150,7 +150,7 @@ def test_damaged_key_blocks_writes_and_is_left_unchanged(path: Path, content: by
 
     assert "unavailable" == kinds(results)[0]
     assert f"{key} is not a node key" in str(results[0])
-    assert "put the right file back" in str(results[0])
+    assert "restore the correct file" in str(results[0])
     assert ([], content) == (contents(path), key.read_bytes())
 
 
@@ -187,8 +187,8 @@ def test_failure_to_create_the_key_is_reported(shared_folder: Path) -> None:
     with child(READS_THE_KEY, shared_folder / "node.key") as process:
         answer = said(process)
 
-    assert answer.startswith(f"unavailable the signing key {shared_folder / 'node.key'} cannot be made: ")
-    assert "set node_key to another place" in answer
+    assert answer.startswith(f"unavailable cannot create the signing key {shared_folder / 'node.key'}: ")
+    assert "set node_key to another path" in answer
     assert [] == list(shared_folder.iterdir())
 
 

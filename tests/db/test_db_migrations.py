@@ -107,7 +107,9 @@ def test_each_migration_runs_once(path: Path) -> None:
 def test_a_file_of_a_newer_version_is_refused(path: Path) -> None:
     Database.open(path, migrations=(*SHIPPED, NEXT)).close()
 
-    with pytest.raises(Unavailable, match=f"newer Cortex .schema {len(SHIPPED) + 1}, this one knows {len(SHIPPED)}"):
+    with pytest.raises(
+        Unavailable, match=f"newer Cortex .schema {len(SHIPPED) + 1}, this version supports {len(SHIPPED)}"
+    ):
         Database.open(path)
 
 
@@ -115,7 +117,7 @@ def test_a_changed_migration_is_refused(path: Path) -> None:
     Database.open(path).close()
     changed = replace(SHIPPED[0], sql=SHIPPED[0].sql + "\n-- one more word")
 
-    with pytest.raises(Corrupt, match=f"made with another {SHIPPED[0].name}"):
+    with pytest.raises(Corrupt, match=f"created with a different version of the migration {SHIPPED[0].name}"):
         Database.open(path, migrations=(changed, *SHIPPED[1:]))
 
 
@@ -129,7 +131,7 @@ def test_running_process_stops_writing_after_a_schema_change(path: Path) -> None
         process.wait()
 
     assert ("written", "['before']") == before
-    changed = f"unavailable {path} was changed to schema {len(SHIPPED) + 1} by another version of Cortex"
+    changed = f"unavailable {path} was migrated to schema {len(SHIPPED) + 1} by another version of Cortex"
     assert (changed, "['before']") == after
     assert 0 == process.returncode
 
@@ -204,7 +206,7 @@ def test_number_of_backups_is_limited(path: Path, monkeypatch: pytest.MonkeyPatc
     first.touch()
     Path(f"{first}.1").touch()
 
-    with pytest.raises(Unavailable, match="there are 2 copies"):
+    with pytest.raises(Unavailable, match=r"2 backups named .* already exist"):
         Database.open(path, migrations=(*SHIPPED, NEXT))
 
     assert len(SHIPPED) == _version(path)

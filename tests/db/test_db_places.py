@@ -58,7 +58,7 @@ def test_inaccessible_folder_is_unavailable(shared_folder: Path) -> None:
         answers = [said(process) for _ in range(7)]
 
     def told(name: str) -> str:
-        return f"unavailable {closed / name} cannot be reached (Permission denied) True"
+        return f"unavailable cannot access {closed / name} (Permission denied) True"
 
     assert [told("memory.db")] * 3 + [told("key")] + [told("file")] * 2 == answers[:6]
     assert f"unavailable {blind / 'file'} cannot be written (Permission denied) True" == answers[6]
@@ -71,7 +71,7 @@ def test_dangling_symlink_is_reported(tmp_path: Path) -> None:
     link.symlink_to(tmp_path / "gone" / "memory.db")
 
     for create in (True, False):
-        with pytest.raises(Unavailable, match=f"{link} is a link to {tmp_path}/gone/memory.db, which is not there"):
+        with pytest.raises(Unavailable, match=f"{link} is a broken symlink to {tmp_path}/gone/memory.db"):
             Database.open(link, create=create)
 
 
@@ -80,7 +80,7 @@ def test_symlink_loop_is_reported(tmp_path: Path) -> None:
     link = tmp_path / "memory.db"
     link.symlink_to(link)
 
-    with pytest.raises(Unavailable, match="cannot be reached"):
+    with pytest.raises(Unavailable, match="cannot access"):
         Database.open(link)
 
 
@@ -112,7 +112,7 @@ def test_nothing_is_overwritten_without_hard_link_support(tmp_path: Path) -> Non
             file.write(b"mine")
             target.write_bytes(b"of somebody else")
 
-    with pytest.raises(Conflict, match="exists already"):
+    with pytest.raises(Conflict, match="already exists"):
         write_while_somebody_is_faster()
 
     assert [target] == list(tmp_path.iterdir())
@@ -132,5 +132,5 @@ def test_a_file_whose_writing_fails_leaves_nothing_behind(tmp_path: Path) -> Non
 
 
 def test_path_with_a_nul_byte_is_reported(tmp_path: Path) -> None:
-    with pytest.raises(Exception, match="is not a path"), opened(tmp_path / "a\0b"):
+    with pytest.raises(Exception, match="invalid path"), opened(tmp_path / "a\0b"):
         pass

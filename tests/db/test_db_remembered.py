@@ -40,7 +40,7 @@ def test_saved_state_round_trips(tmp_path: Path) -> None:
 def test_damaged_state_error_suggests_moving_the_file(tmp_path: Path, content: bytes) -> None:
     _placed(tmp_path / "home", tmp_path / "a.db", content)
 
-    with pytest.raises(Unavailable, match="cannot be read as the memory") as refused:
+    with pytest.raises(Unavailable, match=r"cannot read .*, the verified state of") as refused:
         verified_state.load(tmp_path / "home", tmp_path / "a.db")
 
     assert "move it away" in refused.value.hint
@@ -57,7 +57,7 @@ def test_damaged_state_error_suggests_moving_the_file(tmp_path: Path, content: b
 def test_malformed_state_is_refused_on_load(tmp_path: Path, changes: dict[str, Any]) -> None:
     _written(tmp_path / "home", tmp_path / "a.db", **changes)
 
-    with pytest.raises(Unavailable, match="cannot be read as the memory"):
+    with pytest.raises(Unavailable, match=r"cannot read .*, the verified state of"):
         verified_state.load(tmp_path / "home", tmp_path / "a.db")
 
 
@@ -67,7 +67,7 @@ def test_unwritable_home_is_reported_without_raising(tmp_path: Path) -> None:
     told = verified_state.save(tmp_path / "home", tmp_path / "a.db", [])
 
     assert told is not None
-    assert "cannot be remembered" in told
+    assert "cannot save the verified state" in told
 
 
 def test_failed_rename_leaves_no_temporary_file(tmp_path: Path) -> None:

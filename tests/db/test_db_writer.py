@@ -338,7 +338,7 @@ def test_open_failure_reaches_every_caller_and_the_writer_continues(path: Path) 
     writer.close()
 
     assert ["unavailable"] * failures == kinds(results)
-    assert "cannot be opened (Input/output error)" in str(results[0])
+    assert f"cannot open {path} (Input/output error)" in str(results[0])
 
 
 def test_consecutive_writes_share_a_scope(database: Database) -> None:

@@ -97,8 +97,8 @@ def test_the_columns_of_a_later_version_are_understood(path: Path) -> None:
     found = read(path, "cortex4")
 
     assert [
-        Skip("row 2, fact 2", "it is tombstoned there", loss=False),
-        Skip("row 3, fact 3", "it is quarantined there", loss=False),
+        Skip("row 2, fact 2", "the fact is tombstoned in the source database", loss=False),
+        Skip("row 3, fact 3", "the fact is quarantined in the source database", loss=False),
         Skip("row 4, fact 4", "its content is encrypted; export it with the program that holds the key"),
     ] == [entry for entry in found if isinstance(entry, Skip)]
     kept, by_hand = (entry for entry in found if isinstance(entry, Item))
@@ -139,7 +139,7 @@ def test_invalid_end_time_does_not_reopen_the_fact(path: Path) -> None:
         path, FACTS_4, "INSERT INTO facts (project, content, valid_from, valid_until) VALUES ('p', 'x', '', 'ended')"
     ).close()
 
-    assert Skip("row 1, fact 1", "its end 'ended' is not a time") == skip(path, "cortex4")
+    assert Skip("row 1, fact 1", "valid_until 'ended' is not a valid time") == skip(path, "cortex4")
 
 
 @pytest.mark.parametrize("content", [b"\xff", b" ", b"x" * (limits.CONTENT_BYTES_MAX + 1)])
@@ -209,9 +209,9 @@ def test_rows_in_the_write_ahead_log_are_read(path: Path) -> None:
 def test_unrelated_database_is_refused(path: Path, schema: str) -> None:
     make(path, schema).close()
 
-    with pytest.raises(Invalid, match="not of a known program"):
+    with pytest.raises(Invalid, match="of an unknown program"):
         detect(path)
-    with pytest.raises(Invalid, match="not of Cortex 4"):
+    with pytest.raises(Invalid, match="not a Cortex 4 database"):
         read(path, "cortex4")
 
 

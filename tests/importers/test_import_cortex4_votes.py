@@ -234,9 +234,9 @@ def test_newer_table_and_later_vote_take_precedence(path: Path) -> None:
 
     assert [("ann-2", -1), ("ann", 1)] == [(vote.agent, vote.vote) for vote in found.votes]
     assert [
-        Skip("consensus_votes_v2, row 1", "its agent voted on this fact again, later"),
-        Skip("consensus_votes_v2, row 3", "its agent voted on this fact again, later"),
-        Skip("consensus_votes, row 1", "its agent voted on this fact in consensus_votes_v2 too, which counts"),
+        Skip("consensus_votes_v2, row 1", "the same agent voted on this fact again later"),
+        Skip("consensus_votes_v2, row 3", "the same agent voted on this fact again later"),
+        Skip("consensus_votes, row 1", "the same agent's vote on this fact in consensus_votes_v2 takes priority"),
     ] == found.skips
 
 
@@ -263,8 +263,8 @@ def test_agent_names_are_sanitized_and_stay_distinct(path: Path) -> None:
         "u10",
     ]
     assert names == [agent.name for agent in found.agents]
-    assert "the agent 'Ann Lee' is called 'Ann-Lee-2' here" in found.notes
-    assert "the agent 'a\N{REPLACEMENT CHARACTER}b' is called 'a-b' here" in found.notes
+    assert "the agent 'Ann Lee' was renamed to 'Ann-Lee-2'" in found.notes
+    assert "the agent 'a\N{REPLACEMENT CHARACTER}b' was renamed to 'a-b'" in found.notes
     assert 6 == len(found.notes)
 
 
@@ -286,11 +286,11 @@ def test_only_the_invalid_vote_is_skipped(path: Path) -> None:
     )
 
     assert [
-        Skip("consensus_votes_v2, row 1", "it is '5', not 1, -1 or 0"),
-        Skip("consensus_votes_v2, row 2", "it names no fact"),
-        Skip("consensus_votes_v2, row 3", "it names no agent"),
-        Skip("consensus_votes_v2, row 4", "it is '\N{REPLACEMENT CHARACTER}', not 1, -1 or 0"),
-        Skip("consensus_votes_v2, row 5", "it is '', not 1, -1 or 0"),
+        Skip("consensus_votes_v2, row 1", "the vote is '5', not 1, -1 or 0"),
+        Skip("consensus_votes_v2, row 2", "the vote has no fact"),
+        Skip("consensus_votes_v2, row 3", "the vote has no agent"),
+        Skip("consensus_votes_v2, row 4", "the vote is '\N{REPLACEMENT CHARACTER}', not 1, -1 or 0"),
+        Skip("consensus_votes_v2, row 5", "the vote is '', not 1, -1 or 0"),
         Skip("consensus_votes_v2, row 8", "a column has 65537 bytes, more than 65536"),
     ] == found.skips
     assert [("a", None, "\N{REPLACEMENT CHARACTER}A"), ("agent", None, None)] == [
@@ -314,9 +314,9 @@ def test_views_and_unexpected_tables_are_reported_but_not_read(path: Path) -> No
     )
 
     assert [
-        Skip("table agents", "it is not a table with rows of its own"),
+        Skip("table agents", "it is not an ordinary table"),
         Skip("table consensus_votes_v2", "it has no column agent_id, fact_id"),
-        Skip("table consensus_votes", "it is not a table with rows of its own"),
+        Skip("table consensus_votes", "it is not an ordinary table"),
     ] == found.skips
     assert ([], [], []) == (found.agents, found.votes, found.chains)
 
@@ -340,8 +340,8 @@ def test_rows_over_a_limit_are_skipped_and_reported(path: Path, monkeypatch: pyt
     )
     assert [
         Skip("table agents", "it has more than 2 rows: the others are not read"),
-        Skip("consensus_votes, row 2", "its agent is one too many: there are 2 before it"),
-        Skip("agents and votes", "2 more entries are left out"),
+        Skip("consensus_votes, row 2", "its agent exceeds the limit of 2 agents"),
+        Skip("agents and votes", "2 more entries were skipped"),
     ] == found.skips
 
 
@@ -374,8 +374,8 @@ def test_intact_transaction_chain_of_each_version_verifies(path: Path, form: str
     chain, roots = cortex4_votes.read(path).chains
 
     assert ("transactions", 7, True, None) == (chain.table, chain.checked, chain.ok, chain.first_bad)
-    assert chain.what.startswith("each row has the hash of its columns")
-    assert (2, True, "each root is that of its rows") == (roots.checked, roots.ok, roots.what)
+    assert chain.what.startswith("every row matches its hash")
+    assert (2, True, "every root matches its rows") == (roots.checked, roots.ok, roots.what)
 
 
 def test_chain_with_mixed_hash_formats_verifies(path: Path) -> None:
@@ -396,13 +396,13 @@ def test_chain_with_mixed_hash_formats_verifies(path: Path) -> None:
 @pytest.mark.parametrize(
     ("change", "first_bad", "why"),
     [
-        ("UPDATE transactions SET detail = '{}' WHERE id = 3", "row 3", "its hash is not that of its columns"),
+        ("UPDATE transactions SET detail = '{}' WHERE id = 3", "row 3", "its hash does not match its columns"),
         ("UPDATE transactions SET timestamp = zeroblob(2000000) WHERE id = 3", "row 3", "a column has 2000000 bytes"),
-        ("UPDATE transactions SET hash = 'x' WHERE id = 3", "row 3", "its hash is not that of its columns"),
-        ("DELETE FROM transactions WHERE id = 3", "row 4", "it does not name the row before it"),
-        ("DELETE FROM transactions WHERE id = 1", "row 2", "it names a row before it, but is the first"),
-        ("UPDATE transactions SET id = id + 10 WHERE id = 3", "row 4", "it does not name the row before it"),
-        ("UPDATE transactions SET tenant_id = 'x' WHERE id = 3", "row 3", "its hash is not that of its columns"),
+        ("UPDATE transactions SET hash = 'x' WHERE id = 3", "row 3", "its hash does not match its columns"),
+        ("DELETE FROM transactions WHERE id = 3", "row 4", "it does not link to the previous row"),
+        ("DELETE FROM transactions WHERE id = 1", "row 2", "it is the first row, but links to a previous one"),
+        ("UPDATE transactions SET id = id + 10 WHERE id = 3", "row 4", "it does not link to the previous row"),
+        ("UPDATE transactions SET tenant_id = 'x' WHERE id = 3", "row 3", "its hash does not match its columns"),
     ],
 )
 def test_tampered_chain_reports_the_first_bad_row(path: Path, change: str, first_bad: str, why: str) -> None:
@@ -414,7 +414,7 @@ def test_tampered_chain_reports_the_first_bad_row(path: Path, change: str, first
     found = finding(path, "transactions")
 
     assert (False, first_bad) == (found.ok, found.first_bad)
-    assert found.what.startswith(f"{first_bad} does not fit: {why}")
+    assert found.what.startswith(f"{first_bad} failed the check: {why}")
 
 
 @pytest.mark.parametrize(
@@ -451,12 +451,12 @@ def test_an_edited_vote_is_found_in_each_version(path: Path, form: str, column: 
 @pytest.mark.parametrize(
     ("change", "why"),
     [
-        ("UPDATE merkle_roots SET root_hash = 'x'", "its root is not that of the rows it is over"),
-        ("UPDATE merkle_roots SET tx_end_id = 4", "its root is not that of the rows it is over"),
-        ("UPDATE merkle_roots SET tx_count = 4", "it counts 4 rows where there are 5"),
-        ("UPDATE merkle_roots SET tx_start_id = 'x'", "it does not say which rows it is over"),
-        ("DELETE FROM transactions WHERE id = 5", "its root is not that of the rows it is over"),
-        ("DELETE FROM transactions", "its root is not that of the rows it is over"),
+        ("UPDATE merkle_roots SET root_hash = 'x'", "its root does not match the rows that it covers"),
+        ("UPDATE merkle_roots SET tx_end_id = 4", "its root does not match the rows that it covers"),
+        ("UPDATE merkle_roots SET tx_count = 4", "it claims 4 rows but covers 5"),
+        ("UPDATE merkle_roots SET tx_start_id = 'x'", "it has no valid range of rows"),
+        ("DELETE FROM transactions WHERE id = 5", "its root does not match the rows that it covers"),
+        ("DELETE FROM transactions", "its root does not match the rows that it covers"),
     ],
 )
 def test_mismatched_merkle_root_is_detected(path: Path, change: str, why: str) -> None:
@@ -468,7 +468,7 @@ def test_mismatched_merkle_root_is_detected(path: Path, change: str, why: str) -
 
     found = finding(path, "merkle_roots")
 
-    what = f"row 9 does not fit: {why}"
+    what = f"row 9 failed the check: {why}"
     assert ChainFinding(table="merkle_roots", checked=1, ok=False, first_bad="row 9", what=what) == found
 
 
@@ -488,7 +488,7 @@ def test_incremental_root_equals_level_by_level_root(leaves: list[str]) -> None:
         (
             [TRANSACTIONS, "INSERT INTO transactions VALUES (1, 'p', 'a', '{}', '', 'of base 60', 't', 'd')"],
             "transactions",
-            "no row has a hash in a form that is known here, or all were changed",
+            "no row has a hash in a known format, or all rows were changed",
         ),
         (["CREATE TABLE transactions (id INTEGER PRIMARY KEY, hash TEXT)"], "transactions", "it has no column action"),
         ([TRANSACTIONS.replace("PRIMARY KEY AUTOINCREMENT", "")], "transactions", "its id is not an integer primary"),
@@ -497,9 +497,9 @@ def test_incremental_root_equals_level_by_level_root(leaves: list[str]) -> None:
             "transactions",
             "its id is not an integer primary",
         ),
-        ([ROOTS], "merkle_roots", "transactions, which it is about, was not either"),
+        ([ROOTS], "merkle_roots", "it covers transactions, which could not be checked"),
         (["CREATE TABLE vote_merkle_roots (id INTEGER, root_hash TEXT)"], "vote_merkle_roots", "it has no column"),
-        (["CREATE TABLE ledger_events (hash TEXT, prev_hash TEXT)"], "ledger_events", "how it was hashed is not known"),
+        (["CREATE TABLE ledger_events (hash TEXT, prev_hash TEXT)"], "ledger_events", "its hash format is unknown"),
     ],
 )
 def test_chain_in_an_unknown_format_is_not_checked(path: Path, statements: list[str], table: str, why: str) -> None:
@@ -517,7 +517,7 @@ def test_chain_in_an_unknown_format_is_not_checked(path: Path, statements: list[
         ("IMPORT_OLD_CHAIN_ROWS_MAX", "transactions", "it has more than 2 rows"),
         ("IMPORT_OLD_TENANTS_MAX", "transactions", "it has more than 2 tenants"),
         ("IMPORT_OLD_ROOTS_MAX", "merkle_roots", "it has more than 2 rows"),
-        ("IMPORT_OLD_LEAVES_MAX", "merkle_roots", "its roots are over more than 2 rows in all"),
+        ("IMPORT_OLD_LEAVES_MAX", "merkle_roots", "its roots cover more than 2 rows in total"),
     ],
 )
 def test_a_chain_over_a_limit_is_not_checked(
@@ -544,7 +544,7 @@ def test_empty_chain_is_valid(path: Path) -> None:
 def test_unrelated_database_is_refused(path: Path, tmp_path: Path) -> None:
     apsw.Connection(str(path)).execute("CREATE TABLE agents (id TEXT, name TEXT)")
 
-    with pytest.raises(Invalid, match="not of Cortex 4"):
+    with pytest.raises(Invalid, match="not a Cortex 4 database"):
         cortex4_votes.read(path)
     with pytest.raises(Invalid, match="not a regular file"):
         cortex4_votes.read(tmp_path)

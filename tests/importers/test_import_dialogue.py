@@ -71,7 +71,7 @@ def test_text_before_the_first_speaker_is_skipped(tmp_path: Path) -> None:
 
     skipped, item = read(path, "dialogue")
 
-    assert Skip("line 1", "no speaker yet: a turn begins with `Speaker: `") == skipped
+    assert Skip("line 1", "text before the first turn: a turn begins with `Speaker: `") == skipped
     assert "line 3" == item.where
 
 
@@ -80,7 +80,7 @@ def test_a_turn_that_is_skipped_keeps_its_number(tmp_path: Path) -> None:
 
     first, *skipped, last = read(path, "dialogue")
 
-    assert ["the turn says nothing", "the content is not valid UTF-8"] == [entry.reason for entry in skipped[:2]]
+    assert ["the turn is empty", "the content is not valid UTF-8"] == [entry.reason for entry in skipped[:2]]
     assert "more than" in skipped[2].reason
     assert [0, 4] == [entry.seq for entry in (first, last) if isinstance(entry, Item)]
 
@@ -113,11 +113,11 @@ def test_messages_in_json_are_turns(tmp_path: Path, shape: str) -> None:
 @pytest.mark.parametrize(
     ("message", "reason"),
     [
-        ({"content": "x"}, "neither `role` nor `speaker` is a text"),
-        ({"role": 3, "content": "x"}, "neither `role` nor `speaker` is a text"),
-        ({"role": "user", "content": None}, "neither `content` nor `text` is a text"),
-        ({"role": "user", "content": 3}, "neither `content` nor `text` is a text"),
-        ({"role": "user", "content": []}, "the turn says nothing"),
+        ({"content": "x"}, "the message has no `role` or `speaker` string"),
+        ({"role": 3, "content": "x"}, "the message has no `role` or `speaker` string"),
+        ({"role": "user", "content": None}, "the message has no `content` or `text` string"),
+        ({"role": "user", "content": 3}, "the message has no `content` or `text` string"),
+        ({"role": "user", "content": []}, "the turn is empty"),
         ({"role": "user", "content": "x\0"}, "the content holds a NUL character"),
     ],
 )

@@ -142,10 +142,10 @@ def test_parsing_does_not_depend_on_buffer_boundaries(tmp_path: Path, monkeypatc
     [
         ({}, "content"),
         ({"content": None}, "content"),
-        ({"content": 3}, "not a text"),
+        ({"content": 3}, "not a string"),
         ({"content": " \n"}, "empty"),
-        ({"content": "x", "tags": ["a\nb"]}, "holds the character U+000A"),
-        ({"content": "x", "project": "-p"}, "the project begins with a dash"),
+        ({"content": "x", "tags": ["a\nb"]}, "contains the unprintable character U+000A"),
+        ({"content": "x", "project": "-p"}, "the project name begins with a dash"),
         ({"content": "x" * (limits.CONTENT_BYTES_MAX + 1)}, "bytes"),
         ({"content": "x", "type": "t" * (limits.TYPE_CHARS_MAX + 1)}, "the type has 65 characters"),
         ({"content": "x", "key": "k" * (limits.KEY_CHARS_MAX + 1)}, "the key has"),
@@ -156,7 +156,7 @@ def test_parsing_does_not_depend_on_buffer_boundaries(tmp_path: Path, monkeypatc
         ({"content": "x", "seq": -1}, "the seq"),
         ({"content": "x", "meta": {"a": "b" * limits.META_BYTES_MAX}}, "the meta has"),
         ({"content": "x", "valid_from": "2026-01-01T00:00:00"}, "no offset"),
-        ({"content": "x", "valid_from": "2026-01-02T00:00:00Z", "valid_until": "2026-01-01T00:00:00Z"}, "ends at"),
+        ({"content": "x", "valid_from": "2026-01-02T00:00:00Z", "valid_until": "2026-01-01T00:00:00Z"}, "is not after valid_from"),
     ],
 )  # fmt: skip
 def test_invalid_fact_is_skipped_with_a_reason(tmp_path: Path, fields: dict[str, Any], reason: str) -> None:

@@ -195,7 +195,7 @@ def test_sections_written_by_cortex_are_skipped(tmp_path: Path) -> None:
 
     skipped, item = read(path, "markdown")
 
-    assert Skip("lines 5 to 9", "Cortex wrote them itself", loss=False) == skipped
+    assert Skip("lines 5 to 9", "Cortex generated these lines", loss=False) == skipped
     assert isinstance(item, Item)
     assert ["one", "two"] == item.content.removeprefix("A:").split()
 

@@ -45,9 +45,9 @@ def test_the_whole_graph_in_one_document_is_read_alike(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("record", "reason"),
     [
-        ({"type": "person"}, "it has the keys of neither an entity nor a relation"),
+        ({"type": "person"}, "the record is neither an entity nor a relation"),
         ({"type": "entity", "observations": ["x"]}, "the entity has no name"),
-        ({"type": "entity", "name": "Ann", "observations": [3]}, "the observation is not a text"),
+        ({"type": "entity", "name": "Ann", "observations": [3]}, "the observation is not a string"),
         ({"type": "relation", "from": "Ann", "to": "Acme"}, "the relation has no `relationType`"),
         ({"type": "relation", "from": "", "to": "Acme", "relationType": "x"}, "the relation has no `from`"),
     ],

@@ -80,8 +80,8 @@ def test_relations_are_facts(tmp_path: Path, far_end: str) -> None:
 @pytest.mark.parametrize(
     ("document", "reason"),
     [
-        ([{"id": "1"}], "no `memory` or `content` that is a text"),
-        ([{"memory": 3}], "no `memory` or `content` that is a text"),
+        ([{"id": "1"}], "the record has no `memory` or `content` string"),
+        ([{"memory": 3}], "the record has no `memory` or `content` string"),
         ([{"memory": ""}], "the content is empty"),
         ([3], "not a JSON object"),
         ({"relations": [{"source": "a", "target": "b"}]}, "'type'"),

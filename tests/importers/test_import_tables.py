@@ -43,7 +43,7 @@ def test_a_table_reads_alike_however_it_was_saved(tmp_path: Path, text: str) -> 
 def test_an_ambiguous_date_needs_the_order(tmp_path: Path) -> None:
     path = write(tmp_path, "date,note\n01/02/2026,x\n")
 
-    assert ["line 2: the date '01/02/2026' could begin with day or month: give --date-order dmy or mdy"] == summarize(
+    assert ["line 2: the date '01/02/2026' could begin with day or month: pass --date-order dmy or mdy"] == summarize(
         path
     )
     assert [("x", "2026-02-01")] == summarize(path, date_order="dmy")
@@ -77,7 +77,7 @@ def test_unknown_columns_are_listed_and_can_be_named(tmp_path: Path) -> None:
 
     with pytest.raises(Invalid, match="'Stamp', 'Wisdom'"):
         summarize(path)
-    with pytest.raises(Invalid, match="no column 'Day'"):
+    with pytest.raises(Invalid, match="unknown column 'Day'"):
         summarize(path, columns=("wisdom", "date=Day"))
     assert [("task", "2026-01-02")] == summarize(path, columns=("content=wisdom", "date=1"))
 
@@ -124,9 +124,9 @@ def test_every_sheet_of_a_workbook_is_read_or_named(tmp_path: Path) -> None:
 
     assert NOTES == [first, second]
     assert formula.startswith("sheet First, row 5: a formula")
-    assert sums.startswith("sheet Sums: no column")
+    assert sums.startswith("sheet Sums: cannot tell which column")
     assert [("hidden", "")] == summarize(path, sheets=("old",))
-    with pytest.raises(Invalid, match="cut off"):
+    with pytest.raises(Invalid, match="truncated"):
         summarize(write(tmp_path, path.read_bytes()[:900]))
 
 
@@ -144,7 +144,7 @@ def test_yaml_aliases_cannot_multiply_a_file(tmp_path: Path) -> None:
 
     (reason,) = summarize(write(tmp_path, text, "n.yaml"))
 
-    assert "aliases repeat too much" in reason
+    assert "aliases expand to too much text" in reason
 
 
 def test_title_is_omitted_only_if_the_text_starts_with_it(tmp_path: Path) -> None:

@@ -64,7 +64,7 @@ def test_the_format_is_found_from_name_and_content(tmp_path: Path, name: str, co
     ("content", "found"),
     [
         (b"%PDF-1.7\n", "a PDF document"),
-        (b"PK\x03\x04\x14\0", "a ZIP archive"),
+        (b"PK\x03\x04\x14\0", "a damaged or truncated ZIP archive"),
         (b"\xd0\xcf\x11\xe0", "Excel or Word"),
         (b"\x89PNG\r\n\x1a\n", "a PNG image"),
         (b"abc\0def", "binary data that begins with 61 62 63 00"),
@@ -140,7 +140,7 @@ def test_unknown_format_suggests_the_closest(tmp_path: Path) -> None:
 def test_a_name_that_cannot_be_part_of_a_key_is_refused(tmp_path: Path, name: str) -> None:
     path = write(tmp_path, b"x")
 
-    with pytest.raises(Invalid, match="cannot name a file"):
+    with pytest.raises(Invalid, match="cannot be used in fact keys"):
         readers.read(path, "text", name=name)
 
 

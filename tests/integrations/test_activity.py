@@ -107,7 +107,7 @@ def test_shown_revision_is_listed_with_its_current_state(home: Home) -> None:
         memory.retract(retracted.id)
 
         (briefing,) = memory.activity("last").sessions[0].events
-        with pytest.raises(cortex.NotFound, match="no agent session"):
+        with pytest.raises(cortex.NotFound, match="unknown agent session"):
             memory.activity("ffffffff")
 
     assert {
@@ -139,7 +139,7 @@ def test_client_without_sessions_suggests_other_clients(home: Home) -> None:
 
     shown = home.run("activity", "--client", "claude")
 
-    assert "That client has no sessions. These clients do: claude-code, codex." == shown.strip()
+    assert "That client has no sessions. Clients with sessions: claude-code, codex." == shown.strip()
 
 
 def test_facts_saved_by_hooks_belong_to_the_session(home: Home) -> None:
@@ -218,7 +218,7 @@ def test_project_no_keep_survives_a_global_install(home: Home) -> None:
         assert INVOICES in server.text("cortex_search", {"query": "invoices"})
 
     assert [] == list_sessions(home)
-    assert "keeps no sessions" not in home.run("status")
+    assert "sessions not recorded" not in home.run("status")
 
 
 def test_no_keep_works_for_a_client_without_hooks(home: Home) -> None:
@@ -229,7 +229,7 @@ def test_no_keep_works_for_a_client_without_hooks(home: Home) -> None:
         assert INVOICES in server.text("cortex_search", {"query": "invoices"})
 
     assert [] == list_sessions(home)
-    assert "keeps no sessions" in home.run("status")
+    assert "sessions not recorded" in home.run("status")
 
 
 def test_earlier_no_keep_reaches_the_server_through_its_hook(home: Home) -> None:

@@ -181,7 +181,7 @@ def test_database_is_read_directly_if_its_server_does_not_respond(home: Home) ->
         with node_file.publish(home.own / "cortex.db", address):
             assert FACT in fire(home)
 
-    assert "by words alone" in home.trouble()
+    assert "with full-text search only" in home.trouble()
 
 
 def test_damaged_database_is_logged_silently(home: Home) -> None:

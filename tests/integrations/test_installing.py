@@ -88,7 +88,7 @@ def test_project_symlink_cannot_reach_user_files(tmp_path: Path) -> None:
     (project / ".cursor" / "rules" / "cortex.mdc").symlink_to(tmp_path / ".bashrc")
     ground = MachinePaths(tmp_path, project, {}, "linux")
 
-    with pytest.raises(Forbidden, match="leads out of the project"):
+    with pytest.raises(Forbidden, match=r"is a link to .*, outside the project"):
         installation.list_install_edits(
             BY_NAME["cursor"], "project", ground, LaunchCommand(("python",), "a"), hooks=True, skill=False
         )

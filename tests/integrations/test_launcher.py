@@ -55,7 +55,7 @@ def test_new_version_replaces_the_copy_and_removes_leftovers(packages: Path, tmp
 def test_a_version_that_does_not_start_leaves_the_copy_as_it_was(packages: Path, tmp_path: Path) -> None:
     write_program(packages, "raise SystemExit(1)")
 
-    with pytest.raises(Unavailable, match="cannot be copied"):
+    with pytest.raises(Unavailable, match="cannot copy Cortex"):
         launcher.copy_if_cached(tmp_path)
 
     assert "first" == run_copy(tmp_path)

@@ -250,7 +250,7 @@ def test_codex_stores_by_its_own_default_as_the_plan_says(home: Path) -> None:
     with serve_model([STORE]) as model:
         start_codex(home, model.url, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1")
 
-    assert "By its own default, Codex asks for none" in str(plan)
+    assert "By default, Codex runs all seven memory tools without asking" in str(plan)
     assert ["Orders ship on Friday"] == [fact["content"] for fact in list_facts()]
 
 

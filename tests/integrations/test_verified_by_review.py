@@ -24,7 +24,7 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
         return user.run(words, work, {})
 
     installed = run("install", "--client", "claude-code", "--client", "codex", "--hooks", "--yes")
-    assert installed.count("their votes count: you vouch for them as standard") == 2
+    assert installed.count("trust level: standard (its votes count)") == 2
 
     claude = SimulatedClient(user, "claude-code", work)
     try:
@@ -39,8 +39,8 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
     finally:
         claude.stop_server()
     assert (ECHOED in codex.briefing, CONFIRMED in codex.briefing) == (True, False)
-    assert (echo.startswith("Known already; nothing changed."), "confirms" in echo) == (True, False)
-    assert confirmation.startswith("Known already. [")
+    assert (echo.startswith("Already known; nothing changed."), "confirms" in echo) == (True, False)
+    assert confirmation.startswith("Already known. [")
     assert "Your store confirms it independently" in confirmation
 
     items = {item["facts"][0]["fact"]["content"]: item for item in json.loads(run("review", "--json"))["items"]}

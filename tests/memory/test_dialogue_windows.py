@@ -41,7 +41,7 @@ def rows(memory: Memory, sql: str) -> list[Any]:
 
 def in_order(memory: Memory) -> bool:
     """Whether the text index holds what the facts and windows say."""
-    return ["it holds what the facts say"] == [
+    return ["it matches the facts"] == [
         check.found for check in memory.call(Diagnose()).checks if check.name == "text index"
     ]
 

@@ -145,11 +145,11 @@ def test_only_retracting_the_current_value_mentions_the_previous_one(memory: Mem
 
     older, newest = (memory.call(RetractFact(id=facts[number].id)) for number in (0, 2))
 
-    again = "its slot has the value of {} again: retract that too if it is wrong"
+    again = "its key is back to the value of {}: retract that too if it is wrong"
     assert ["  " + again.format(shorten_id(facts[1].id))] == renderers.render_result(newest, screen)[1:]
     assert "  " + again.format(facts[1].id) in text.render(newest, screen.now).split("\n")
     assert 1 == len(renderers.render_result(older, screen))
-    assert "again" not in text.render(older, screen.now)
+    assert "retract that too" not in text.render(older, screen.now)
 
 
 def test_expired_value_leaves_its_key_empty(memory: Memory) -> None:

@@ -46,7 +46,7 @@ def test_flags_the_config_file_and_witnesses_expand_them_too(tmp_path: Path) -> 
 
 @pytest.mark.parametrize("path", ["$UNSET/m.db", "%APPDATA%/m.db", "${workspaceFolder}/m.db", "/a/${UNSET}/m.db"])
 def test_a_path_with_an_unknown_placeholder_is_refused(tmp_path: Path, path: str) -> None:
-    with pytest.raises(Invalid, match=r"CORTEX_DB.*has no value"):
+    with pytest.raises(Invalid, match=r"CORTEX_DB.*is not set"):
         resolve(tmp_path, CORTEX_DB=path)
 
 

@@ -403,7 +403,7 @@ def test_key_file_defaults_to_next_to_the_database(person: Path, repo: Path) -> 
 
 
 def test_tilde_with_an_unknown_user_is_refused(person: Path, repo: Path) -> None:
-    with pytest.raises(Invalid, match=r"CORTEX_DB.*not known"):
+    with pytest.raises(Invalid, match=r"CORTEX_DB.*cannot find the home folder"):
         load(person, repo, CORTEX_DB="~nobody-of-that-name/x.db")
 
 
@@ -430,26 +430,26 @@ def test_an_unknown_key_names_file_line_and_nearest_name(person: Path, repo: Pat
         ("[mcp.tool]\nx = 1", "line 1: unknown key 'mcp.tool'"),
         ("mcp = 3", "line 1: unknown key 'mcp'"),
         ('x = """\nreader = 1\n"""', ".toml: unknown key 'x'"),
-        ("home = '/x'", "line 1: no file can set 'home'; set CORTEX_HOME"),
-        ("\n\ndb = 3", "line 3: db is 3; give a path"),
+        ("home = '/x'", "line 1: 'home' cannot be set in a file; set CORTEX_HOME"),
+        ("\n\ndb = 3", "line 3: db is 3; use a path"),
         ("db.x = 3", "line 1: db is a table"),
         ("db = ''", "line 1: db is empty"),
         ("db = \"a\\u0000b\"", "line 1: db is 'a\\x00b'"),
-        ("readers = '4'", "line 1: readers is '4'; give a whole number from 1 to 16"),
+        ("readers = '4'", "line 1: readers is '4'; use a whole number from 1 to 16"),
         ("readers = true", "line 1: readers is True"),
         ("readers = 4.0", "line 1: readers is 4.0"),
         ("readers = 17", "line 1: readers is 17"),
         (f"readers = 0x{'f' * 5000}", "line 1: readers is a very large number"),
-        (f"readers = {'1' * 5000}", "not TOML"),
+        (f"readers = {'1' * 5000}", "invalid TOML"),
         ("project = ' x'", "line 1: project: the project name ' x' begins or ends with a space"),
-        ("agent = 'a b'", "line 1: agent is 'a b'; give 1 to 64"),
-        ("mcp.tools = 'memory,cake'", "line 1: mcp_tools is 'memory,cake'; give a list"),
+        ("agent = 'a b'", "line 1: agent is 'a b'; use 1 to 64"),
+        ("mcp.tools = 'memory,cake'", "line 1: mcp_tools is 'memory,cake'; use a comma-separated list"),
         ("mcp.tools = []", "line 1: mcp_tools is a list"),
         ("mcp.tools = [{}]", "line 1: mcp_tools is a list"),
-        ("mcp.tool_names = 'camel'", "line 1: mcp_tool_names is 'camel'; give one of underscore, dotted"),
-        ("readers = \n", "line 1: not TOML: Invalid value"),
-        ("a = 1\nb = \"x", "line 2: not TOML"),
-        ("a = 1\na = 2", "line 2: not TOML: Cannot overwrite a value"),
+        ("mcp.tool_names = 'camel'", "line 1: mcp_tool_names is 'camel'; use one of underscore, dotted"),
+        ("readers = \n", "line 1: invalid TOML: Invalid value"),
+        ("a = 1\nb = \"x", "line 2: invalid TOML"),
+        ("a = 1\na = 2", "line 2: invalid TOML: Cannot overwrite a value"),
         ("x = " + "[" * 9_000, "nested too deeply"),
         (f"db.{'a.' * 2_000}b = 1", "table"),  # newer Pythons refuse a key of so many parts themselves
     ],
@@ -493,10 +493,10 @@ URLS = ["http://node:8484/memory.db", "https://a:secret@node", "file:///x.db", "
 
 @pytest.mark.parametrize("url", URLS)
 def test_url_in_a_path_setting_is_refused(person: Path, repo: Path, url: str | Path) -> None:
-    with pytest.raises(Invalid, match="db: this is a URL") as caught:
+    with pytest.raises(Invalid, match="db: expected a path, but got a URL") as caught:
         load(person, repo, {"db": url})
 
-    assert "give a node as url: --url or CORTEX_URL" == caught.value.hint
+    assert "to use a server, set --url or CORTEX_URL" == caught.value.hint
     assert "secret" not in str(caught.value)
 
 
@@ -634,14 +634,14 @@ def test_repository_cannot_set_machine_settings(person: Path, repo: Path, key: s
 def test_a_repository_cannot_set_the_home(person: Path, repo: Path) -> None:
     write_repository(repo, 'home = "x"')
 
-    with pytest.raises(Invalid, match="no file can set 'home'"):
+    with pytest.raises(Invalid, match="'home' cannot be set in a file"):
         load(person, repo)
 
 
 def test_repository_cannot_select_the_user_project(person: Path, repo: Path) -> None:
     write_repository(repo, f'project = "{project_detection.USER}"')
 
-    with pytest.raises(Invalid, match="cannot be the scope 'user'"):
+    with pytest.raises(Invalid, match="cannot use the project 'user'"):
         load(person, repo)
 
 
@@ -668,7 +668,9 @@ def test_a_repository_cannot_name_a_project_of_another_owner(person: Path, repo:
     (repo / ".git" / "config").write_text(f'[remote "origin"]\nurl = {remote}' if remote else "")
     write_repository(repo, 'project = "ana/secret"')
 
-    with pytest.raises(Invalid, match=r"\.cortex\.toml, line 1: project: 'ana/secret' names the owner 'ana'") as caught:
+    with pytest.raises(
+        Invalid, match=r"\.cortex\.toml, line 1: project: the owner 'ana' in 'ana/secret' does not match"
+    ) as caught:
         load(person, repo)
 
     assert "CORTEX_PROJECT" in (caught.value.hint or "")
@@ -742,7 +744,7 @@ def test_embedder_url_must_be_http(person: Path, repo: Path, url: str) -> None:
 
 
 def test_a_password_in_an_embedders_url_is_refused_and_not_shown(person: Path, repo: Path) -> None:
-    with pytest.raises(Invalid, match="holds a user name or password") as caught:
+    with pytest.raises(Invalid, match="contains a user name or password") as caught:
         load(person, repo, CORTEX_EMBEDDER_URL="https://me:hunter2@host/v1")
 
     assert "hunter2" not in str(caught.value)
@@ -772,7 +774,7 @@ def test_number_of_witnesses_is_limited(person: Path, repo: Path) -> None:
 
 @pytest.mark.parametrize("url", ["https://me:hunter2@host/hook", "hook://s3cret", "http://a b"])
 def test_invalid_webhook_url_is_refused_and_hidden(person: Path, repo: Path, url: str) -> None:
-    with pytest.raises(Invalid, match="alert_webhook is of another form") as caught:
+    with pytest.raises(Invalid, match="alert_webhook is not valid") as caught:
         load(person, repo, CORTEX_ALERT_WEBHOOK=url)
 
     assert url not in str(caught.value)

@@ -122,9 +122,9 @@ def test_certificate_errors_are_reported_before_listening(tmp_path: Path, monkey
         return complaint.decode()
 
     assert "does not belong to the certificate" in told(certificate, other)
-    assert "everybody on this machine may read the key" in told(certificate, open_key)
+    assert f"the TLS key {open_key} is accessible to all users on this machine" in told(certificate, open_key)
     assert "serve.tls_key is not set" in told(certificate, None)
-    assert "there is no certificate" in told(tmp_path / "none.pem", key)
+    assert f"the certificate {tmp_path / 'none.pem'} does not exist" in told(tmp_path / "none.pem", key)
     assert "cannot be used" in told(key, key)
 
 
@@ -150,7 +150,7 @@ def test_port_in_use_is_reported(tmp_path: Path) -> None:
         command = [*CORTEX, "serve", "--port", address.partition(":")[2]]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
 
-    assert f"something else listens on {address} already" in done.stderr
+    assert f"cannot listen on {address}: the port is already in use" in done.stderr
     assert 3 == done.returncode
 
 

@@ -339,7 +339,7 @@ def test_the_trust_file_is_read_again_when_it_changes(place: Place) -> None:
     assert 403 == request(target, asking(2, 3))[0]
     assert 200 == request(target, asking(2, 3, rotated))[0]
     code, said = stopped(process)
-    assert (0, 3) == (code, said.count("cannot be used"))
+    assert (0, 3) == (code, said.count("cannot use the trust file"))
 
 
 def test_witness_without_its_state_or_key_does_not_start(place: Place) -> None:
@@ -350,16 +350,16 @@ def test_witness_without_its_state_or_key_does_not_start(place: Place) -> None:
     state_bytes, key_bytes = place.state.read_bytes(), key.read_bytes()
 
     place.state.unlink()
-    assert "the state" in (said := place.refused())
-    assert "is gone" in said
+    assert "the witness state" in (said := place.refused())
+    assert "is missing, but its key exists" in said
     place.state.touch()
-    assert "is gone" in place.refused()
+    assert "is missing, but its key exists" in place.refused()
     place.state.write_bytes(state_bytes)
     key.unlink()
-    assert "but not its key" in place.refused()
+    assert "exists, but its key" in place.refused()
     assert not key.exists()
     key.write_text("junk")
-    assert "is not a witness's key" in place.refused()
+    assert "is not a witness key" in place.refused()
     key.write_bytes(key_bytes)
     assert "is the state of" in place.refused(name="another.example")
     process, again = place.serving()
@@ -370,7 +370,7 @@ def test_unrelated_files_are_not_overwritten(place: Place) -> None:
     connection = apsw.Connection(str(place.state))
     connection.execute("CREATE TABLE mine (x)")
     connection.close()
-    assert "no state of a witness" in place.refused()
+    assert "is not a witness state" in place.refused()
     place.state.write_bytes(b"text" * 1_000)
     assert "not an SQLite file" in place.refused()
     place.state.unlink()

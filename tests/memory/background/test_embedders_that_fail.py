@@ -114,7 +114,7 @@ def test_embedding_failure_falls_back_to_full_text_with_a_note(opening: Opening,
     mended = memory.call(SearchFacts(query="red boat"))
 
     assert ("text", ["a red boat"], 1) == (result.mode, contents(result), len(result.notes))
-    assert "searched by words alone" in result.notes[0]
+    assert "used full-text search only" in result.notes[0]
     assert (contents(by_words), []) == (["a red boat"], by_words.notes)
     assert ("hybrid", ["a red boat", "a blue car"], []) == (mended.mode, contents(mended), mended.notes)
 
@@ -283,7 +283,10 @@ def test_vectors_of_another_embedder_are_unused_until_reindex(opening: Opening) 
     after = rows(memory, "SELECT * FROM vector ORDER BY id")
     made = embed(memory)
 
-    assert ("text", [True]) == (other.mode, ["words alone" in note and "one/64" in note for note in other.notes])
+    assert ("text", [True]) == (
+        other.mode,
+        ["full-text search only" in note and "one/64" in note for note in other.notes],
+    )
     assert before == after
     assert ("two/64", 41, 0) == (made.embedder, made.vectors, made.pending)
     assert [("two/64",)] == rows(memory, "SELECT name FROM embedder")
@@ -407,7 +410,7 @@ def test_rejected_text_does_not_block_other_texts(opening: Opening) -> None:
     assert (100, 1) == (made.vectors, made.pending)
     assert ("hybrid", "a boat 77") == (found.mode, contents(found)[0])
     assert ["a poison pill"] == contents(memory.call(SearchFacts(query="pill")))[:1]
-    assert "could not be embedded" in str(memory.app.context.semantic_index.trouble)
+    assert "cannot embed" in str(memory.app.context.semantic_index.trouble)
 
 
 def test_concurrent_searches_all_succeed(opening: Opening) -> None:

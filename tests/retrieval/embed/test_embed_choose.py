@@ -26,7 +26,7 @@ def test_missing_local_model_suggests_pull(tmp_path: Path) -> None:
 
     assert model_files.VERSION == choose.get_embedder_name(given)
     assert "cortex model pull" in (choose.explain_unavailable(given) or "")
-    with pytest.raises(NotFound, match="there is no"):
+    with pytest.raises(NotFound, match="does not exist"):
         choose.open_embedder(given)
 
 
@@ -44,7 +44,7 @@ def test_truncated_model_is_not_ready(tmp_path: Path) -> None:
     for file in model_files.ENGLISH.files:
         (tmp_path / model_files.VERSION / file.name).write_bytes(b"")
 
-    assert "not whole" in (choose.explain_unavailable(chosen(tmp_path)) or "")
+    assert "missing or incomplete" in (choose.explain_unavailable(chosen(tmp_path)) or "")
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_truncated_model_is_not_ready(tmp_path: Path) -> None:
 def test_http_embedder_requires_a_url_and_a_model(tmp_path: Path, flags: dict[str, Any], missing: str) -> None:
     given = chosen(tmp_path, kind="http", **flags)
 
-    assert f"embedder.kind is http, and {missing} is not set" == choose.explain_unavailable(given)
+    assert f"embedder.kind is http, but {missing} is not set" == choose.explain_unavailable(given)
     with pytest.raises(Unavailable):
         choose.open_embedder(given)
 
@@ -63,14 +63,14 @@ def test_opening_an_http_embedder_sends_no_request(tmp_path: Path) -> None:
 
     assert choose.explain_unavailable(given) is None
     assert "m" == choose.get_embedder_name(given) == choose.open_embedder(given).name
-    assert "cannot be reached" in (choose.try_embedder(given) or "")
+    assert "cannot connect to the embedder" in (choose.try_embedder(given) or "")
 
 
 def test_kind_none_disables_the_embedder(tmp_path: Path) -> None:
     given = chosen(tmp_path, kind="none")
 
     assert choose.get_embedder_name(given) is None
-    assert "no embedder is wanted" in (choose.explain_unavailable(given) or "")
+    assert "embedding is turned off" in (choose.explain_unavailable(given) or "")
     with pytest.raises(Unavailable):
         choose.open_embedder(given)
 

@@ -82,7 +82,7 @@ def test_source_without_the_model_reports_the_cause(target: Path) -> None:
     with pytest.raises(Unavailable) as caught:
         download.pull(target, source=BROKEN)
 
-    assert "the model could not be had: a broken one: nothing here" == caught.value.message
+    assert "cannot download the model: a broken one: nothing here" == caught.value.message
     assert "--from FILE" in caught.value.hint
     assert [] == left(target)
 
@@ -90,7 +90,7 @@ def test_source_without_the_model_reports_the_cause(target: Path) -> None:
 def test_unrunnable_downloader_is_reported(target: Path) -> None:
     source = Source("a lost one", lambda folder: [str(folder / "missing")])
 
-    with pytest.raises(Unavailable, match="cannot be run"):
+    with pytest.raises(Unavailable, match="cannot run"):
         download.pull(target, source=source)
 
 
@@ -118,14 +118,14 @@ def test_weights_of_the_right_size_and_another_content_are_refused(target: Path,
 
 
 def test_empty_download_is_unavailable(target: Path) -> None:
-    with pytest.raises(Unavailable, match="holds no model"):
+    with pytest.raises(Unavailable, match="contains no model"):
         download.pull(target, source=runs("pass"))
 
 
 def test_timeout_kills_the_download(target: Path, tmp_path: Path) -> None:
     code = f"import os, time\nopen({str(tmp_path / 'pid')!r}, 'w').write(str(os.getpid()))\ntime.sleep(600)"
 
-    with pytest.raises(Unavailable, match="not done in the time given"):
+    with pytest.raises(Unavailable, match="timed out"):
         download.pull(target, source=runs(code), seconds=1)
 
     for told in tmp_path.glob("pid"):  # on a slow machine it may have ended before it said its number
@@ -137,7 +137,7 @@ def test_timeout_kills_the_download(target: Path, tmp_path: Path) -> None:
 def test_pull_can_be_cancelled(target: Path) -> None:
     stop = threading.Event()
 
-    with pytest.raises(Unavailable, match="called off"):
+    with pytest.raises(Unavailable, match="cancelled"):
         download.pull(target, source=ENDLESS, stop=stop, progress=lambda *told: stop.set())
 
     assert [] == left(target)
@@ -149,7 +149,7 @@ def test_endless_download_is_aborted(target: Path) -> None:
         f"os.ftruncate(handle, {download.MODEL_DOWNLOAD_BYTES_MAX + 1})\nimport time\ntime.sleep(600)"
     )
 
-    with pytest.raises(Corrupt, match="more than 256 MiB came"):
+    with pytest.raises(Corrupt, match="the download exceeds 256 MiB"):
         download.pull(target, source=runs(code))
 
 
@@ -226,8 +226,8 @@ def test_full_disk_is_reported_and_leaves_no_files(target: Path) -> None:
         [sys.executable, "-c", code, str(target), str(FOLDER)], capture_output=True, text=True, check=True
     )
 
-    assert done.stdout.startswith("unavailable the model cannot be written to ")
-    assert "free space there" in done.stdout
+    assert done.stdout.startswith("unavailable cannot write the model to ")
+    assert "free some disk space" in done.stdout
     assert [] == left(target)
 
 
@@ -235,14 +235,14 @@ def test_full_disk_is_reported_and_leaves_no_files(target: Path) -> None:
 def test_unwritable_folder_is_reported(tmp_path: Path) -> None:
     (tmp_path / "closed").mkdir(mode=0o500)
 
-    with pytest.raises(Unavailable, match="cannot be written"):
+    with pytest.raises(Unavailable, match="cannot write the model"):
         download.pull(tmp_path / "closed" / "models" / "x", source=BROKEN)
 
 
 def test_file_in_place_of_the_folder_is_reported(tmp_path: Path) -> None:
     (tmp_path / "models").write_text("")
 
-    with pytest.raises(Unavailable, match="cannot be written"):
+    with pytest.raises(Unavailable, match="cannot write the model"):
         download.pull(tmp_path / "models" / "x", source=BROKEN)
 
 
@@ -259,14 +259,14 @@ def test_converted_model_is_accepted_as_a_source(target: Path, form: str) -> Non
 
 
 def test_missing_source_file_is_reported(target: Path, tmp_path: Path) -> None:
-    with pytest.raises(NotFound, match="there is no"):
+    with pytest.raises(NotFound, match="does not exist"):
         download.pull(target, given=tmp_path / "missing")
 
 
 def test_a_folder_without_a_model_is_refused(target: Path, tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
 
-    with pytest.raises(Invalid, match="holds no model"):
+    with pytest.raises(Invalid, match="contains no model"):
         download.pull(target, given=tmp_path / "empty")
 
 
@@ -410,5 +410,5 @@ def test_hub_client_cache_is_used_offline(target: Path, tmp_path: Path, monkeypa
     with pytest.raises(Unavailable, match=r"Cannot reach .*tokenizer\.json"):  # that one is not what it should be
         download.pull(target, model)
     model = structs.replace(model, tokenizer=PinnedFile("tokenizer.json", 4, digest))
-    with pytest.raises(Corrupt, match="the weights are not those"):  # the size and the hash were right
+    with pytest.raises(Corrupt, match="the weights do not match"):  # the size and the hash were right
         download.pull(target, model)

@@ -116,10 +116,10 @@ def test_the_model_is_the_embedders_name(server: Server) -> None:
 
 
 REFUSALS = {
-    400: "see embedder.model",
-    401: "see embedder.key",
-    403: "see embedder.key",
-    404: "see embedder.url and embedder.model",
+    400: "check embedder.model",
+    401: "check embedder.key",
+    403: "check embedder.key",
+    404: "check embedder.url and embedder.model",
     429: "try again later",
     500: "the server's log",
     599: "the server's log",
@@ -272,7 +272,7 @@ def test_silent_server_times_out(server: Server) -> None:
     waited: list[bool] = []
     server.reply = lambda body: (waited.append(server.released.wait(60)), b"")[1]
 
-    with pytest.raises(Unavailable, match="did not answer within 200 ms"):
+    with pytest.raises(Unavailable, match="did not respond within 200 ms"):
         opened(server, 200).embed(["a"])
 
     assert [] == waited
@@ -285,14 +285,14 @@ def test_slow_response_times_out(server: Server) -> None:
 
     server.reply = lambda body: drops()
 
-    with pytest.raises(Unavailable, match="did not answer within 300 ms"):
+    with pytest.raises(Unavailable, match="did not respond within 300 ms"):
         opened(server, 300).embed(["a"])
 
 
 def test_unreachable_server_is_reported(server: Server) -> None:
     server.close()
 
-    with pytest.raises(Unavailable, match=r"127\.0\.0\.1:\d+ cannot be reached") as caught:
+    with pytest.raises(Unavailable, match=r"cannot connect to the embedder at 127\.0\.0\.1:\d+") as caught:
         opened(server).embed(["a"])
 
     assert KEY not in str(caught.value)

@@ -139,7 +139,7 @@ ENTRIES = {
 def test_invalid_safetensors_file_is_refused(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "model.safetensors").write_bytes(content)
 
-    with pytest.raises(Corrupt, match="not those of all-MiniLM-L6-v2"):
+    with pytest.raises(Corrupt, match="do not match all-MiniLM-L6-v2"):
         quantize.convert(tmp_path / "model.safetensors", tmp_path / "target")
 
 

@@ -79,5 +79,5 @@ def test_an_altered_reranker_is_refused(tmp_path: Path) -> None:
 
 
 def test_reranker_and_embedder_must_fit_the_memory_limit_together() -> None:
-    with pytest.raises(Unavailable, match="needs 250 MB, and max_memory_mb is 249"):
+    with pytest.raises(Unavailable, match="needs 250 MB, but max_memory_mb is 249"):
         open_in(MODELS, edge_mode="on", max_memory_mb="249")

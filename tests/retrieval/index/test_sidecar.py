@@ -186,7 +186,7 @@ def test_recall_stays_high_with_few_graph_candidates(opening: Opening, monkeypat
 def test_no_graph_below_the_threshold_or_when_disabled(opening: Opening, memory: Memory) -> None:
     fill(memory, FROM - 1)
     embed(memory)
-    assert ([], f"none is needed below {FROM} vectors") == (beside(memory), check(memory).found)
+    assert ([], f"not needed below {FROM} vectors") == (beside(memory), check(memory).found)
 
     never = opening("never.db", embedder=WordEmbedder(64), vectors_sidecar_from=0)
     fill(never, FROM + 1)
