@@ -50,8 +50,10 @@ def replying(status: int, body: bytes, *headers: tuple[str, str]) -> Callable[[B
     return answer
 
 
-def post(url: str, *, most: int = 100, seconds: float = 20, body: bytes = b"asked") -> HttpReply | HttpFailure:
-    return http_post.post(url, body, kind="a/b", max_bytes=most, seconds=seconds, headers={"Authorization": "Bearer k"})
+def post(url: str, *, max_bytes: int = 100, seconds: float = 20, body: bytes = b"asked") -> HttpReply | HttpFailure:
+    return http_post.post(
+        url, body, kind="a/b", max_bytes=max_bytes, seconds=seconds, headers={"Authorization": "Bearer k"}
+    )
 
 
 def test_a_response_that_is_cut_short_is_a_failure() -> None:

@@ -19,9 +19,9 @@ def test_forked_process_gets_different_bytes() -> None:
     script = """
 import os
 from cortex.base.system import random_bytes
-random_bytes.random_block()
+random_bytes.take_random_block()
 child = os.fork()
-os.write(1, random_bytes.random_block().hex().encode() + b"\\n")  # in one piece, since the other writes as well
+os.write(1, random_bytes.take_random_block().hex().encode() + b"\\n")  # in one piece, since the other writes as well
 if child:
     os.waitpid(child, 0)
 """

@@ -149,7 +149,7 @@ def test_damaged_key_blocks_writes_and_is_left_unchanged(path: Path, content: by
         results = asyncio.run(outcomes(app.call(StoreFact(content="a fact")), app.call(VerifyLedger())))
 
     assert "unavailable" == kinds(results)[0]
-    assert f"{key} is not a node key" in str(results[0])
+    assert f"{key} is not a valid node key" in str(results[0])
     assert "restore the correct file" in str(results[0])
     assert ([], content) == (contents(path), key.read_bytes())
 
@@ -179,7 +179,7 @@ def test_unreadable_key_is_reported(shared_folder: Path) -> None:
     with child(READS_THE_KEY, key) as process:
         answer = said(process)
 
-    assert f"unavailable the key {key} cannot be read (Permission denied); check who owns it" == answer
+    assert f"unavailable cannot read the key {key}: Permission denied; check the file's owner and permissions" == answer
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="needs a second user")
@@ -193,7 +193,7 @@ def test_failure_to_create_the_key_is_reported(shared_folder: Path) -> None:
 
 
 def test_folder_at_the_key_path_is_reported(tmp_path: Path) -> None:
-    with pytest.raises(Unavailable, match="cannot be read"):
+    with pytest.raises(Unavailable, match="cannot read the key"):
         NodeKey(tmp_path).vkey("cortex/transactions/a/b")
 
 
@@ -209,7 +209,7 @@ def test_key_without_the_prefix_is_refused(tmp_path: Path) -> None:
     NodeKey(tmp_path / "key").vkey("cortex/transactions/a/b")
     (tmp_path / "key").write_text((tmp_path / "key").read_text().removeprefix("cortex-node-key/v1 "))
 
-    with pytest.raises(Unavailable, match="is not a node key"):
+    with pytest.raises(Unavailable, match="is not a valid node key"):
         NodeKey(tmp_path / "key").vkey("cortex/transactions/a/b")
 
 

@@ -36,8 +36,8 @@ for act in (
     lambda: connect(closed / "memory.db", busy_timeout_ms=1),
     lambda: NodeKey(closed / "key").exists(),
     lambda: files.refuse_existing(closed / "file"),
-    lambda: files.write_whole(closed / "file", b"content"),
-    lambda: files.write_whole(blind / "file", b"content"),
+    lambda: files.write_atomically(closed / "file", b"content"),
+    lambda: files.write_atomically(blind / "file", b"content"),
 ):
     try:
         print("done", act(), flush=True)

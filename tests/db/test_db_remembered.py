@@ -37,13 +37,13 @@ def test_saved_state_round_trips(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "content", [b"", b"{", b"\xff" * 10, b"[]", b"{}"], ids=["empty", "cut", "binary", "list", "object"]
 )
-def test_damaged_state_error_suggests_moving_the_file(tmp_path: Path, content: bytes) -> None:
+def test_damaged_state_error_suggests_removing_the_file(tmp_path: Path, content: bytes) -> None:
     _placed(tmp_path / "home", tmp_path / "a.db", content)
 
     with pytest.raises(Unavailable, match=r"cannot read .*, the verified state of") as refused:
         verified_state.load(tmp_path / "home", tmp_path / "a.db")
 
-    assert "move it away" in refused.value.hint
+    assert "remove it" in refused.value.hint
 
 
 @pytest.mark.parametrize(

@@ -339,7 +339,7 @@ def test_rows_over_a_limit_are_skipped_and_reported(path: Path, monkeypatch: pyt
         [(vote.fact, vote.agent) for vote in found.votes],
     )
     assert [
-        Skip("table agents", "it has more than 2 rows: the others are not read"),
+        Skip("table agents", "only its first 2 rows were read"),
         Skip("consensus_votes, row 2", "its agent exceeds the limit of 2 agents"),
         Skip("agents and votes", "2 more entries were skipped"),
     ] == found.skips
@@ -479,7 +479,7 @@ def test_incremental_root_equals_level_by_level_root(leaves: list[str]) -> None:
     for leaf in leaves:
         tree.add(leaf)
 
-    assert root(leaves) == tree.root()
+    assert root(leaves) == tree.compute_root()
 
 
 @pytest.mark.parametrize(

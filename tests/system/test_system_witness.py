@@ -359,7 +359,7 @@ def test_witness_without_its_state_or_key_does_not_start(place: Place) -> None:
     assert "exists, but its key" in place.refused()
     assert not key.exists()
     key.write_text("junk")
-    assert "is not a witness key" in place.refused()
+    assert "is not a valid witness key" in place.refused()
     key.write_bytes(key_bytes)
     assert "is the state of" in place.refused(name="another.example")
     process, again = place.serving()

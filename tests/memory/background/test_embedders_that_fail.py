@@ -277,7 +277,7 @@ def test_vectors_of_another_embedder_are_unused_until_reindex(opening: Opening) 
     before = rows(memory, "SELECT * FROM vector ORDER BY id")
 
     other = memory.call(SearchFacts(query="boat 3"))
-    with pytest.raises(Unavailable, match="made by one/64"):
+    with pytest.raises(Unavailable, match="computed by a different embedder, one/64"):
         meant(memory, "boat 3")
     until(lambda: memory.app.context.semantic_index.trouble is not None)
     after = rows(memory, "SELECT * FROM vector ORDER BY id")

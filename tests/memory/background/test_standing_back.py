@@ -85,6 +85,6 @@ def test_local_model_uses_small_batches_when_sharing_a_core(
     memory = opening(embedder=counted)
     memory.call(StoreFacts(facts=[NewFact(content=f"fact {n}") for n in range(2 * limits.EMBED_BATCH)]))
 
-    memory._runner.run(memory.app.context.semantic_index._round())
+    memory._runner.run(memory.app.context.semantic_index._run_round())
 
     assert {most} == set(counted.given)

@@ -52,7 +52,7 @@ def sign_with_other_key(sent: LogRange) -> LogRange:
 
 DAMAGES: dict[str, Damage] = {
     "invalid origin name": lambda sent: replace(sent, origin="../x"),
-    "invalid Ed25519 verifier key": lambda sent: replace(sent, vkey="junk"),
+    "invalid verifier key": lambda sent: replace(sent, vkey="junk"),
     "has no entries": lambda sent: replace(sent, leaves=[]),
     "is incomplete": lambda sent: replace(sent, start=-1),
     "does not name its log": lambda sent: replace(sent, before="0" * 64),
@@ -69,7 +69,7 @@ DAMAGES: dict[str, Damage] = {
     "not an id": with_leaf(subject="x"),
     "parent is malformed": with_leaf(kind="revise"),
     "project name is empty": with_leaf(project=None),
-    "in actor": with_leaf(actor="\x1b[2J"),
+    "actor contains the character": with_leaf(actor="\x1b[2J"),
     "content is empty or too long": with_text(content="x" * (limits.CONTENT_BYTES_MAX + 1)),
     "key is empty or too long": with_text(key="k" * (limits.KEY_CHARS_MAX + 1)),
     "tags or meta": with_text(tags="[1]"),

@@ -78,7 +78,7 @@ def test_kind_none_disables_the_embedder(tmp_path: Path) -> None:
 def test_choosing_imports_nothing_heavy() -> None:
     code = (
         "import sys; from cortex import settings; from cortex.retrieval.embed import choose, download, model_files\n"
-        "choose.why_unavailable(settings.load())\n"
+        "choose.explain_unavailable(settings.load())\n"
         "print(sorted({'numpy', 'onnxruntime', 'tokenizers', 'huggingface_hub'} & set(sys.modules)))"
     )
 

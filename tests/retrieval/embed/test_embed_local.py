@@ -70,7 +70,7 @@ def test_loaded_model_reports_which_texts_it_can_read() -> None:
     unreadable = ["xyzzy plugh", "asdfghjkl", "Кошка спит", "发票每月三号寄出", "ปุ่มสีอะไร", "?!", ""]
     assert (True, False) == (handle.knows_words("xyzzy plugh"), handle.loaded)
 
-    handle.vectors(["one"])
+    handle.embed_texts(["one"])
 
     assert handle.loaded
     assert readable == list(filter(handle.knows_words, readable + unreadable))

@@ -66,7 +66,7 @@ def memory(opening: Opening) -> Memory:
 
 def resting(memory: Memory) -> Memory:
     """A memory whose thread makes no graph, so that a test knows when one is made."""
-    memory.app.context.semantic_index._building._rests_until = math.inf
+    memory.app.context.semantic_index._graph_builder._paused_until = math.inf
     return memory
 
 
@@ -343,12 +343,12 @@ def test_graph_being_built_during_a_forget_is_discarded(memory: Memory) -> None:
     embed(memory)
     memory.call(Reindex())
     half, complete = built(memory), built(memory)
-    assert (True, False) == (half.ours, complete.ours)
-    assert half.saved()
+    assert (True, False) == (half.holds_claim, complete.holds_claim)
+    assert half.save()
 
     memory.call(ForgetFact(id=ids[0]))
 
-    assert (False, False, False) == (half.ours, half.saved(), published(memory, half))
+    assert (False, False, False) == (half.holds_claim, half.save(), published(memory, half))
     half.end()
     complete.end()
     assert [] == beside(memory)
@@ -361,7 +361,7 @@ def test_graph_saved_before_a_forget_is_not_published_after_it(memory: Memory) -
     build = built(memory)
     memory.call(ForgetFact(id=ids[0]))
     again = built(memory)
-    assert again.saved()
+    assert again.save()
 
     # As if it had been written in the moment after the file was taken away.
     build._identity, build._claimed = again._identity, True
@@ -381,8 +381,8 @@ def test_one_process_builds_the_graph_and_a_dead_builder_is_replaced(memory: Mem
     os.utime(memory.path.with_name(beside(memory)[0]), (1, 1))
     third = built(memory)
 
-    assert (False, False, True) == (first.ours, second.ours, third.ours)
-    assert (False, False, True) == (first.saved(), second.saved(), third.saved())
+    assert (False, False, True) == (first.holds_claim, second.holds_claim, third.holds_claim)
+    assert (False, False, True) == (first.save(), second.save(), third.save())
     first.end()
     assert published(memory, third)
     assert [graph(memory).name] == beside(memory)
@@ -393,7 +393,7 @@ def test_cancelled_build_leaves_no_files(memory: Memory) -> None:
     embed(memory)
     memory.call(Reindex())
 
-    made = memory._runner.run(memory.app.context.semantic_index._building.run(lambda: True, ignore_progress))
+    made = memory._runner.run(memory.app.context.semantic_index._graph_builder.run(lambda: True, ignore_progress))
 
     assert (0, []) == (made, beside(memory))
 
@@ -509,11 +509,11 @@ def test_graph_is_built_in_the_background_after_embedding(opening: Opening) -> N
     fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
-    building = memory.app.context.semantic_index._building
+    building = memory.app.context.semantic_index._graph_builder
 
     building.begin()
     thread = building._worker._thread
-    while building._rests_until == 0.0:
+    while building._paused_until == 0.0:
         assert thread is not None
         thread.join(0.01)
 

@@ -358,12 +358,12 @@ def test_older_snapshot_sees_only_its_own_vectors(memory: Memory) -> None:
     fill(memory, ["a red boat"])
     old = memory.sql()
     old.execute("BEGIN")
-    (first,) = index.nearest(old, query, PASSAGE, 10, narrow)
+    (first,) = index.find_nearest(old, query, PASSAGE, 10, narrow)
     embed(memory)
     new = memory.sql()
 
-    assert 2 == len(index.nearest(new, query, PASSAGE, 10, narrow))
-    assert [first] == index.nearest(old, query, PASSAGE, 10, narrow)
+    assert 2 == len(index.find_nearest(new, query, PASSAGE, 10, narrow))
+    assert [first] == index.find_nearest(old, query, PASSAGE, 10, narrow)
 
     old.close()
     new.close()

@@ -132,7 +132,7 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     assert [] == rows(memory, "SELECT 1 FROM entity_form WHERE name LIKE ?", f"%{SECRET}%")
     assert [] == [bits for bits in traces.bits if bits in in_memory(memory)]
     embedder = memory.app.context.semantic_index.embedder
-    assert ({}, {}) == (dict(embedder._queries), dict(memory.app.context.answers._held))
+    assert ({}, {}) == (dict(embedder._queries), dict(memory.app.context.answers._entries))
     assert [] == memory.call(SearchFacts(query=SECRET, mode="text")).hits
     memory.close()
     assert [] == traces.left(memory.path)
