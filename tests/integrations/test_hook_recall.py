@@ -182,7 +182,7 @@ def test_hook_times_out_if_stdin_stays_open(home: Home, before: tuple[str, ...])
     code = process.wait(60)
 
     assert (0, (b"", b"")) == (code, process.communicate())
-    assert "no answer" in home.trouble()
+    assert "timed out" in home.trouble()
 
 
 def test_error_log_is_bounded(home: Home) -> None:
