@@ -38,7 +38,7 @@ EVERYDAY = {
 # Every command belongs to exactly one area. An area named after a command group must contain only that group.
 AREAS = {
     "facts": Area(
-        "Retract, erase, pin, export and organize facts",
+        "Retract, erase, pin and export facts, and manage projects",
         "store search recall list show revise history retract forget pin unpin review audit activity hook-facts ui"
         " store-batch import export document projects project retract-many forget-many forget-tagged",
     ),

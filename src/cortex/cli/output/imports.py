@@ -41,7 +41,7 @@ def format_counts(result: ImportReport | FileImported, *, dry_run: bool) -> str:
     main_counts = f"{result.stored} {verb}, {result.duplicates} already stored, {result.skipped} skipped"
     extra_counts = {
         "revised": result.revised,
-        "without text of their own" if result.passages > 1 else "without text of its own": result.passages,
+        "headers or empty parts" if result.passages > 1 else "header or empty part": result.passages,
         "ended": result.ended,
         "with personal data": result.personal,
     }
