@@ -473,6 +473,4 @@ def test_command_omits_empty_sections(home: Path) -> None:
 
     told = told_by_the_command(home)
 
-    assert {"path", "source", "before", "origin", "entries", "facts", "note", "votes"} == {
-        line.split()[0] for line in told.splitlines()
-    }
+    assert {"path", "source", "before", "origin", "entries", "facts"} == {line.split()[0] for line in told.splitlines()}

@@ -58,9 +58,13 @@ def test_vote_shows_weight_verdict_and_missing_support(fact: str) -> None:
 def test_zero_weight_reason_and_custody_are_shown(fact: str) -> None:
     lines = said("vote", fact, "-1")
 
-    assert re.match(r"voted -1  [0-9a-f]{8}  by tester \(signed by the server\)  weight 0: the agent is untrusted", lines[0])
+    assert re.match(
+        r"voted -1  [0-9a-f]{8}  by tester \(signed by the server\)  weight 0: the agent is untrusted", lines[0]
+    )
     assert "note: an author earns no reputation by voting on its own fact" == lines[-1]
-    assert any("weight 0: the agent is untrusted" in line and "signed by the server" in line for line in said("votes", fact))
+    assert any(
+        "weight 0: the agent is untrusted" in line and "signed by the server" in line for line in said("votes", fact)
+    )
     assert [True] == ["signed by the server" in line for line in said("agent", "list")]
 
 

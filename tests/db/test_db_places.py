@@ -61,7 +61,7 @@ def test_inaccessible_folder_is_unavailable(shared_folder: Path) -> None:
         return f"unavailable cannot access {closed / name} (Permission denied) True"
 
     assert [told("memory.db")] * 3 + [told("key")] + [told("file")] * 2 == answers[:6]
-    assert f"unavailable {blind / 'file'} cannot be written (Permission denied) True" == answers[6]
+    assert f"unavailable cannot write {blind / 'file'} (Permission denied) True" == answers[6]
     assert [] == list(blind.iterdir())
 
 

@@ -390,7 +390,7 @@ def test_chain_with_mixed_hash_formats_verifies(path: Path) -> None:
     found = finding(path, "transactions")
 
     assert (9, True) == (found.checked, found.ok)
-    assert found.what.endswith("(form 1, with colons, 2, with NUL, 3, with the tenant)")
+    assert found.what.endswith("(format 1, with colons, 2, with NUL, 3, with the tenant)")
 
 
 @pytest.mark.parametrize(
