@@ -78,7 +78,7 @@ def test_trial_without_an_outcome_times_out() -> None:
     assert (False, True) == (early, breaker.allow_request())
 
 
-@given(st.lists(st.sampled_from(["allows", "succeeded", "failed", "wait"]), max_size=60))
+@given(st.lists(st.sampled_from(["allow_request", "record_success", "record_failure", "wait"]), max_size=60))
 def test_breaker_always_recovers_when_calls_succeed(steps: list[str]) -> None:
     clock = Seconds()
     breaker = Breaker(clock=clock)

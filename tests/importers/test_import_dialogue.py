@@ -124,7 +124,7 @@ def test_messages_in_json_are_turns(tmp_path: Path, shape: str) -> None:
 def test_a_message_that_is_not_a_turn_is_skipped(tmp_path: Path, message: object, reason: str) -> None:
     path = write(tmp_path, json.dumps([message]))
 
-    assert Skip("line 1, item 1", reason, loss="nothing" not in reason) == skip(path, "dialogue")
+    assert Skip("line 1, item 1", reason, loss="is empty" not in reason) == skip(path, "dialogue")
 
 
 def test_unknown_message_keys_are_reported(tmp_path: Path) -> None:
