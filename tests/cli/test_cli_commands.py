@@ -109,7 +109,7 @@ def test_a_shell_completes_commands_options_and_choices(
 
 
 def test_mistyped_command_suggests_the_closest() -> None:
-    assert b"error (invalid): there is no command 'storre'\n  did you mean `cortex store`?\n" == drive(["storre"])[2]
+    assert b"error (invalid): no such command: 'storre'\n  did you mean `cortex store`?\n" == drive(["storre"])[2]
     assert b"did you mean `cortex project rename`?" in drive(["project", "renam"])[2]
 
 

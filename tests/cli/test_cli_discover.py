@@ -55,7 +55,7 @@ TAKEN = {
 PASSED = {
     "CLAUDE.md": "it only refers to other files",
     "GEMINI.md": "it has the same content as AGENTS.md",
-    "lib/CLAUDE.md": "it is a symlink to ../AGENTS.md",
+    "lib/CLAUDE.md": "it links to ../AGENTS.md",
     ".claude/rules/cortex.md": "Cortex generated it",
     "docs/adr/0002-mongo.md": "its decision is superseded",
     "other": "a separate repository: run discovery inside it",
@@ -172,7 +172,7 @@ def test_facts_removed_from_files_are_ended(written: Path) -> None:
     code, out, _ = drive(["import", "--discover", "--yes"])
 
     assert 0 == code
-    assert b"5 ended, since what said them is gone" in out
+    assert b"5 ended because their source is gone" in out
     facts = listed()["ann/shop"]
     assert "Rules: Be kind and brief." == facts["AGENTS.md#rules"]
     assert TAKEN["ann/shop"] - {

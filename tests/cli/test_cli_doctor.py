@@ -93,7 +93,7 @@ def test_broken_setup_is_reported_with_a_fix_command(home: Path) -> None:
 
     wrong = {name: check["found"] for name, check in checks.items() if not check["ok"]}
     expected = {
-        "Claude Code server": (".claude.json", "/gone/python3 cannot be started"),
+        "Claude Code server": (".claude.json", "cannot start /gone/python3"),
         "Claude Desktop server": (".config/Claude/claude_desktop_config.json", "its server entry is missing"),
         "Cursor server": (".cursor/mcp.json", "the name cortex is used by another server"),
         "VS Code server": (".config/Code/User/mcp.json", "CORTEX_READERS"),
@@ -159,7 +159,7 @@ def test_project_command_is_only_run_if_it_is_this_cortex(home: Path) -> None:
 
     assert 0 == code
     assert "not tested" in checks["Claude Code server in this project"]["found"]
-    assert "answers" in checks["Cursor server in this project"]["found"]
+    assert "responds" in checks["Cursor server in this project"]["found"]
     assert not (home / "started").exists()
 
 
@@ -185,7 +185,7 @@ def test_database_error_is_reported_along_with_client_checks(home: Path, option:
     memory, *_, server = answer.body["checks"]
     assert (1, "memory", False) == (answer.exit_code, memory["name"], memory["ok"])
     assert option.rpartition("/")[2].removeprefix("--db=") in memory["found"]
-    assert "answers" in server["found"]
+    assert "responds" in server["found"]
     assert not Path("mistyped.db").exists()
 
 

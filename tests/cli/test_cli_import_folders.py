@@ -37,7 +37,7 @@ def test_piped_export_needs_all_projects_for_a_full_restore() -> None:
     restored = drive(["import", "--db", "new.db", "-", "--all-projects"], lines)[0]
 
     assert (1, 0, ["No nuts"]) == (refused, restored, believed("--db", "new.db"))
-    assert b"skipped line 1: it names the scope 'user': import it with --all-projects" in out
+    assert b"skipped line 1: the entry is for the project 'user': import it with --all-projects" in out
 
 
 def test_piped_notes_supersede_each_other_only_under_one_name() -> None:

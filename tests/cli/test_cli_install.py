@@ -153,7 +153,7 @@ def test_reinstall_preserves_user_settings_of_the_server(home: Path) -> None:
         ("codex", ".codex/config.toml", b"a = 1\nb =\n", "line 2"),
         ("claude-code", ".claude.json", b'{"a": "\n\xff"}', "line 2: not UTF-8"),
         ("claude-code", ".claude.json", b'{"mcpServers": []}', "mcpServers is not an object"),
-        ("claude-code", ".claude.json", b'{"mcpServers": {"cortex": {"command": "x"}}}', "another server named cortex"),
+        ("claude-code", ".claude.json", b'{"mcpServers": {"cortex": {"command": "x"}}}', "another server is already named cortex"),
         (
             "codex",
             ".codex/config.toml",
@@ -271,7 +271,7 @@ def test_bare_uninstall_undoes_every_install(home: Path, monkeypatch: pytest.Mon
     again = drive(["uninstall"])
 
     assert (0, there) == (rehearsed[0], after)
-    assert f"to be removed  {home}/other/.vscode/mcp.json\n".encode() in rehearsed[1]
+    assert f"would remove  {home}/other/.vscode/mcp.json\n".encode() in rehearsed[1]
     assert before | {".claude.json": b"{}"} == tree(home)
     assert done[1].endswith(b"Cortex is out of Claude Code, VS Code, Codex\n")
     assert (0, b"", b"nothing to uninstall\n") == again

@@ -227,7 +227,7 @@ def test_the_users_choices_about_visibility_stay(home: Path) -> None:
 
     config = tomllib.loads((home / CONFIG).read_text())
     assert "You set `alwaysLoad`" in claude
-    assert "'memory' starts Cortex too" in claude
+    assert "'memory' also starts Cortex" in claude
     assert check_access(home).ok
     assert "`all` is too large" in codex
     assert 1 == config["mcp_optional_startup_grace_ms"]

@@ -100,9 +100,9 @@ def test_bad_backup_is_diagnosed_and_changes_nothing(home: Path) -> None:
 
     assert b"wrong passphrase" in drive(["restore", "good", "--passphrase-file", "-"], b"other\n")[2]
     for cause, contents in {
-        b"cut off": [good[:40], good[:100_000], good[:-21]],
+        b"truncated": [good[:40], good[:100_000], good[:-21]],
         b"damaged": [flip(35), flip(30_000), good + b"\n"],
-        b"has no place": [pack("home/admin/../../x", "database")],
+        b"unexpected entry": [pack("home/admin/../../x", "database")],
         b"not an SQLite file": [pack("setting/node_key", "home/admin/x.key", "database")],
     }.items():
         for content in contents:

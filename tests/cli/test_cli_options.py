@@ -19,11 +19,14 @@ from nodes import Node
         "ledger --db a.db verify --db b.db",
         "search x --explain --no-explain",
         "serve --port x --port y",
-        "ledger export a.json --output b.json",
     ],
 )
 def test_conflicting_repeated_option_is_reported(line: str) -> None:
     assert b"was passed more than once" in drive(line.split())[2]
+
+
+def test_value_passed_as_argument_and_option_is_reported() -> None:
+    assert b"path was passed twice" in drive(["ledger", "export", "a.json", "--output", "b.json"])[2]
 
 
 def test_a_script_can_override_an_option() -> None:

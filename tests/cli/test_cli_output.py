@@ -227,12 +227,12 @@ def test_search_without_results_succeeds() -> None:
 
     code, out, _ = drive(["search", "the rockets"])
 
-    assert (0, b"nothing close to rockets (left out: the)\n") == (code, out)
+    assert (0, b"no results for rockets (ignored: the)\n") == (code, out)
 
 
 def test_empty_result_names_the_searched_project() -> None:
     drive(["store", "Invoices are sent on the 3rd", "--project", "billing"])
-    told = b"looked in the project shop; --all-projects looks in every one\n"
+    told = b"searched the project shop; pass --all-projects to search all of them\n"
 
     assert told == drive(["search", "invoices", "--project", "shop"])[2]
     assert told == drive(["list", "--project", "shop"])[2]
@@ -242,7 +242,7 @@ def test_empty_result_names_the_searched_project() -> None:
 
 
 def test_store_reports_a_new_project() -> None:
-    told = b"Deploys is a new project; quote a text of several words\n"
+    told = b"Deploys is a new project; put quotes around text that contains spaces\n"
 
     assert told == drive(["store", "Deploys", "Friday"])[2]
     assert b"" == drive(["store", "Deploys", "Monday"])[2]

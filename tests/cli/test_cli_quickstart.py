@@ -71,4 +71,4 @@ def test_story_continues_if_the_download_fails(notes: str, monkeypatch: pytest.M
     code, out, _ = argv.drive(["quickstart"])
 
     assert 0 == code
-    assert b"full-text search only.\nReason: the model cannot be written to" in out
+    assert b"full-text search only.\nReason: cannot write the model to" in out

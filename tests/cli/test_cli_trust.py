@@ -106,7 +106,7 @@ def test_repeated_vote_is_reported(fact: str) -> None:
     name = "00000000-0000-7000-8000-00000000000a"
     said("vote", fact, "1", "--vote-id", name)
 
-    assert said("vote", fact, "1", "--vote-id", name)[0].startswith("counted before: voted +1")
+    assert said("vote", fact, "1", "--vote-id", name)[0].startswith("already counted: voted +1")
 
 
 def test_the_votes_on_a_fact_are_listed_with_their_reasons(fact: str) -> None:
@@ -345,7 +345,7 @@ def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> Non
     opened = said("votes", fact)
 
     for lines in (votes, shown):
-        at = next(number for number, line in enumerate(lines) if line.startswith("resolved as false by the admin key "))
+        at = next(number for number, line in enumerate(lines) if line.startswith("resolved as false with the admin key "))
         assert re.search(r" [0-9a-f]{16}…  \(entry 3, \d+s\)$", lines[at])
         assert "    the contract says the 5th" == lines[at + 1]
     assert any(line.startswith("reopened for voting with the admin key ") for line in opened)
@@ -371,8 +371,8 @@ def test_out_of_range_parameter_error_shows_the_range() -> None:
     single = error("vote-ledger", "policy", "--set", "quorum=0")
     prior = error("vote-ledger", "policy", "--set", "prior.standard.for=10001")
 
-    assert (2, "error (invalid): quorum is 0\n  give 1 to 1000\n") == single
-    assert (2, "error (invalid): prior.standard.for is 10001\n  give 1 to 10000\n") == prior
+    assert (2, "error (invalid): quorum is out of range: 0\n  pass 1 to 1000\n") == single
+    assert (2, "error (invalid): prior.standard.for is out of range: 10001\n  pass 1 to 10000\n") == prior
 
 
 def test_missing_argument_is_named_by_its_option() -> None:
@@ -389,8 +389,8 @@ def test_status_shows_the_votes_log_and_both_verifications(fact: str) -> None:
     after = said("status")
 
     assert "votes log           none yet: the first vote creates it" in before
-    assert "votes log verified  never: `cortex vote-ledger verify`" in before
+    assert "votes log verified  never: run `cortex vote-ledger verify`" in before
     assert any(re.match(r"holds +3 entries, 1 vote, 1 agent; last entry at ", line) for line in after)
     assert "takes votes         yes" in after
-    assert "ledger verified     never: `cortex ledger verify`" in after
+    assert "ledger verified     never: run `cortex ledger verify`" in after
     assert any(re.match(r"votes log verified  20\S+Z \(\d+s\), valid$", line) for line in after)

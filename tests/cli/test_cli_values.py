@@ -170,7 +170,7 @@ def test_project_option_is_accepted_anywhere_but_only_once() -> None:
 def test_too_few_and_too_many_values_are_refused() -> None:
     with pytest.raises(Invalid, match="CONTENT is missing"):
         one()
-    with pytest.raises(Invalid, match="unexpected 'c'"):
+    with pytest.raises(Invalid, match="unexpected argument 'c'"):
         one("a", "b", "c")
 
 
@@ -198,15 +198,15 @@ def test_flags_have_a_negative() -> None:
         (["--ratio", "nan"], "--ratio: 'nan' is not a number"),
         (["--sides", "up"], "--sides: 'up' is not one of left, right"),
         (["--meta", "a"], "--meta: 'a' is neither a JSON object nor key=text"),
-        (["--meta", "{"], "--meta: not JSON"),
-        (["--meta", "{" * 5000], "--meta: not JSON"),
+        (["--meta", "{"], "--meta: invalid JSON"),
+        (["--meta", "{" * 5000], "--meta: invalid JSON"),
         (["--meta", '{"a":' * 5000], "--meta: "),
         (["--meta", "a=1", "--meta", "a=2"], "--meta: duplicate key 'a'"),
-        (["--part", "[1]"], "part is a list"),
+        (["--part", "[1]"], "part cannot be a list"),
         (["--part", "@nowhere"], "--part: cannot read nowhere: No such file"),
         (["--part", "@."], "--part: cannot read .:"),
-        (["--part", '"\udcff"'], "--part: not JSON"),
-        (["--at", "2026-03-32"], "is not a time"),
+        (["--part", '"\udcff"'], "--part: invalid JSON"),
+        (["--at", "2026-03-32"], "invalid time"),
     ],
 )
 def test_malformed_value_is_reported(tokens: list[str], message: str) -> None:

@@ -42,7 +42,7 @@ def test_verify_lists_its_checks_and_ends_with_the_verdict(db: Path) -> None:
 
     assert 0 == code
     assert "✓ chain valid (3 votes, 0 Merkle roots)" == out.splitlines()[-1]
-    assert "checkpoint saved outside the database: none" in out
+    assert "compared with an earlier run: none" in out
     assert "receipts: none" in out
     assert "signatures of agents and admins: 7 checked" in out
 
@@ -125,7 +125,7 @@ def test_history_proofs_and_exports_have_text_output(db: Path, tmp_path: Path) -
     _, exported, _ = said(db, "vote-ledger", "export", str(tmp_path / "votes.zip"))
     _, listed, _ = said(db, "vote-ledger", "exports")
 
-    assert 3 == sum("+1 by " in line and "the server signed" in line for line in history.splitlines())
+    assert 3 == sum("+1 by " in line and "signed by the server" in line for line in history.splitlines())
     assert proof.startswith("c2sp.org/tlog-proof@v1\n")
     assert "genesis " in exported
     assert str(tmp_path / "votes.zip") in listed
@@ -176,7 +176,7 @@ def test_witness_that_does_not_know_the_log_exits_with_3(
         code, out, err = said(db, "vote-ledger", "checkpoint")
 
     assert 3 == code
-    assert "– not had: http://127.0.0.1:" in err
+    assert "– failed: http://127.0.0.1:" in err
     assert out.startswith("cortex/votes/")
 
 
@@ -206,7 +206,7 @@ def test_history_shows_vote_revisions_and_withdrawals(db: Path) -> None:
 
     assert "  +1 by ann  on r1  weight 0.000" in lines[0]
     assert "  +1 by ann  on r2  weight 0.000" in lines[3]
-    assert "  withdrew: ann  on r2  the server signed  " in lines[4]
+    assert "  withdrawn by ann  on r2  signed by the server  " in lines[4]
     assert "  resolved as true by the admin key  on r2  " in lines[5]
     assert "  reopened for voting by the admin key  on r2  " in lines[6]
 
@@ -220,7 +220,7 @@ def test_proof_written_to_a_file_is_not_printed(db: Path, tmp_path: Path, monkey
 
     for name, (code, out, _) in (("vote.json", votes), ("fact.json", facts)):
         assert (0, 1) == (code, len(out.splitlines()))
-        assert out.startswith(f"wrote the proof to {tmp_path / name}: ")
+        assert out.startswith(f"wrote the proof to {tmp_path / name}; ")
         assert {"format", "leaf", "proof", "disclosure"} == json.loads((tmp_path / name).read_bytes()).keys()
 
 

@@ -125,14 +125,14 @@ def test_invalid_api_key_is_refused(node: Node) -> None:
 
 
 def test_local_only_operation_is_refused_with_a_hint(node: Node) -> None:
-    with cortex.open(node.url, key=node.key) as memory, pytest.raises(cortex.Invalid, match="own machine") as caught:
+    with cortex.open(node.url, key=node.key) as memory, pytest.raises(cortex.Invalid, match="cannot run over the network") as caught:
         memory.lock_admin()
 
     assert "run it on the server's machine, without a URL" == caught.value.hint
 
 
 def test_unreachable_server_is_unavailable(home: Path) -> None:
-    with pytest.raises(cortex.Unavailable, match=r"127\.0\.0\.1:1 cannot be reached"):
+    with pytest.raises(cortex.Unavailable, match=r"cannot connect to 127\.0\.0\.1:1"):
         call(settings(home, url="http://127.0.0.1:1"), ReadStatus())
 
 
@@ -144,7 +144,7 @@ def test_wrong_url_path_is_unavailable(home: Path, node: Node) -> None:
 def test_operation_unknown_to_the_server_is_unavailable(home: Path) -> None:
     problem = b'{"kind": "not_found", "detail": "there is no GET /v1/status"}'
 
-    with answering((404, {}, problem)) as (url, _), pytest.raises(cortex.Unavailable, match=r"has no node\.status"):
+    with answering((404, {}, problem)) as (url, _), pytest.raises(cortex.Unavailable, match=r"does not support node\.status"):
         call(settings(home, url=url), ReadStatus())
 
 
@@ -182,7 +182,7 @@ def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
         for request in requests[:2]:
             with pytest.raises(cortex.Unauthenticated):
                 call(settings(home, url=url), request)
-        with pytest.raises(cortex.Unavailable, match="did not answer") as caught:
+        with pytest.raises(cortex.Unavailable, match="did not respond") as caught:
             call(settings(home, url=url), requests[2])
 
     assert ["GET", "GET", "POST", "POST", "PATCH"] == [method for method, _, _ in asked]
@@ -222,7 +222,7 @@ def test_files_are_read_and_written_on_the_client(node: Node, home: Path) -> Non
         checked = memory.verify_external("ledger")
 
     assert [("notes.md", 1), ("missing.md", 0)] == [(file.path, file.stored) for file in imported.files]
-    assert "there is no file 'missing.md'" in imported.files[1].error
+    assert "file 'missing.md' does not exist" in imported.files[1].error
     assert (1, str(home / "facts.jsonl")) == (exported.facts, exported.path)
     assert 'notes.md#zahlung"' in (home / "facts.jsonl").read_text()
     assert ["README.md", "checkpoints.jsonl", "leaves.jsonl"] == sorted(
@@ -257,7 +257,7 @@ def test_external_files_are_audited_without_the_server(home: Path) -> None:
 def test_download_never_overwrites_or_leaves_a_file_on_error(node: Node, home: Path) -> None:
     (home / "taken.zip").write_text("mine")
     with cortex.open(node.url, key=node.key) as memory:
-        with pytest.raises(cortex.Conflict, match=r"taken\.zip exists already"):
+        with pytest.raises(cortex.Conflict, match=r"taken\.zip already exists"):
             memory.export_ledger("taken.zip")
         with pytest.raises(cortex.NotFound):
             memory.export_ledger("other.zip", origin="none")
@@ -273,7 +273,7 @@ def test_server_cannot_write_unrequested_files(home: Path, name: str) -> None:
     body = f'--x\r\nContent-Disposition: form-data; name="{name}"\r\n\r\nbad\r\n--x--\r\n'.encode()
     headers = {"content-type": "multipart/mixed; boundary=x"}
 
-    with answering((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable, match="nobody asked for"):
+    with answering((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable, match="was not requested"):
         call(settings(home, url=url), ExportLedger(path=str(home / "ledger")))
 
     assert [] == [*home.iterdir()]
@@ -344,7 +344,7 @@ def test_rejected_signing_key_leaves_no_file(node: Node, home: Path) -> None:
         memory.add_agent("taken")
         with pytest.raises(cortex.Conflict):
             memory.add_agent("taken", key_out="mine.key")
-        with pytest.raises(cortex.Forbidden, match="no key of agent taken is on this machine"):
+        with pytest.raises(cortex.Forbidden, match="agent taken has no key on this machine"):
             memory.add_agent_key("taken", key="nowhere.key", out="mine.key")
 
     assert not (home / "mine.key").exists()

@@ -158,7 +158,7 @@ def test_fitted_result_is_a_prefix_within_the_budget(contents: list[str], most: 
 
     assert isinstance(fitted.response, FactPage)
     assert fits(fitted.response)
-    assert fitted.whole is (fitted.response == page)
+    assert fitted.is_complete is (fitted.response == page)
     for part, whole in zip(fitted.response.facts, page.facts, strict=False):
         assert whole.content.startswith(part.content.removesuffix("…"))
 

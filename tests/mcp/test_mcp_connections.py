@@ -81,7 +81,7 @@ def test_connections_are_limited_and_refused_after_shutdown(monkeypatch: pytest.
         first.leave()
         connections.begin(IncomingMessage({}), lambda: None)
         connections.end_all()
-        with pytest.raises(Unavailable, match="ending"):
+        with pytest.raises(Unavailable, match="shutting down"):
             connections.begin(IncomingMessage({}), lambda: None)
 
     asyncio.run(run())

@@ -158,16 +158,16 @@ def test_legacy_arguments_are_accepted(program: Client) -> None:
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        ({"content": None}, "content is null"),
+        ({"content": None}, "content cannot be null"),
         ({"tags": '["a"'}, "tags is not valid JSON"),
         ({"tags": "[" * 50_000}, "nested too deeply"),
         ({"tags": "a," * 300_000}, "too_large"),
-        ({"meta": "[1]"}, "pass an object"),
-        ({"type": "task", "fact_type": "error"}, "fact_type and type differ"),
+        ({"meta": "[1]"}, "use an object"),
+        ({"type": "task", "fact_type": "error"}, "fact_type and type have different values"),
         ({"batch": "perhaps"}, "batch must be true or false"),
         ({"batch": True, "content": '[1, {"content": "a"}]'}, "facts[0]"),
         ({"batch": True, "content": json.dumps(["a"] * (limits.BATCH_FACTS_MAX + 1))}, "too_large"),
-        ({"batch": True, "content": '["a"]', "allow_secret": True}, "takes no allow_secret"),
+        ({"batch": True, "content": '["a"]', "allow_secret": True}, "does not accept allow_secret"),
         ({"max_tokens": 199}, "use 200 or more"),
     ],
 )

@@ -128,7 +128,7 @@ def test_invalid_arguments_are_reported_with_a_hint(tmp_path: Path) -> None:
         wide = client.call("cortex_search", {"query": "x", "top_k": "500"})
         batch = client.call("cortex_store_batch", {"facts": [{"content": "a"}, {"contnt": "b"}]})
 
-    assert "invalid: top_k is '500' — give at most 200" == wide.text
+    assert "invalid: top_k cannot be '500' — use at most 200" == wide.text
     assert "invalid: facts[1] has no field 'contnt' — did you mean content?" == batch.text
 
 

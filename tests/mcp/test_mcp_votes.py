@@ -41,7 +41,7 @@ def test_model_cannot_choose_the_voter_or_key(tmp_path: Path, name: str) -> None
         result = client.result("cortex_vote", {"id": fact["id"], "vote": 1, name: "mallory"})
 
     assert result["isError"]
-    assert f"takes no {name}" in result["content"][0]["text"]
+    assert f"does not accept {name}" in result["content"][0]["text"]
     assert name not in tools["cortex_vote"]["inputSchema"]["properties"]
 
 
@@ -81,7 +81,7 @@ def test_votes_are_a_few_lines_without_hashes(tmp_path: Path) -> None:
     assert voted["structuredContent"]["hash"]
     assert texts[0].startswith(f"auditor (untrusted, custody server) voted +1 on {short} r1, entry 2, vote_id ")
     assert texts[1].startswith(f"Fact {short} r1: score 1.00  verdict none  sum +0.000\nStill missing: 3 more vouched ")
-    assert "- +1 by auditor (untrusted, signed by the server), weight 0: the agent is untrusted" in texts[1]
+    assert "- +1 by auditor (untrusted, custody server), weight 0: the agent is untrusted" in texts[1]
     assert ': auditor voted +1 on r1, weight 0.000, custody server: "seen"' in texts[2]
     assert texts[3].startswith("- auditor (untrusted, custody server) reputation ")
     assert texts[3].endswith(", 1 vote, 1 key")
@@ -231,5 +231,5 @@ def test_history_shows_no_weight_for_a_withdrawal(tmp_path: Path) -> None:
 
         lines = client.text("cortex_vote_history", {"fact": fact}).splitlines()
 
-    assert lines[0].endswith(": auditor voted +1 on r1, weight 0.000, signed by the server")
-    assert lines[1].endswith(": auditor withdrew its vote on r1, signed by the server")
+    assert lines[0].endswith(": auditor voted +1 on r1, weight 0.000, custody server")
+    assert lines[1].endswith(": auditor withdrew its vote on r1, custody server")
