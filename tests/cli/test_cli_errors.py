@@ -96,7 +96,11 @@ def test_reading_a_missing_database_fails_without_creating_it(argv: list[str], h
 
     answer = run([*argv, "--db", str(place), "--json"])
 
-    expected = {"kind": "unavailable", "message": f"database {place} does not exist", "hint": "create it with `cortex init`"}
+    expected = {
+        "kind": "unavailable",
+        "message": f"database {place} does not exist",
+        "hint": "create it with `cortex init`",
+    }
     assert (3, {"error": expected}) == (answer.exit_code, answer.body)
     assert [home / "work"] == list(home.iterdir())
 

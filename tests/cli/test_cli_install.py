@@ -153,7 +153,12 @@ def test_reinstall_preserves_user_settings_of_the_server(home: Path) -> None:
         ("codex", ".codex/config.toml", b"a = 1\nb =\n", "line 2"),
         ("claude-code", ".claude.json", b'{"a": "\n\xff"}', "line 2: not UTF-8"),
         ("claude-code", ".claude.json", b'{"mcpServers": []}', "mcpServers is not an object"),
-        ("claude-code", ".claude.json", b'{"mcpServers": {"cortex": {"command": "x"}}}', "another server is already named cortex"),
+        (
+            "claude-code",
+            ".claude.json",
+            b'{"mcpServers": {"cortex": {"command": "x"}}}',
+            "another server is already named cortex",
+        ),
         (
             "codex",
             ".codex/config.toml",

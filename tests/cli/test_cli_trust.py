@@ -345,7 +345,9 @@ def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> Non
     opened = said("votes", fact)
 
     for lines in (votes, shown):
-        at = next(number for number, line in enumerate(lines) if line.startswith("resolved as false with the admin key "))
+        at = next(
+            number for number, line in enumerate(lines) if line.startswith("resolved as false with the admin key ")
+        )
         assert re.search(r" [0-9a-f]{16}…  \(entry 3, \d+s\)$", lines[at])
         assert "    the contract says the 5th" == lines[at + 1]
     assert any(line.startswith("reopened for voting with the admin key ") for line in opened)

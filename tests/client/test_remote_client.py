@@ -125,7 +125,10 @@ def test_invalid_api_key_is_refused(node: Node) -> None:
 
 
 def test_local_only_operation_is_refused_with_a_hint(node: Node) -> None:
-    with cortex.open(node.url, key=node.key) as memory, pytest.raises(cortex.Invalid, match="cannot run over the network") as caught:
+    with (
+        cortex.open(node.url, key=node.key) as memory,
+        pytest.raises(cortex.Invalid, match="cannot run over the network") as caught,
+    ):
         memory.lock_admin()
 
     assert "run it on the server's machine, without a URL" == caught.value.hint
@@ -144,7 +147,10 @@ def test_wrong_url_path_is_unavailable(home: Path, node: Node) -> None:
 def test_operation_unknown_to_the_server_is_unavailable(home: Path) -> None:
     problem = b'{"kind": "not_found", "detail": "there is no GET /v1/status"}'
 
-    with answering((404, {}, problem)) as (url, _), pytest.raises(cortex.Unavailable, match=r"does not support node\.status"):
+    with (
+        answering((404, {}, problem)) as (url, _),
+        pytest.raises(cortex.Unavailable, match=r"does not support node\.status"),
+    ):
         call(settings(home, url=url), ReadStatus())
 
 

@@ -289,7 +289,9 @@ VOLATILE = {
 
 _KEY_FILE = re.compile(r"/[^ ]+\.key\b")
 # What a person is told to do with the admin key, and what a model is told instead.
-_VOUCHING = re.compile(r"vouch for it with `cortex agent trust[^`]*`|`cortex agent trust` vouches for it|a person can vouch for it")
+_VOUCHING = re.compile(
+    r"vouch for it with `cortex agent trust[^`]*`|`cortex agent trust` vouches for it|a person can vouch for it"
+)
 _KEEPING = re.compile(
     r"( at .*\. You need it|\. It is needed) only for voting\. (Keep|Its owner should keep) a copy elsewhere"
 )

@@ -121,7 +121,8 @@ def again(node: Node, port: str) -> Iterator[None]:
 
 
 @pytest.mark.parametrize(
-    ("url", "told"), [("http://127.0.0.1:1", b"http://127.0.0.1:1"), ("https://127.0.0.1:1", b"cannot load certificates")]
+    ("url", "told"),
+    [("http://127.0.0.1:1", b"http://127.0.0.1:1"), ("https://127.0.0.1:1", b"cannot load certificates")],
 )
 def test_unreachable_configured_server_is_reported(tmp_path: Path, url: str, told: bytes) -> None:
     command = [sys.executable, "-m", "cortex", "mcp", "start", "--url", url]

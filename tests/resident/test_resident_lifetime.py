@@ -260,7 +260,7 @@ def test_an_upgrade_never_gets_an_answer_from_old_code(machine: Machine, tmp_pat
     installed = shutil.copytree(Path(cortex.__file__).parent, tmp_path / "installed" / "cortex")
     machine.environ["PYTHONPATH"] = str(installed.parent)
     wait_until(lambda: machine.run("list").was_forwarded)
-    version = installed / "_version.py"
+    version = installed / "base" / "version.py"
     version.write_text(version.read_text().replace(cortex.__version__, "99.0.0.1"))
 
     assert "99.0.0.1" == machine.run("status", "--json").read_json()["version"]
