@@ -19,8 +19,8 @@ def compress(data: bytes, base: bytes = b"") -> bytes:
 def decompress(data: bytes, base: bytes = b"") -> bytes | None:
     """Return the original bytes, or None if the data is corrupt."""
     try:
-        # A value is a single frame. `zstd.decompress` looks for more frames, which takes longer than decompressing a
-        # small value.
+        # A value is a single frame. `zstd.decompress` would look for more, which is slower than decompressing a small
+        # value.
         decompressor = zstd.ZstdDecompressor(_make_prefix(base))
         content = decompressor.decompress(data)
     except (zstd.ZstdError, TypeError):

@@ -15,7 +15,7 @@ T = TypeVar("T", bound=Resident)
 
 
 class JobCancelled(BaseException):
-    """The caller disconnected or the worker is stopping. Like KeyboardInterrupt, handlers must not catch it."""
+    """Raised if the caller disconnected or the worker is stopping. Handlers must not catch it."""
 
 
 @dataclass(frozen=True)

@@ -56,15 +56,14 @@ class JobCaller(Struct, frozen=True, kw_only=True):
     may_register: bool = False
     # Patterns for the projects that the caller may access. None means all projects.
     projects: tuple[str, ...] | None = None
-    # The id of the caller's API key, and the agent that the key is bound to. Unlike `actor`, the caller cannot choose
-    # these.
+    # The id of the caller's API key, and the agent bound to that key. The caller can choose `actor`, but not these.
     api_key: str | None = None
     key_agent: str | None = None
     is_admin: bool = False
 
     @property
     def may_read_secrets(self) -> bool:
-        """Over the network, only a caller who could register any folder may read secrets files."""
+        """A remote caller may read secrets files only if it is allowed to register any folder."""
         return self.folder is not None or self.may_register
 
     def can_access(self, project: str) -> bool:

@@ -54,8 +54,8 @@ class WorkspaceDeleted(Struct, frozen=True):
 class WorkspaceVerification(Struct, frozen=True, kw_only=True):
     """The result of verifying a workspace.
 
-    `problems` were found in the workspace database, which must be restored from a backup. `repairs` were found in the
-    index, which has been rebuilt.
+    `problems` are faults in the workspace database. It must then be restored from a backup. `repairs` are faults in the
+    index, which has already been rebuilt.
     """
 
     workspace: str

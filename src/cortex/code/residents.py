@@ -30,7 +30,7 @@ class Resident:
         """Drop caches, because memory is low."""
 
     def trim_in_use(self) -> None:
-        """Trim the most recently used resource, which may keep results that are small and slow to compute."""
+        """Trim this resource while it is the most recently used. It may keep small results that are slow to compute."""
         self.trim()
 
     def close(self) -> None:
@@ -64,7 +64,7 @@ class ResidentSlot:
                 logger.exception("closing %s failed", type(resident).__name__)
 
     def visit(self, action: Callable[[Resident], object]) -> bool:
-        """Run `action` on the resource and return its result as a bool, or False if a job is using it.
+        """Run `action` on the resource and return its result as a bool. Return False if a job is using the resource.
 
         If the action raises, close the resource.
         """

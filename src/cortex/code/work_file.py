@@ -97,7 +97,7 @@ def has_content(db: Tx, blob: str) -> bool:
 
 
 def keep_content(tx: Tx, blob: str, content: bytes, similar: str | None = None) -> None:
-    """Store a blob's content if it is new. Compress it against the base of a `similar` blob if that saves enough."""
+    """Store a blob's content if it is new. Reuse the compression base of a `similar` blob if that saves enough."""
     if has_content(tx, blob):
         return
     data, base = compress(content), None

@@ -26,7 +26,7 @@ _COMPARED_LINES_MAX = 5_000
 
 
 class AnchorChecker:
-    """Checker of anchor records against a tree.
+    """Checks anchor records against a tree.
 
     Unless `wait` is set, the search for moved symbols stops after `code.deadline_ms`.
     """
@@ -36,7 +36,7 @@ class AnchorChecker:
         self._deadline = None if wait else time.monotonic() + ctx.settings.deadline_ms / 1000
 
     def is_about_tree(self, record: AnchorRecord) -> bool:
-        """Check whether a record was created in this repository, whose name may differ between machines."""
+        """Check whether a record was created in this repository. Its name may differ between machines."""
         reader = self._reader
         return (
             record.workspace == reader.workspace.record.name
@@ -90,7 +90,7 @@ class AnchorChecker:
         return search.find_moved() or self._search_history(record, search)
 
     def _search_history(self, record: AnchorRecord, direct: SuccessorSearch) -> PlacedUnit | None:
-        """Search from the symbol's last committed version. Fall back to `direct`, which uses the cited version."""
+        """Find a moved symbol from its last committed version. `direct`, the fallback, uses the cited version."""
         try:
             last, is_deleted = trace_unit(self._reader, record)
         except (NotFound, TooLarge, Unavailable):  # a shallow or partial clone lacks commits or their files
@@ -124,7 +124,7 @@ class AnchorChecker:
 
 
 def _format_diff(old: str, new: str) -> str | None:
-    """Return the start of a unified diff, with credentials redacted because agents see it without asking."""
+    """Return the start of a unified diff. Credentials are redacted, because agents are shown it automatically."""
     if any("\0" in text or text.count("\n") > _COMPARED_LINES_MAX for text in (old, new)):
         return None
     before, after = (redact(text, credentials.find(text)).split("\n") for text in (old, new))

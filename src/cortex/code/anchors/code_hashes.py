@@ -18,7 +18,7 @@ HASHED_BYTES_MAX = 512 << 10
 
 
 class CodeHasher:
-    """Hasher for the symbols of one normalized source file.
+    """Hashes the symbols of one normalized source file.
 
     It parses in this process without resource limits, so only pass files that the indexer has already parsed.
     """

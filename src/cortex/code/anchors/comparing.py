@@ -32,14 +32,14 @@ class UnitVersion(NamedTuple):
 
 
 class CodeComparer:
-    """Comparer of a tree's symbols with their earlier versions. It lives for one job."""
+    """Compares a tree's symbols with their earlier versions. Each job creates its own."""
 
     def __init__(self, reader: UnitReader) -> None:
         self._reader = reader
         self._open_file = lru_cache(_OPEN_FILES_MAX)(self._make_hasher)
 
     def cite(self, placed: PlacedUnit, *, inferred: bool = False) -> AnchorRecord:
-        """Build a symbol's anchor record, with a code hash that can be compared even if the cited text is lost."""
+        """Build a symbol's anchor record. Its code hash allows a comparison even if the cited text is lost."""
         return replace(self._reader.cite(placed, inferred=inferred), code_hash=self._hash(self._locate(placed)))
 
     def matches_record(self, record: AnchorRecord, placed: PlacedUnit) -> bool:

@@ -33,13 +33,13 @@ def select_changed(
     checked = map(checker.check, filter(checker.is_about_tree, nearby))
     edit = _Edit(reader, checker.comparer, old_blobs)
     changed = [one for one in checked if edit.has_changed(one.record, one.anchor)]
-    # Record this last, because the job is retried if a file changes while it runs.
+    # Record the reported versions last, because the job is retried if a file changes while it runs.
     _reported.setdefault(tree, {}).update({path: tree.files.get(path) for path in old_blobs})
     return changed
 
 
 def _find_old_blobs(reader: UnitReader, paths: set[str] | None) -> dict[str, str | None]:
-    """Return each edited file's blob before its latest change, or else in the last commit. New files map to None."""
+    """Map each edited file to its blob before the edit (None if new). Fall back to the last commit's blob."""
     tree, reported = reader.tree, _reported.get(reader.tree, {})
     recent = list(tree.previous)[-RECENT_FILES_MAX:]
     edited = (
@@ -63,7 +63,7 @@ class _Edit:
     def has_changed(self, record: AnchorRecord, anchor: Anchor) -> bool:
         if anchor.line is not None and anchor.path in self._old_blobs:
             old_versions = [one for one in self._list_old_units(anchor.path) if one.unit.qualified_name == anchor.name]
-            if not old_versions:  # the edit added it, or only fixed a syntax error that hid it
+            if not old_versions:  # the edit added the symbol, or only fixed a syntax error that hid it
                 return anchor.state != "fresh"
             units = self._reader.list_units(anchor.path)
             unit = next(one for one in units if (one.qualified_name, one.line) == (anchor.name, anchor.line))

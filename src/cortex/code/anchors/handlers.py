@@ -120,7 +120,7 @@ def _read_tree(ctx: JobContext, target: JobTarget, read: Callable[[UnitReader], 
 
 
 def _find_own_target(ctx: JobContext, job: TreeJob[Any]) -> JobTarget | None:
-    """Find the tree that the job names, or else that of the caller's folder or project.
+    """Find the tree that the job names. The default is the tree of the caller's folder or project.
 
     A new workspace is registered only if the job names a workspace or tree.
     """
@@ -174,7 +174,7 @@ def _locate_paths(reader: UnitReader, raw_paths: Sequence[str]) -> set[str]:
 
 
 def _list_working_paths(reader: UnitReader) -> set[str]:
-    """List the files with uncommitted changes, plus those under the caller's folder unless it is the root."""
+    """List the files with uncommitted changes. If the caller is in a subfolder, also list the files under it."""
     tree, folder = reader.tree, reader.opened.folder
     changed = tree.previous if tree.kind == "folder" else (change.path for change in reader.workspace.changes(tree))
     return {*changed, *(path for path in (tree.files if folder else ()) if path.startswith(f"{folder}/"))}

@@ -16,7 +16,7 @@ from cortex.code.trees.git import Git
 from cortex.code.workspaces.workspace import Workspace
 
 MOVES_MAX = 8
-# Tracing parses every file that a commit changed, so it stops at a commit that changed more files than this.
+# Tracing parses every file that a commit changed. It stops at a commit with more changed files than this.
 CHANGED_FILES_MAX = 200
 _CACHED_TRACES_MAX = 5_000
 

@@ -28,7 +28,7 @@ class CiteMentions(TreeJob[Citations], frozen=True, kw_only=True):
 
 
 class CheckedAnchor(Struct, frozen=True):
-    """The state of a record. `renewed` cites the current code, if renewal was requested and the symbol was found."""
+    """The state of a record. If renewal was requested and the symbol was found, `renewed` cites its current code."""
 
     record: AnchorRecord
     anchor: Anchor
@@ -46,7 +46,7 @@ class CheckedAnchors(Struct, frozen=True):
 
 
 class CheckAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
-    """Check each record in the caller's tree, or in the record's own workspace if that is another repository."""
+    """Check each record in the caller's tree. A record from another repository is checked in its own workspace."""
 
     records: list[AnchorRecord]
     # Whether to wait for indexing to finish before searching for a moved symbol.
@@ -56,7 +56,7 @@ class CheckAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
 
 
 class SelectAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
-    """Check the records that point into `paths`, which defaults to the files that the caller is working on."""
+    """Check the records that cite code in `paths` (default: the files that the caller is working on)."""
 
     records: list[AnchorRecord]
     paths: list[str] = []
@@ -70,7 +70,7 @@ class SelectEditedAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
 
 
 class TouchedUnits(Struct, frozen=True):
-    """Addresses of changed symbols, and paths of changed files in which no named symbol changed."""
+    """Addresses of changed symbols. A changed file in which no named symbol changed is listed by its path."""
 
     addresses: list[str]
 

@@ -36,7 +36,7 @@ class PlacedUnit(NamedTuple):
 
 
 class UnitReader:
-    """Reader of the symbols in a refreshed tree. It lives for one job."""
+    """Reads the symbols of a refreshed tree. Each job creates its own."""
 
     def __init__(self, opened: OpenedTree) -> None:
         self.opened, self.workspace, self.view, self.tree = opened, opened.workspace, opened.view, opened.view.tree

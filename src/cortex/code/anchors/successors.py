@@ -15,7 +15,7 @@ from cortex.code.answers.inquiry import is_anonymous
 from cortex.code.index.terms import split_words
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, Unit
 
-# A score is the similarity of two bodies, from 0 to 1, plus a bonus for each unchanged part of the address.
+# A candidate's score is its body's similarity (0 to 1), plus a bonus for each unchanged part of the address.
 SCORE_MIN = 0.65
 # The minimum score if history shows that the symbol was deleted. Another commit may still have added a copy.
 SCORE_AFTER_DELETION = 0.95
@@ -26,9 +26,9 @@ SAME_QUALIFIED_NAME = 0.35
 SAME_NAME = 0.1
 SAME_FILE_NAME = 0.1
 SAME_FOLDERS = 0.05
-# The penalty for a member found in another file while its class has not moved. Such a member was usually deleted.
+# The penalty for a member found in another file although its class has not moved. Usually the original was deleted.
 LEFT_CLASS_PENALTY = 0.3
-# The penalty falls to zero when the bodies share this many distinct token pairs, which is unlikely to be chance.
+# The penalty is zero once the bodies share this many distinct token pairs. So many are unlikely to match by chance.
 CONVINCING_PAIRS = 120
 # The best candidate must beat the second by this margin. Otherwise the match is ambiguous.
 LEAD_MIN = 0.01
@@ -115,7 +115,7 @@ class SuccessorSearch:
         return outermost[0] if len({(path, unit.qualified_name) for path, unit in outermost}) == 1 else None
 
     def _list_candidates(self) -> Iterator[PlacedUnit]:
-        """Yield symbols with the same hash or a similar name from changed files, and all from the likeliest files."""
+        """Yield changed files' symbols with the same hash or a similar name, and all in the likeliest files."""
         record, changed = self._record, self.changed_paths
         likeliest = {record.path, *self._rank_files(changed)} if self._is_indexed else changed
         families = (CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, {record.kind})
@@ -168,14 +168,14 @@ class SuccessorSearch:
 
     @cached_property
     def _removed_by_name(self) -> dict[str, str]:
-        """The paths of removed files, by file name. A new file with that name was probably moved from there."""
+        """The paths of removed files, by file name. A new file with the same name is probably one of them, moved."""
         return {
             posixpath.basename(path): path
             for path in sorted(self._former_files.keys() - self._reader.tree.files.keys())
         }
 
     def _has_same_file_name(self, path: str) -> bool:
-        """Compare file names, but only once the cited file is gone. Until then, another `views.py` is unrelated."""
+        """Compare file names, but only if the cited file is gone. While it exists, another `views.py` is unrelated."""
         if self._record.path in self._reader.tree.files:
             return path == self._record.path
         return posixpath.basename(path) == posixpath.basename(self._record.path)

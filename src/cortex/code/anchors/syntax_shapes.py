@@ -94,7 +94,7 @@ class _ShapeReader:
         return self._source[max(start, self._start) : min(end, self._end)].decode(errors="replace")
 
     def _read_parts(self, node: Node) -> Iterator[Shape]:
-        """Yield the shapes of the children and the text between them, for which some grammars have no node."""
+        """Yield the shapes of the children. Also yield the text between them, for which some grammars have no node."""
         position, kind = node.start_byte, node.type
         for child in node.children:
             if gap := self._read_gap(position, child.start_byte):
@@ -310,7 +310,7 @@ def _sort_names(parts: list[Shape]) -> list[Shape]:
 
 
 def _sort_uses(parts: list[Shape]) -> list[Shape]:
-    """Sort Rust's `use` declarations and move them to the end, except those that follow an attribute."""
+    """Sort Rust's `use` declarations and move them to the end. Those that follow an attribute stay in place."""
     uses = [
         one for before, one in pairwise(["-", *parts]) if one[0] == "use_declaration" and before[0] != "attribute_item"
     ]

@@ -1,4 +1,4 @@
-"""Shortening a result to a token budget, while counting omitted items and noting the line at which source was cut."""
+"""Shortening a result to fit a token budget. The result reports the omitted items and where source was cut."""
 
 from bisect import bisect_left
 from collections.abc import Callable

@@ -22,9 +22,9 @@ from cortex.code.answers.unused import find_exemption
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
 
-# With more matches than this, each possible caller is listed only once, to avoid filling the result with repeats.
+# If a name matches more symbols than this, each possible caller is listed only once, to avoid repeats.
 _SEPARATE_MATCHES_MAX = 5
-# If a match has more possible callers than this, they are not searched for again for similar matches.
+# If a matched symbol has more possible callers than this, the search is not repeated for similar matches.
 _REPEATED_GUESSES_MAX = 100
 _SHARED_GUESSES_NOTE = (
     "A use that could refer to several matches is listed only under the first. Name one match to see all its uses."

@@ -65,7 +65,7 @@ def list_unit_changes(inquiry: Inquiry, tree: Tree, path: str, old_blob: str | N
 
 
 def list_effective_changes(inquiry: Inquiry, path: str, old_blob: str | None) -> list[UnitChange]:
-    """List a file's changed symbols, and the file itself only if its top-level code changed.
+    """List a file's changed symbols. Include the file itself only if its top-level code changed.
 
     Comments and added imports are ignored. A changed import counts, even if a function changed too.
     """
@@ -157,7 +157,7 @@ class _FormerTree:
         self._folders = {folder for path in blobs for folder in paths.ancestors(path)}
 
     def relocate(self, edge: CodeEdge, name: str) -> Iterator[CodeEdge]:
-        """Map an edge to its position in the current tree. Yield nothing if its source no longer mentions `name`."""
+        """Map an edge to its position in the current tree. Yield nothing if its file no longer mentions `name`."""
         path, inquiry = edge.source.path, self._inquiry
         if path not in self._blobs:
             yield edge

@@ -36,7 +36,7 @@ def list_dependencies(inquiry: Inquiry, question: ListDependencies) -> Dependenc
 
 
 def list_imports(inquiry: Inquiry, path: str) -> list[CodeEdge]:
-    """List a file's imports, plus its certain calls into files of the same package that need no import."""
+    """List a file's imports. Include its resolved calls to files of the same package, which need no import."""
     edges = list(inquiry.ask(inquiry.resolver.imports, path))
     if inquiry.view.language(path) in _SHARED_PACKAGES:
         calls = inquiry.ask(inquiry.resolver.calls_in, path, level=0)
@@ -54,7 +54,7 @@ def list_importers(inquiry: Inquiry, path: str) -> list[CodeEdge]:
 
 
 def find_cycles(inquiry: Inquiry, question: FindCycles) -> CycleReport:
-    """Find the cycles that pass through the files, ignoring edges that are only possible."""
+    """Find the cycles that pass through the files, ignoring edges whose certainty is `possible`."""
     files = set(find_code_files(inquiry, question.path))
     edges = _collect_edges(inquiry, files, calls=question.calls)
     graph = _build_graph(edges)
@@ -104,7 +104,7 @@ def _describe_edges(inquiry: Inquiry, edges: Sequence[CodeEdge], depth: int) -> 
 def _collect_edges(
     inquiry: Inquiry, files: Collection[str], *, calls: bool
 ) -> dict[tuple[UnitId, UnitId], list[CodeEdge]]:
-    """Collect the edges reachable from the files, keyed by source and target. Skip edges that are only possible."""
+    """Collect the edges reachable from the files, keyed by source and target. Skip `possible` edges."""
     edges = defaultdict(list)
     waiting, seen = sorted(files), set(files)
     while waiting and not inquiry.is_overdue():
@@ -130,5 +130,5 @@ def _build_graph(pairs: Iterable[tuple[UnitId, UnitId]]) -> dict[UnitId, list[Un
 
 
 def _is_deferred(inquiry: Inquiry, edge: CodeEdge) -> bool:
-    """Check whether an import is type-only or inside a function, so that it does not run when its file is loaded."""
+    """Check whether an import is type-only or inside a function. Such an import does not run at load time."""
     return edge.kind == "type_import" or inquiry.get_unit(edge.source).kind in CALLABLE_KINDS

@@ -60,7 +60,7 @@ def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
 
 
 def find_call_paths(inquiry: Inquiry, question: FindCallPaths) -> PathReport:
-    """Find the shortest call chains, preferring those with the fewest calls that are only possible."""
+    """Find the shortest call chains, preferring those with the fewest uncertain calls."""
     sources = expand_containers(inquiry, find_code_units(inquiry, question.source))
     targets = set(expand_containers(inquiry, find_code_units(inquiry, question.target)))
     chains = _search_chains(inquiry, question, sources, targets)

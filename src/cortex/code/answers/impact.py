@@ -38,7 +38,7 @@ _SEARCHED_FILES_PER_ITEM = 4
 
 
 class _Impact(NamedTuple):
-    """The named or changed symbols, and the steps to everything that depends on them."""
+    """The named or changed symbols, and the dependency steps that lead to every affected symbol."""
 
     units: list[UnitId]
     origins: list[UnitId]
@@ -51,9 +51,9 @@ class _Impact(NamedTuple):
 class _BoundedWalk:
     """A walk over dependent symbols that stops when it becomes too expensive.
 
-    Five steps from the core of a large tree reach most of it, which takes seconds and is too much to list. So after
-    `limit` symbols, a symbol is followed only if the files that mention it fit in a budget. The budget counts files
-    instead of time, which keeps the result deterministic.
+    Five steps from a central symbol reach most of a large tree. That takes seconds and is too much to list. After
+    `limit` symbols, a symbol is followed only if the number of files that mention it fits a budget. The budget counts
+    files instead of time, which keeps the result deterministic.
     """
 
     def __init__(self, inquiry: Inquiry, first: Iterable[UnitStep], limit: int) -> None:
@@ -138,7 +138,7 @@ def _report_tests(
 def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, limit: int) -> _Impact:
     if name is None:
         changes, dangling = _list_uncommitted(inquiry)
-        # A change to a class or file outside its members, such as a changed import, may affect any member.
+        # A change outside the members of a class or file, such as a changed import, may affect any member.
         origins = expand_containers(inquiry, (change.id for change in changes if change.kind != "removed"))
         inquiry.check_users(origins)
         spread = _Impact([], origins, changes, dangling, [])
@@ -183,7 +183,7 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
 def list_further_users(inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
     """List a symbol's users, more cheaply than `list_direct_users`.
 
-    Arguments are not traced, and other uses of a function are searched for only if it has no callers.
+    Arguments are not traced. Uses other than calls are searched for only if the function has no callers.
     """
     unit = inquiry.get_unit(unit_id)
     edges = list(inquiry.ask(inquiry.resolver.callers, unit_id, level=0))
@@ -254,7 +254,7 @@ def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
 
 
 def _guess_tests(inquiry: Inquiry, files: Iterable[str], *, importers: bool) -> list[UnitStep]:
-    """Find test files that are named after a file or import it. They may reach it through a route or a command."""
+    """Find test files that are named after a file or import it. They may test it through a route or a command."""
     guesses = []
     for path in inquiry.iterate_until_deadline(sorted(files)):
         stem, suffix = posixpath.splitext(posixpath.basename(path))
@@ -277,7 +277,7 @@ def _guess_tests(inquiry: Inquiry, files: Iterable[str], *, importers: bool) -> 
 
 
 def _keep_most_certain(steps: Iterable[UnitStep]) -> list[UnitStep]:
-    """Keep the nearest step for each symbol. A step that is only possible is kept only if there is no other."""
+    """Keep the nearest step for each symbol. Keep a `possible` step only if the symbol has no other."""
     best: dict[UnitId, UnitStep] = {}
     for step in sorted(steps, key=lambda step: (step.certainty == "possible", step.depth, step.doubt)):
         best.setdefault(step.unit, step)

@@ -22,7 +22,7 @@ A = TypeVar("A", bound=CodeAnswer)
 T = TypeVar("T")
 
 UNPARSED_FILES_MAX = 20
-# At most this many files with syntax errors are read. For the rest, only their indexed names are checked.
+# At most this many files with syntax errors are read. The rest are checked only against their indexed names.
 _SEARCHED_FILES_MAX = 50
 _CACHED_FILES_MAX = 8
 _CACHED_UNITS_MAX = 5_000
@@ -84,7 +84,7 @@ class Inquiry:
             yield item
 
     def ask(self, query: Callable[..., EdgeList], subject: UnitId | str, **options: int) -> Sequence[CodeEdge]:
-        """Call a resolver method with the deadline, and return the edges that it finds."""
+        """Call a resolver method with the query's deadline, and return the edges that it finds."""
         if not self.has_edges(subject if isinstance(subject, str) else subject.path) or self.is_overdue():
             return ()
         edge_list = query(subject, deadline=self.deadline, **options)

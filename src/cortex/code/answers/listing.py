@@ -21,7 +21,7 @@ _SUMMARY_CHARS_MAX = 200
 
 
 def show_code(inquiry: Inquiry, question: ShowCode) -> UnitListing:
-    """Show every matching symbol. The budget is spent first on listing them, then split equally for their text."""
+    """Show every matching symbol. The token budget covers their headings first. Their text shares the rest equally."""
     units = find_units(inquiry, question.name)
     inquiry.check_files(unit.path for unit in units)
     guard_read(inquiry.workspace, inquiry.view.tree, sorted({unit.path for unit in units}))

@@ -35,7 +35,7 @@ def find_units(inquiry: Inquiry, name: str) -> list[UnitId]:
 
 
 def find_code_units(inquiry: Inquiry, name: str) -> list[UnitId]:
-    """Find symbols as `find_units` does, and record the unparsed files that could hide a use of them."""
+    """Find symbols as `find_units` does. Also record the unparsed files that may use them."""
     units = find_units(inquiry, name)
     units = [unit for unit in units if inquiry.has_edges(unit.path)] or units
     inquiry.check_users(units)
@@ -43,7 +43,7 @@ def find_code_units(inquiry: Inquiry, name: str) -> list[UnitId]:
 
 
 def find_code_files(inquiry: Inquiry, name: str | None) -> list[str]:
-    """Find the files with call analysis that match a path, module or symbol. None matches all of them."""
+    """Find the files that match a path, module or symbol and support call analysis. None matches all such files."""
     if name is None:
         paths: Iterable[str] = inquiry.view.sources
     else:

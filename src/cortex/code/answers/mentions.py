@@ -30,7 +30,7 @@ _prefixes_by_blob: dict[str, tuple[tuple[str, int], ...]] = {}
 
 
 def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
-    """Add a note that lists where the name of an apparently unused symbol occurs. Return whether it occurs."""
+    """Add a note that lists the mentions of an apparently unused symbol. Return whether there are any."""
     if unit.ordinal == MODULE_UNIT or not inquiry.has_edges(unit.path):
         return False
     # The search reads every file that contains the name, so its result is cached until the tree changes.
@@ -53,14 +53,14 @@ def _describe_mentions(inquiry: Inquiry, unit: UnitId) -> str:
 
 
 def find_name_prefixes(text: str) -> Iterator[re.Match[str]]:
-    """Find computed names in source that looks up members by name. Group 1 of each match is the constant prefix."""
+    """Find names that the source builds at run time to look up members. Group 1 of a match is the constant prefix."""
     return _NAME_PREFIX.finditer(text if _LOOKUP.search(text) else "")
 
 
 def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
-    """Yield each `path:line` that contains the symbol's name and is not a definition or a resolved use of that name."""
+    """Yield each `path:line` that mentions the symbol's name, except definitions and resolved uses."""
     definition, spellings = inquiry.get_unit(unit), _list_spellings(inquiry, unit)
-    # enough to exceed the limit even if one is removed below
+    # Fetch two extra, so that the list can still exceed the limit after one is removed below.
     named = inquiry.find_named(definition.name, _SAME_NAME_UNITS_MAX + 2)
     # A function may replace itself with an inner one of the same name, so ignore uses of the outer function.
     same_name = [one for one in named if one != UnitId(unit.path, definition.parent or 0)]

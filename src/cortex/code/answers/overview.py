@@ -1,7 +1,7 @@
 """The code map: a tree's folders and most used definitions, within a token budget.
 
 Names are not resolved, so the map is fast on a cold index of any size. A file counts as using a definition if it
-mentions the name, and either is in the same folder or imports something named like the definition's file or folder.
+mentions the name. It must also be in the same folder, or import something named like the definition's file or folder.
 """
 
 import posixpath
@@ -27,7 +27,7 @@ from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
 from cortex.db.connect import Tx
 
-# The maximum number of files to read. In a larger tree, the files that define the most mentioned names are chosen.
+# The maximum number of files to read. In a larger tree, files that define often mentioned names are preferred.
 _READ_FILES_MAX = 120
 _RANKED_NAMES_MAX = 800
 # A name that is defined in more files than this is ignored when choosing files.
@@ -133,7 +133,7 @@ def _rank_definitions(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]
 
 
 def _discount_repeats(landmarks: Sequence[_Landmark]) -> list[_Landmark]:
-    """Lower the score of each further definition with the same name, and sort by score."""
+    """Lower the scores of definitions that repeat an earlier name, then sort by score."""
     seen: Counter[str] = Counter()
     discounted = []
     for landmark in sorted(landmarks, reverse=True):
@@ -168,7 +168,7 @@ def _describe_landmarks(landmarks: Sequence[_Landmark], room: int) -> list[str]:
 
 
 def _read_ranking(db: Tx, revision: str) -> bytes | None:
-    """Return the ranking cached for this revision, which saves a new session from computing it again."""
+    """Return the ranking cached for this revision, so that a new session need not compute it again."""
     ranking: bytes | None = db.execute("SELECT definitions FROM ranking WHERE revision = ?", (revision,)).get
     return ranking
 

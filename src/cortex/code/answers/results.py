@@ -92,7 +92,7 @@ class UnitListing(CodeAnswer, frozen=True, kw_only=True):
 class RelatedUnit(UnitLocation, frozen=True, kw_only=True):
     """A symbol `depth` edges away from the queried one. `via` is the address at the other end of the edge.
 
-    `at_lines` are the lines of the calls or uses in the calling file, and `code` is the text of the first one.
+    `at_lines` are the line numbers of the calls or uses in the calling file. `code` is the text of the first such line.
     """
 
     certainty: Sureness
@@ -172,7 +172,7 @@ class DependencyReport(CodeAnswer, frozen=True, kw_only=True):
 class DependencyCycle(Struct, frozen=True, kw_only=True):
     """A group of files or symbols that all depend on each other, and a shortest loop among them.
 
-    It is `deferred` if every loop includes an import that is type-only or inside a function.
+    The cycle is `deferred` if every loop includes an import that is type-only or inside a function.
     """
 
     members: list[str]
@@ -189,7 +189,7 @@ class CycleReport(CodeAnswer, frozen=True, kw_only=True):
 
 
 class UnusedReport(CodeAnswer, frozen=True, kw_only=True):
-    """Symbols that nothing in the tree uses. `exempt` counts, by reason, those that external code may use."""
+    """Symbols that nothing in the tree uses. `exempt` counts, by reason, symbols that external code may use."""
 
     units: list[UnitLocation]
     # Unused here, but other projects can import them.
@@ -242,7 +242,7 @@ class CodeGraph(CodeAnswer, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """3 (timed out) if `calls` is partial, because that output format has no `partial` field."""
+        """The exit code. It is 3 (timed out) if `calls` is incomplete, because that format has no `partial` field."""
         return 3 if self.partial and self.calls is not None else 0
 
 

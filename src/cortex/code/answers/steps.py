@@ -16,13 +16,13 @@ WALKED_UNITS_MAX = 2_000
 # A name such as `get` has hundreds of possible callers. Following them all would reach the whole tree.
 GUESSES_FOLLOWED_MAX = 10
 _CODE_CHARS_MAX = 100
-# Possible edges of these kinds have more evidence than a matching name.
+# A `possible` edge of one of these kinds is based on more evidence than a matching name.
 _REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload")
 _GUESSES_NOTE = "Possible edges of very common names were not followed further."
 
 
 class UnitStep(NamedTuple):
-    """A step from the address `via` to `unit`, caused by the code at `lines` of the file `site`."""
+    """A step from the symbol at the address `via` to `unit`. The code at `lines` of the file `site` connects them."""
 
     unit: UnitId
     via: str
@@ -77,7 +77,7 @@ def list_calls_from(inquiry: Inquiry, origin: UnitId, *, whole: bool = False) ->
 
 
 def is_container(inquiry: Inquiry, unit: UnitId) -> bool:
-    """Check whether a symbol is a type, file or namespace, so that a query about it also covers its members."""
+    """Check whether a symbol is a type, file or namespace. A query about one also covers its members."""
     return inquiry.get_unit(unit).kind in (*TYPE_KINDS, "module", "namespace")
 
 
@@ -116,7 +116,7 @@ def walk_steps(
 
 
 def select_followed(inquiry: Inquiry, edges: Sequence[CodeEdge]) -> Sequence[CodeEdge]:
-    """Drop name-only edges if a walk would skip them anyway. This avoids building hundreds of unused steps."""
+    """Drop edges based only on a matching name if a walk would skip them. This avoids building hundreds of steps."""
     reasoned = [edge for edge in edges if edge.certainty != "possible" or edge.kind in _REASONED_RELATIONS]
     if len(edges) - len(reasoned) <= GUESSES_FOLLOWED_MAX:
         return edges

@@ -30,7 +30,7 @@ _SCRIPT_RUNNERS = {
     b'"test"': "npm test --",
 }
 
-# Builds a command from tests (with paths relative to their project) and the name and content of the manifest.
+# Builds a test command from the tests and the manifest's name and content. Test paths are relative to the project.
 _Runner = Callable[[Sequence[UnitLocation], str, bytes], list[str]]
 
 

@@ -91,7 +91,7 @@ def escape_line(line: str) -> str:
 
 
 def escape_closing_tags(text: str) -> str:
-    """Escape `</` in hook output. Clients wrap that output in a tag, which a path or test title must not close."""
+    """Escape `</` in hook output, so that a path or test title cannot close the tag that clients wrap it in."""
     return text.replace("</", "<\\/")
 
 
@@ -111,7 +111,7 @@ def _parenthesize(*words: str | None) -> str:
 
 
 def _format_empty_result(answer: CodeAnswer, things: str) -> str:
-    """Describe an empty result. It says that there are none only if all of the code was analyzed."""
+    """Describe an empty result. Claim that nothing exists only if all of the code was analyzed."""
     if answer.partial or answer.unparsed:
         return f"Unknown whether there are {things}: none were found in the code that could be analyzed."
     return f"No {things}."
@@ -191,7 +191,7 @@ def _format_calls(report: CallReport) -> Iterator[str]:
     if report.mode in ("impact", "tests"):
         yield from _format_impact(report)
         return
-    # Check the counts instead of the lists, which an interface such as MCP may have shortened.
+    # Check the counts, because an interface such as MCP may have shortened the lists.
     if not report.edges.total and report.mode != "callees" and report.notes and not (report.partial or report.unparsed):
         verb = "call" if report.mode == "callers" else "use"
         yield f"Nothing in this tree is known to {verb} {_format_addresses(report.units)}."

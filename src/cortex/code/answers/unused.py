@@ -14,7 +14,7 @@ from cortex.code.resolve.edges import CodeEdge
 from cortex.code.syntax.decoding import decode_source
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, UnitId
 
-# A name is assumed to be used, without resolving it, if this many files mention it per file that defines it.
+# A name counts as used, without being resolved, if this many files mention it for each file that defines it.
 _MENTIONS_PER_DEFINITION = 4
 
 _ENTRY_POINTS = {"main", "Main", "init", "lambda_handler"}
@@ -99,7 +99,7 @@ def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
     if is_method and not owners:
         return "member of an object"
     bases = _list_bases(inquiry, owners + [unit_id] * (unit.kind in TYPE_KINDS))
-    # A property may override a plain field, and a mixin may override a member of a class that it is combined with.
+    # A property may override a plain field. A mixin may override a member of any class that it is combined with.
     inherited = (one for edge in bases if owners and edge.target for one in inquiry.list_members(edge.target))
     if any(inquiry.get_unit(one).name == unit.name for one in inherited):
         return "override"
@@ -125,7 +125,7 @@ def _is_used(inquiry: Inquiry, unit: UnitId) -> bool:
         view.find_files_defining(definition.name)
     ):
         return True
-    # Overloads, and a property's getter and setter, all count as used if one of them is.
+    # Overloads count as used if any one of them is. The same applies to a property's getter and setter.
     units = enumerate(view.units(unit.path))
     variants = [UnitId(unit.path, ordinal) for ordinal, one in units if one.qualified_name == definition.qualified_name]
     inside = set(inquiry.list_members(unit))
@@ -162,7 +162,7 @@ def _list_bases(inquiry: Inquiry, types: list[UnitId]) -> list[CodeEdge]:
 
 
 def _scan_texts(inquiry: Inquiry) -> tuple[set[str], tuple[str, ...]]:
-    """Return the symbol names that occur in strings and unanalyzed files, and the prefixes of computed names."""
+    """Return the prefixes of computed names, and the symbol names that occur in strings or unanalyzed files."""
     view, broken = inquiry.view, inquiry.list_broken()
     defined, named, prefixes = set(view.list_unit_names()), set[str](), set[str]()
     for path in inquiry.iterate_until_deadline(view.files):

@@ -1,4 +1,4 @@
-"""Private copies of Python environments and `node_modules` that no longer lead back to the original checkout."""
+"""Private copies of Python environments and `node_modules`, with no references to the original checkout."""
 
 import csv
 import errno
@@ -29,7 +29,7 @@ _INSTALL_RECORDS = (".package-lock.json", ".modules.yaml", ".yarn-integrity", ".
 
 
 class PathMap:
-    """Maps paths below some folders to the same paths below others. The longest matching folder wins."""
+    """Maps paths from source folders to destination folders. The longest matching source folder wins."""
 
     def __init__(self, folders: Mapping[Path, Path]) -> None:
         self.folders = dict(sorted(folders.items(), key=lambda pair: -len(str(pair[0]))))
@@ -62,7 +62,7 @@ def is_environment(folder: Path) -> bool:
 def clone_file(source: Path, destination: Path) -> None:
     """Copy a file without copying its data. Raises OSError if the file system has no copy-on-write."""
     if sys.platform == "linux":
-        import fcntl  # Windows lacks it
+        import fcntl  # Windows has no fcntl
 
         with source.open("rb") as old, destination.open("xb") as new:
             fcntl.ioctl(new, _FICLONE, old.fileno())
@@ -77,7 +77,7 @@ def clone_file(source: Path, destination: Path) -> None:
 
 
 def copy_file(source: Path, destination: Path) -> None:
-    """Copy a file. Raises OSError, also if the copy would leave the disk almost full."""
+    """Copy a file. Raises OSError if that fails or would leave the disk almost full."""
     if shutil.disk_usage(destination.parent).free < source.stat().st_size + _FREE_BYTES_MIN:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     shutil.copy2(source, destination)
@@ -165,7 +165,7 @@ def _copy_folder(source: Path, destination: Path, paths: PathMap, copy: Callable
             new.symlink_to(paths.map_path(Path(os.path.normpath(source / entry.readlink()))), entry.is_dir())
         elif entry.is_dir():
             is_cache = source.name == "node_modules" and entry.name in ENVIRONMENT_CACHES
-            # that bytecode would contain the old paths
+            # Skip cached bytecode that would contain the old paths.
             if not (is_cache or (has_paths and entry.name == "__pycache__")):
                 _copy_folder(entry, new, paths, copy)
         elif entry.is_file():
@@ -211,7 +211,7 @@ def _list_site_packages(environment: Path) -> list[Path]:
 
 
 def _list_install_sources(packages: Path) -> Iterator[Path]:
-    """Yield the folders referenced by .pth files, import hooks, links and records of local installs."""
+    """Yield the folders referenced by .pth files, import hooks, symlinks and the metadata of local installs."""
     yield from (entry for entry in packages.iterdir() if entry.is_symlink())
     for file in (*packages.glob("*.pth"), *packages.glob("*.egg-link"), *packages.glob("_*editable*.py")):
         text = read_text(file)

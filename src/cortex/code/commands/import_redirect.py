@@ -1,6 +1,6 @@
 """An import hook that loads a project from a copy instead of the original checkout, however it was installed.
 
-The interpreters that a command starts load this file as `sitecustomize`, so it must run on Python 3.8.
+Every Python that a command starts loads this file as `sitecustomize`, so it must run on Python 3.8.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class CopyFinder:
             return spec
         copied = importlib.util.spec_from_file_location(name, origin)
         if copied and copied.submodule_search_locations and not _INSTALLED.isdisjoint(Path(spec.origin).parts):
-            # The installed folder has the compiled modules.
+            # Also search the installed folder, which has the compiled modules.
             copied.submodule_search_locations += spec.submodule_search_locations or []
         return copied
 

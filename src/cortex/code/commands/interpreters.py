@@ -50,7 +50,7 @@ def keep_redirect(command: str, redirect: Path) -> str:
 
 
 def require_redirectable(command: str, originals: Iterable[Path]) -> None:
-    """Raise Unavailable if the command ignores PYTHONPATH with an interpreter that may have the project installed."""
+    """Raise Unavailable if the command ignores PYTHONPATH and its interpreter may have the project installed."""
     if not _IGNORES_VARIABLE.search(command):
         return
     prefixes = [real_path(Path(prefix)) for prefix in _PREFIX.findall(command)]
@@ -59,7 +59,7 @@ def require_redirectable(command: str, originals: Iterable[Path]) -> None:
 
 
 def guard_search_path(variables: Mapping[str, str], folder: Path, originals: Iterable[Path], redirect: Path) -> str:
-    """Return PATH, with wrapper scripts in front of its Python if that interpreter has the project installed.
+    """Return PATH, with wrapper scripts prepended if its Python has the project installed.
 
     Wrappers also cover calls from a Makefile or script, which do not appear in the command's text.
     """

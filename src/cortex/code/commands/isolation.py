@@ -46,7 +46,7 @@ def isolate_command(
     variables["PYTHONPATH"] = os.pathsep.join(filter(None, [str(redirect), variables.get("PYTHONPATH")]))
     command = _replace_named_environments(command, environ, paths, originals, temp_dir)
     interpreters.require_redirectable(command, originals)
-    # Files that the folder lacks, such as ignored data, are still read from the original. Output still goes there.
+    # Paths that the folder lacks, such as ignored data, still point to the original. So do output redirections.
     parts = _REDIRECTION.split(command)
     parts[::2] = [paths.map_text(part, os.path.lexists) for part in parts[::2]]
     return interpreters.keep_redirect("".join(parts), redirect), variables
@@ -55,7 +55,7 @@ def isolate_command(
 def _replace_named_environments(
     command: str, environ: Mapping[str, str], paths: PathMap, originals: set[Path], temp_dir: Path
 ) -> str:
-    """Rewrite paths to programs in a virtual environment that has the project installed, to use a private copy."""
+    """Redirect the command to a private copy of each named virtual environment that has the project installed."""
     copies: dict[Path, Path] = {}
 
     def replace_match(match: re.Match[str]) -> str:
@@ -76,7 +76,7 @@ def _replace_named_environments(
 
 
 def _replace_entry(entry: Path, paths: PathMap, originals: set[Path], temp_dir: Path) -> Iterator[Path]:
-    """Yield the folders that replace one entry of PATH, including any that the command may still create."""
+    """Yield the folders that replace one entry of PATH. Include folders that the command may create later."""
     if not entry.is_absolute():
         yield entry
         return

@@ -40,7 +40,7 @@ class RunPlace(NamedTuple):
     tree: str
     revision: str
     left_out: Sequence[str] = ()
-    # Other worktrees, apart from the main one, whose code must not run instead of the code in `folder`.
+    # Worktrees other than the main one. The command must not run their code instead of the code in `folder`.
     originals: Sequence[Path] = ()
 
 
@@ -67,8 +67,7 @@ def get_command(db: Tx, caller: JobCaller, name: str) -> WorkspaceCommand:
     command = next((command for command in list_commands(db) if command.name == name), None)
     if command is None:
         raise NotFound(f"the workspace has no command {name}", f"set it with `cortex command set {name} COMMAND`")
-    # Tests and build scripts are files in the tree, so a caller who can write them and run the command can run any
-    # code.
+    # Tests and build scripts are files in the tree. A caller who can edit them and run the command can run any code.
     if caller.folder is None and not (caller.may_register or command.allow_remote):
         raise Forbidden(f"only an admin may run {name} over the network", "an admin can set it with --allow-remote")
     return command

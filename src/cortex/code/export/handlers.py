@@ -28,7 +28,7 @@ from cortex.code.workspaces.access import OpenedTree, ask_tree
 
 PAGE_ITEMS = 2_000
 PAGE_SECONDS = 0.25
-# Pages are larger outside the worker, where no other query is waiting and each page requires a folder scan.
+# Pages are larger outside the worker. There, no other query is waiting, and each page costs a folder scan.
 INLINE_PAGE_SECONDS = 2.0
 
 
@@ -51,7 +51,7 @@ def export_sources(ctx: JobContext, job: jobs.ExportSources) -> jobs.SourcePage:
 
 
 def export_dependencies(ctx: JobContext, job: jobs.ExportDependencies) -> jobs.DependencyPage:
-    """Export the next page of dependencies, ending after the symbol that reaches the item or time limit."""
+    """Export the next page of dependencies. It ends after the symbol at which the item or time limit is reached."""
 
     def read_page(opened: OpenedTree) -> jobs.DependencyPage:
         inquiry, stamp = Inquiry(opened, math.inf, ctx.check_cancelled), _stamp_tree(opened)
@@ -76,7 +76,7 @@ def _stamp_tree(opened: OpenedTree) -> str:
 def _make_stamps(opened: OpenedTree) -> jobs.ExportStamps:
     db, workspace, tree = opened.view.db, opened.workspace, _stamp_tree(opened)
     vector_id, model = next(db.execute("SELECT id, model FROM text_vector ORDER BY id DESC LIMIT 1"), (0, None))
-    # A version's `author` and `omitted` are set after its row is inserted, so the last id would miss changes.
+    # A version's `author` and `omitted` are set after the insert, so the last row id alone would miss changes.
     [(versions,)] = workspace.work_db.execute(
         "SELECT group_concat(concat_ws(' ', v.id, v.author, v.cause, v.omitted))"
         " FROM tree AS t JOIN version AS v ON v.tree = t.id WHERE t.name = ?",
@@ -142,7 +142,7 @@ def _list_dependencies(
         is_followed = direct and not is_test_case(target.path, inquiry.get_unit(target))
         further = list_further_users(inquiry, target) if is_followed else []
     transitive = {step.unit for step in further if step.certainty != "possible"}
-    # Drop name-only edges if there are many, or every `get` method would be linked to every unresolved `get` call.
+    # If many edges rest only on a name, drop them. Otherwise every `get` method would link to every unknown `get` call.
     if sum(step.is_guess for step in direct) > GUESSES_FOLLOWED_MAX:
         direct = [step for step in direct if not step.is_guess]
     most_certain = {step.unit: step for step in sorted(direct, key=lambda step: -step.doubt)}

@@ -40,7 +40,7 @@ class ExportedSource(Struct, frozen=True):
 
 
 class UnitDependency(Struct, frozen=True):
-    """A use of `target` by `source`. It is `transitive` if impact analysis also relies on it at later depths."""
+    """A use of `target` by `source`. If it is `transitive`, impact analysis also follows it beyond the first level."""
 
     source: UnitAddress
     target: UnitAddress

@@ -26,7 +26,7 @@ _OPTIONS = {
     "core.symlinks": "false",
     "i18n.commitEncoding": "UTF-8",
 }
-# During a rebase or bisection HEAD is detached, and these files name the branch that it returns to.
+# During a rebase or bisection, HEAD is detached. These files name the branch that git will return to.
 _PENDING_BRANCH_FILES = ("rebase-merge/head-name", "rebase-apply/head-name", "BISECT_START")
 
 
@@ -47,7 +47,7 @@ def read_branch(git: Git, branch: str) -> str | None:
 
 
 def refuse_checked_out(git: Git, branch: str) -> None:
-    """Raise Conflict if a worktree is on the branch: moving it would make that worktree's files look like a revert."""
+    """Raise Conflict if the branch is checked out. Moving it would make that worktree's files look like a revert."""
     reference, common = f"refs/heads/{branch}", git.folders.common
     for worktree in git.run("worktree", "list", "--porcelain").split("\n\n"):
         first, *details = worktree.split("\n")
@@ -94,8 +94,8 @@ def create_commit(
 def move_branch(git: Git, branch: str, expected: str | None, commit: str) -> None:
     """Move a branch to `commit` if it is still at `expected` (None for a new branch). Raises SyncConflict.
 
-    Call this last in the transaction that records the move. At worst, a crash then leaves a moved branch without the
-    record, and a retry finds nothing to change.
+    Call this last in the transaction that records the move. At worst, a crash then moves the branch without recording
+    it. A retry finds nothing to change.
     """
     refuse_checked_out(git, branch)
     arguments = ("update-ref", "--no-deref", "-m", "cortex", f"refs/heads/{branch}", commit, expected or "")
@@ -144,7 +144,7 @@ def _write_tree(
 
 
 def _format_entry(change: PathChange) -> str:
-    """Format a line for `--index-info`. It names the old blob, so that git keeps CRLF in a file committed with it."""
+    """Format a line for `--index-info`. It names the old blob, so that git keeps CRLF if that blob has CRLF."""
     entry = change.old or change.new
     assert entry is not None
     return f"{change.new.mode if change.new else 0:o} {entry.blob}\t{change.path}"

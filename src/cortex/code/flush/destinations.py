@@ -49,7 +49,7 @@ class Destination(ABC):
     """The target of a flush. `name` is its folder or git reference, and `tree` is its content."""
 
     branch: str | None = None
-    # The snapshot in which `write` saved replaced files that have no other copy.
+    # The snapshot in which `write` saved the files that it replaced, if they had no other copy.
     snapshot: str | None = None
 
     def __init__(self, workspace: Workspace, source: FlushSource, name: str, tree: Tree) -> None:
@@ -82,7 +82,7 @@ class Destination(ABC):
 
     @abstractmethod
     def write(self, order: FlushOrder) -> str | None:
-        """Write all changes and their flush marks atomically. Return the new commit if the target is a branch."""
+        """Write and record all changes atomically. Return the new commit if the target is a branch."""
 
     def _make_batch(self, order: FlushOrder) -> WriteBatch:
         tree = self.source.content
@@ -174,7 +174,7 @@ class ExportDestination(_Folder):
         disk.write_files(self.workspace, self.root, order.changes, self._make_reader(order), record)
 
     def _collect_unsaved_files(self, order: FlushOrder) -> Tree:
-        """Return a tree of the files to be replaced that neither git nor Cortex has a copy of.
+        """Return a tree of the files that would be lost if replaced, because neither git nor Cortex has a copy.
 
         Raises Conflict if one of them cannot be saved.
         """
@@ -207,7 +207,7 @@ class BranchDestination(Destination):
         super().__init__(workspace, source, f"refs/heads/{branch}", tree)
 
     def list_inherited(self) -> set[str]:
-        """Return the paths that were uncommitted at the fork, except false ones from a sparse or converted checkout."""
+        """Return the paths that were uncommitted at the fork. Ignore effects of a sparse or converted checkout."""
         base = self.source.base.files
         differing = {change.path for change in compare_files(self._start.files, base)}
         # A fork can list a secrets file if the same content is stored under another name.

@@ -111,7 +111,7 @@ def _preview(plan: FlushPlan, order: FlushOrder) -> FlushReport:
 
 
 def _approve(ctx: JobContext, plan: FlushPlan, job: jobs.RunFlush) -> FlushOrder:
-    """Return the write order for a plan. Raises if the plan has conflicts, is outdated or is blocked."""
+    """Return the `FlushOrder` for a plan. Raises if the plan has conflicts, is outdated or is blocked."""
     if plan.conflicts:
         names = name_some([conflict.path for conflict in plan.conflicts])
         raise SyncConflict(
@@ -159,7 +159,7 @@ def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
 
 
 def _fill_scratch(workspace: Workspace, folder: Path, tree: Tree, read: Callable[[str], bytes]) -> list[str]:
-    """Copy a tree to `folder` with the main worktree's local settings and environments. Return the skipped files."""
+    """Copy a tree to `folder`, adding the main worktree's local settings and environments. Return skipped files."""
     left_out, git = export_files(folder, tree.files, read), workspace.trees.git
     if git and workspace.tree().root:
         fill_scratch_folder(find_local_files(git), folder)

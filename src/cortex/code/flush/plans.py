@@ -81,7 +81,7 @@ class FlushPlan:
             self.diverged.append(change)
 
     def _hold_rival_migrations(self) -> dict[str, str]:
-        """Move each new migration whose version the target has taken to `diverged`, and return the reasons."""
+        """Add new migrations to `diverged` if the target already uses their version number. Return the reasons."""
         added = {change.path for change in self.changes if change.old is None and change.path not in self._marks}
         if not added:
             return {}

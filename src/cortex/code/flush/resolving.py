@@ -1,4 +1,4 @@
-"""Resolution of flush conflicts: the chosen version goes into the tree, and the target's is marked as seen."""
+"""Resolving flush conflicts. The chosen version is written to the tree, and the target's version is marked as seen."""
 
 import posixpath
 from contextlib import closing, suppress

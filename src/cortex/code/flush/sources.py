@@ -48,7 +48,7 @@ class FlushSource(NamedTuple):
     doubts: Mapping[str, str] = {}
 
     def list_authors(self, db: Tx, ancestors: Mapping[str, FileEntry | None]) -> list[str]:
-        """Return the agents that edited these files after the `ancestors` versions, ordered by number of files."""
+        """Return the agents that edited these files since the versions in `ancestors`, ordered by number of files."""
         pending, written = dict(ancestors), set()
         for version in rows.list_versions(db, self.row.id, ""):
             if version.path not in pending or version.cause in {FOLLOW_CAUSE, "resolve"}:
@@ -60,7 +60,7 @@ class FlushSource(NamedTuple):
         return [author for author, _ in Counter(author for author, _ in sorted(written)).most_common()]
 
     def check_reads(self, workspace: Workspace, target: Tree) -> None:
-        """Raise VersionConflict if this is a serializable session, and its origin changed a file that it read."""
+        """Raise VersionConflict if a serializable session read a file that its origin has since changed."""
         if self.session is None or self.session.isolation != "serializable" or str(target.root) != self.origin:
             return
         base = flush_marks.advance_base(workspace, self.session, sides.SessionSides(self.base, self.tree, target))
@@ -142,7 +142,7 @@ def _list_suspect_changes(
 
 
 def _drop_uncommitted_secrets(workspace: Workspace, base: Tree, changed: set[str]) -> Tree:
-    """Return the base without uncommitted secrets that the session did not change. No branch or export may get them."""
+    """Return the base without uncommitted secrets that the session left unchanged. They must never be flushed."""
     committed, dropped = workspace.trees.open_commit(base.head.commit), DraftTree(base)
     uncommitted = (change.path for change in compare_files(committed.files, base.files) if change.new)
     dropped.take_files(
@@ -152,7 +152,7 @@ def _drop_uncommitted_secrets(workspace: Workspace, base: Tree, changed: set[str
 
 
 def _find_first_fork(db: Tx, row: StoredTree) -> StoredTree:
-    """Follow a chain of forks back to the first one, whose base all their changes are compared with."""
+    """Return the first fork in a chain of forks. All their changes are compared with its base."""
     while (parent := rows.find_tree(db, row.origin or "")) and parent.kind != "disk" and parent.id < row.id:
         row = parent
     return row

@@ -170,7 +170,7 @@ class FormBuilder:
         return options[0] if len(options) == 1 else self._add(ex.UnionExpr(tuple(options)), more_operands=options)
 
     def element(self, owner: int, position: int | None = None) -> int:
-        """Add an element from iterating `owner` (a key, for a mapping), or from unpacking it at `position`."""
+        """Add an element of `owner`, obtained by iterating (a mapping yields keys) or by unpacking at `position`."""
         return self._add(ex.ElementExpr(owner, position), owner)
 
     def spread(self, owner: int) -> int:
@@ -190,7 +190,7 @@ class FormBuilder:
         return self._add(ex.SignatureExpr(tuple(parameters), result))
 
     def declared(self, declared: int, value: int) -> int:
-        """Add a value with a declared type. Both are used, except that a statically declared class in the tree wins."""
+        """Add a value and its declared type. Both count, but in a static language a declared class in the tree wins."""
         return self._add(ex.DeclaredExpr(declared, value), value) if declared and value else declared or value
 
     def receiver(self, kind: Literal["instance", "class", "super"] = "instance") -> int:
@@ -344,7 +344,7 @@ class FormBuilder:
         self._bind(ex.AssignExpr(name, self.scope_index, value), self.block_index, visibility)
 
     def bind_in(self, scope: int, name: str, value: int) -> None:
-        """Assign a name in an outer scope. This may run at any time, so the name also keeps its other values."""
+        """Assign a name in an outer scope. The assignment may run at any time, so other values are kept too."""
         self._blocks.append(FormBlock(0, loop=False, start=0))
         self._bind(ex.AssignExpr(name, scope, value), len(self._blocks) - 1, "scope")
         if self.scope.kind == "function":

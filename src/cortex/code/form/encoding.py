@@ -17,7 +17,7 @@ from cortex.code.form import keys
 from cortex.code.form.expressions import AnyExpression, Expression
 from cortex.code.form.scopes import FormBlock, FormScope, FormUnit
 
-# A link packs an operand and the distance to an expression that uses it into one number, so that links sort by operand.
+# A link packs an operand's index and the distance to an expression that uses it. Links sort by operand.
 LINK_SHIFT = 32
 # A link is computed as `operand * LINK_FACTOR + consumer`.
 LINK_FACTOR = (1 << LINK_SHIFT) - 1

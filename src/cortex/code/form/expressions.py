@@ -14,9 +14,9 @@ OPAQUE = 0
 LAMBDA_RECEIVER = -1
 # The scope of a `TypeParameterExpr` that belongs to a type alias.
 ALIAS_SCOPE = 0
-# The keyword used for a trailing lambda, which follows a call's parentheses and is passed to the last parameter.
+# The keyword for a trailing lambda. Such a lambda follows a call's parentheses and goes to the last parameter.
 TRAILING_ARGUMENT = "<last>"
-# A special member of a class. Members that the class lacks are looked up on its value.
+# The name of a special member. If a class lacks a member, the lookup continues on this special member's value.
 FORWARD = "<forward>"
 
 CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator", "result", "type_of"]

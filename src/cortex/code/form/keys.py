@@ -12,12 +12,12 @@ DEFINITION = "!"  # functions, classes and top-level variables with this name
 EXTENSION = "+"  # extensions of a type with this name
 IMPORT = "<"  # imports whose specifier ends in the word
 MEMBER = ":"  # definitions of a shared namespace, by their full dotted name
-FILE_MEMBER = ";"  # the same, but visible only to their own file and files that include it
+FILE_MEMBER = ";"  # like MEMBER, but visible only to their own file and files that include it
 NAMESPACE = "{"  # declarations of the shared namespace, or of one inside it
 RECEIVER = "&"  # extension functions with this name
 REQUIREMENT = "?"  # methods with this name in structural interfaces
-OWN_CALLS = "~"  # a marker: the file uses the name only for methods of its own classes (see own_calls.py)
-ADDED_MEMBER = "%"  # a marker: an extension in the file adds a member with this name
+OWN_CALLS = "~"  # marks a file that uses the name only for methods of its own classes (see own_calls.py)
+ADDED_MEMBER = "%"  # marks a file in which an extension adds a member with this name
 GLOBAL_IMPORTS = "*"  # used without a name: wildcard imports that apply to all files
 
 # Keys that begin with a space are looked up only within a file, and are not stored in the index.
@@ -31,7 +31,7 @@ _WORD = re.compile(r"[\w$-]+")
 
 
 def import_words(specifier: str) -> list[str]:
-    """Return the last two words of a specifier, because the last may be a file extension. `..` gives one empty word."""
+    """Return a specifier's last two words, since the last may be a file extension. For `..`, return one empty word."""
     return _WORD.findall(specifier)[-2:] or [""]
 
 

@@ -48,7 +48,7 @@ class Lowering:
         return self.builder.finish(sorted({*find_error_lines(root), *self._skipped_lines})[:ERROR_LINES_MAX])
 
     def lower(self, node: Node | None) -> int:
-        """Lower a node and return its value. A too deeply nested node is lowered last, and its value is lost."""
+        """Lower a node and return its value. If it is nested too deeply, it is lowered last and its value is lost."""
         if node is None:
             return OPAQUE
         if self._depth >= NESTING_MAX:

@@ -62,7 +62,7 @@ class _File:
         return self._scopes[value.scope] if isinstance(value, ex.DefinitionExpr) else None
 
     def _follow_name(self, index: int) -> ex.Expression | None:
-        """Return the only value of a name, or None if it is uncertain. Return any other expression unchanged."""
+        """Resolve a name to its only value, or to None if that is uncertain. Return other expressions unchanged."""
         use = self._expressions[index]
         if not isinstance(use, ex.NameExpr):
             return use

@@ -47,7 +47,7 @@ def insert_blob(tx: Tx, key: BlobKey, derived: DerivedBlob) -> None:
 
 
 def delete_blobs(tx: Tx, blobs: Iterable[int]) -> None:
-    """Delete blobs and their derived data, and change the generation so that all processes reload their row ids."""
+    """Delete blobs and their derived data. Change the index generation, so that all processes reload their row ids."""
     if rows := [(blob,) for blob in blobs]:
         delete_documents(tx, [blob for (blob,) in rows])
         tx.executemany("DELETE FROM name WHERE rowid = ?", rows)

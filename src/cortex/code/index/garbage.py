@@ -18,7 +18,7 @@ def is_collection_due(index: IndexFile, now: int) -> bool:
 
 
 def collect_blobs(index: IndexFile, used: Container[str], now: int) -> int:
-    """Delete blobs that have been unused for too long, and the oldest ones over the limit. Return how many."""
+    """Delete blobs that have been unused for too long, and the oldest ones over the limit. Return their count."""
     with transaction(index.db) as tx:
         marks = [
             (None if oid in used else now, blob)

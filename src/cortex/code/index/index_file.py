@@ -76,7 +76,7 @@ class IndexFile:
             self._create_tables()
 
     def shrink_log(self) -> None:
-        """Checkpoint and truncate the write-ahead log, unless that requires waiting for another process."""
+        """Checkpoint and truncate the write-ahead log. Skip this if it would wait for another process."""
         self.db.set_busy_timeout(0)
         with suppress(apsw.BusyError, apsw.LockedError):
             self.db.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
@@ -146,7 +146,7 @@ def _hash_files(patterns: tuple[str, ...]) -> str:
 
 @contextmanager
 def _keep_vectors(get_index: Callable[[], apsw.Connection], text_version: str) -> Iterator[None]:
-    """Restore the vectors after the `with` block has reset the index, if their texts came from `text_version`.
+    """Preserve the vectors while the `with` block resets the index, if their texts were built by `text_version`.
 
     Computing the embeddings again would take far longer than parsing.
     """

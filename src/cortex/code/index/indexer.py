@@ -65,7 +65,7 @@ class BlobIndexer:
     def add(
         self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], progress: Progress, deadline: float | None
     ) -> None:
-        """Index blobs, each mapped to a path to `read`. Skip those that cannot be read or miss the deadline."""
+        """Index blobs, reading each from its path in `missing`. Skip any that are unreadable or miss the deadline."""
         # The lock only keeps two processes from doing the same work.
         with suppress(LockBusy), hold_lock(self.file.path.with_name("parse.lock"), progress, deadline):
             missing = {key: path for key, path in missing.items() if self.find(key) is None}
@@ -93,7 +93,7 @@ class BlobIndexer:
 
     def _commit(self, batch: Mapping[BlobKey, DerivedBlob]) -> None:
         with transaction(self.file.db) as tx:
-            if not self.file.is_current():  # another version of Cortex may have rebuilt it
+            if not self.file.is_current():  # another version of Cortex may have rebuilt the index
                 raise ChangedMeanwhile("another process rebuilt the index", "try again", retry_after_ms=100)
             for key, blob in batch.items():
                 blob_rows.insert_blob(tx, key, blob)
@@ -138,7 +138,7 @@ class BlobIndexer:
 def _read_large_last(
     missing: Mapping[BlobKey, str], read: Callable[[str], bytes]
 ) -> Iterator[tuple[BlobKey, str, bytes | None]]:
-    """Yield files like `_read_all`, but large ones last, because they stop the other parsers to free memory."""
+    """Yield files like `_read_all`, but put large ones last. Parsing one stops the other parsers to free memory."""
     large = {}
     for key, path, content in _read_all(missing, read):
         if content and len(content) > LARGE_FILE_BYTES:

@@ -29,7 +29,7 @@ def merge_segments(tx: "Tx") -> None:
 
 
 def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
-    # Return the blobs as one row. A common name has thousands, and fetching them row by row is slower than the search.
+    # Fetch all blob ids in one row. A common name has thousands, and reading one row each is slower than the search.
     listed = db.execute(
         "SELECT json_group_array(rowid) FROM name WHERE name MATCH ?", (encode_names(role, [name]),)
     ).get

@@ -40,7 +40,8 @@ def _derive_or_quarantine(content: bytes, language: str) -> DerivedBlob:
         detail = "the parser ran out of memory"
     except RecursionError:
         detail = "the code is nested too deeply"
-    except Exception as error:  # noqa: BLE001 (one file must not stop the index; status and answers name it)
+    # One file must not stop indexing. The status and query results report it.
+    except Exception as error:  # noqa: BLE001
         detail = f"the parser failed with {error!r:.200}"
     return skip_blob(language, len(content), "quarantined", detail)
 

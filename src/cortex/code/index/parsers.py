@@ -21,8 +21,8 @@ FILE_SECONDS_MAX = 8.0
 PARSER_BYTES_MAX = 256 << 20
 IDLE_SECONDS_MAX = 300
 
-# A syntax tree uses up to 100 times as much memory as its source. So large files are parsed alone, medium ones run
-# concurrently only with small ones, and a process that does not release its memory is replaced.
+# A syntax tree uses up to 100 times as much memory as its source. Large files are therefore parsed alone, and medium
+# ones only alongside small ones. A process that does not release its memory is replaced.
 MEDIUM_FILE_BYTES = 100 << 10
 LARGE_FILE_BYTES = 256 << 10
 _BUSY_PARSER_MB_MAX = 44

@@ -32,7 +32,7 @@ def read_records(db: Tx, blobs: Sequence[int]) -> dict[int, bytes]:
 
 
 def read_postings(db: Tx, term: str) -> Iterator[tuple[int, str]]:
-    """Yield each count that a term has in a symbol, with the comma-separated row ids of those symbols."""
+    """Yield each frequency of a term, with the comma-separated row ids of the symbols that have that frequency."""
     sql = f"SELECT term, group_concat(doc) FROM word_instance WHERE {_TOKENS_OF_TERM} GROUP BY term"
     for token, row_ids in db.execute(sql, {"term": term}):
         yield int(token.partition("!")[2] or 1), row_ids

@@ -51,7 +51,7 @@ def split_words(text: str) -> list[str]:
 
 
 def list_terms(text: bytes) -> list[str]:
-    """List the terms of UTF-8 text, with repeats: one per word, plus one per complete compound identifier."""
+    """List the terms of UTF-8 text, including repeats. Each word and each whole compound identifier is a term."""
     terms: list[str] = []
     for identifier in text.translate(_PUNCTUATION_TO_SPACES).split():
         terms += _terms_by_identifier.get(identifier) or _cache_identifier(identifier)

@@ -33,7 +33,7 @@ def list_trees(db: Tx) -> list[TreeRow]:
 
 
 def read_differences(db: Tx, tree: int) -> list[PathChange]:
-    """Read the entries that differ from the base commit. `old` is the blob before the latest change, without a mode."""
+    """Read the entries that differ from the base commit. `old` has only the blob before the latest change, no mode."""
     return [
         PathChange(path, FileEntry(previous) if previous else None, FileEntry(oid, mode) if oid else None)
         for path, oid, mode, previous in db.execute(

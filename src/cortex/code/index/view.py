@@ -37,7 +37,7 @@ class IndexedTree:
     def __init__(self, workspace: str, tree: Tree, indexer: BlobIndexer) -> None:
         self.tree = tree
         self.db = indexer.file.db
-        # The parsed files with the row ids of their blobs, and the reverse.
+        # Maps each parsed file to the row id of its blob. The next field is the reverse mapping.
         self.sources: dict[str, int] = {}
         self.paths_by_blob: dict[int, list[str]] = {}
         self.syntax_errors: dict[str, int] = {}
@@ -157,7 +157,7 @@ class IndexedTree:
         return self._folders.match_names(pattern)
 
     def skipped(self) -> list[SkippedPath]:
-        """List the paths that are not indexed, and whose code is therefore missing from results."""
+        """List the paths that are not indexed. Their code is missing from results."""
         return sorted([*self._skipped.values(), *self.tree.list_skipped()], key=lambda file: file.path)
 
     # The remaining public methods implement the resolver's `TreeView`.
@@ -209,7 +209,7 @@ class IndexedTree:
         return sorted([path for blob in blobs for path in self.paths_by_blob.get(blob, ())])
 
     def _copy_links(self, sibling: "IndexedTree") -> None:
-        """Link the changed paths that have the same content in `sibling`, except scripts and files with errors."""
+        """Reuse the blob rows of `sibling` for identical changed paths. Skip scripts and files with errors."""
         left_out = sibling.tree.unindexed.union(sibling.syntax_errors, sibling.script_languages)
         pending, files, sibling_files = self.tree.unindexed, self.files, sibling.files
         has_links = bool(self.sources or self._skipped or self._folder_index)

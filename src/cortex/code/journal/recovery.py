@@ -21,8 +21,8 @@ from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 
 JOURNAL_NAME = "write.journal"
-# This file exists from the first rename until the write is finished or undone. It lets recovery distinguish a staging
-# folder that was deleted by accident from one that was cleaned up.
+# This file exists from the first rename until the write is finished or undone. If the staging folder is missing, it
+# tells recovery whether the folder was deleted by accident or cleaned up.
 _APPLYING_NAME = "write.applying"
 
 
@@ -83,7 +83,7 @@ def finalize_journal(folder: Path, db: Tx) -> None:
 
 
 def _load_write(journal: Path, db: Tx) -> StagedWrite | None:
-    """Return the journal's write, or None if it left nothing on disk."""
+    """Return the write recorded in the journal, or None if that write left nothing on disk."""
     try:
         write = msgspec.json.decode(journal.read_bytes(), type=StagedWrite)
     except msgspec.DecodeError:  # the journal is truncated, so the write never began

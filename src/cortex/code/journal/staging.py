@@ -35,7 +35,7 @@ class _Step(NamedTuple):
 
 
 class StagedWrite(Struct, frozen=True, kw_only=True):
-    """A change of files below `root`, as the journal stores it. Deletions come first. Methods raise OSError."""
+    """A write of several files below `root`, as stored in the journal. Deletions come first. Methods raise OSError."""
 
     id: str
     root: str
@@ -107,7 +107,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
                 _uninstall(step)
         self._remove_empty(self.new_folders)
         for step in reversed(steps):
-            # If a file is missing although its new version was moved in, the user deleted it, so leave it deleted.
+            # If the new version was moved in but the file is missing, the user deleted it. Leave it deleted.
             if read_status(step.old) and (step.change.new is None or read_status(step.new)):
                 self._restore(step)
         self._sync_folders()
@@ -141,7 +141,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
         if step.change.new is None:
             step.target.rename(step.old)
         elif step.change.old:
-            _link_or_move(step.target, step.old)  # a link, so that readers never miss the file
+            _link_or_move(step.target, step.old)  # a hard link, so that the file is never missing
             step.new.replace(step.target)
         else:
             if is_folder(step.target):
@@ -239,7 +239,7 @@ def _link_or_move(source: Path, target: Path) -> None:
 
 def _uninstall(step: _Step) -> None:
     if step.change.old:
-        with suppress(FileNotFoundError):  # only the mode changed, and that is undone already
+        with suppress(FileNotFoundError):  # only the mode changed, and it is already restored
             step.old.replace(step.target)
     elif read_status(step.new):
         step.target.unlink()

@@ -32,7 +32,7 @@ def check_path(path: str) -> None:
 
 
 def check_paths(changes: Sequence[PathChange]) -> None:
-    """Check each path, and that no new file is also used as the folder of another."""
+    """Validate each path. Also check that no new file is the parent folder of another."""
     assert len({change.path for change in changes}) == len(changes), "one change per path"
     written = {change.path for change in changes if change.new}
     for change in changes:

@@ -13,14 +13,14 @@ _CONTAINERS = frozenset({"array", "list", "iterable", "set", "generator"})
 
 
 def read_doc_types(docstring: str) -> dict[str, str]:
-    """Return each parameter's type by name. The key `""` has the type of the return value or variable."""
+    """Map each parameter's name to its type. The key `""` maps to the type of the return value or variable."""
     return {
         name if tag == "param" else "": text for tag, text, name in _TAG.findall(docstring) if name or tag != "param"
     }
 
 
 def lower_doc_type(builder: FormBuilder, text: str, lower_name: Callable[[str], int]) -> int:
-    """Lower a type written in a doc comment to a value of that type. `lower_name` does this for a plain name."""
+    """Lower a type from a doc comment to a value of that type. Plain names are passed to `lower_name`."""
     options = []
     for name, arguments, brackets in _OPTION.findall(text):
         if arguments and (name == "Promise" or name.lower() in _CONTAINERS):

@@ -42,7 +42,7 @@ class ExpressionLowering(Lowering):
         return self.builder.constant("null")
 
     def lower_binary(self, node: Node) -> int:
-        """Lower a binary expression. A logical operator returns one of its operands, and any other a primitive."""
+        """Lower a binary expression. A logical operator yields one of its operands. Others yield a primitive."""
         operator = self.field_text(node, "operator")
         left = self.lower_field(node, "left")
         if operator not in LOGICAL_OPERATORS:
@@ -74,7 +74,7 @@ class ExpressionLowering(Lowering):
         return self.lower_null(node)
 
     def lower_guarded(self, node: Node, field: str) -> None:
-        """Lower an `if` condition and the statement in `field`, in which `a instanceof B` narrows `a` to `B`."""
+        """Lower an `if` condition and the statement in `field`. There, `a instanceof B` narrows `a` to `B`."""
         condition = node.child_by_field_name("condition")
         self.lower(condition)
         with self.builder.block():
@@ -97,7 +97,7 @@ class ExpressionLowering(Lowering):
             self.builder.bind(name, value)
 
     def name_test(self, function: str, title: Node | None) -> str:
-        """Name a test block. `describe("Cart")` is not named just `Cart`, which would shadow the class."""
+        """Name a test block. `describe("Cart")` must not be named `Cart`, because that would shadow the class."""
         return f'{function}("{" ".join(self.read_unquoted(title).split())[:_TITLE_LENGTH_MAX]}")'
 
 

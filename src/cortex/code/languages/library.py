@@ -11,5 +11,5 @@ def split_names(names: str) -> frozenset[str]:
 
 
 def index_results(names_by_result: Mapping[_Meaning, str]) -> dict[str, _Meaning]:
-    """Invert a table of space-separated names into a table by name, such as `LanguageRules.library_results`."""
+    """Invert a mapping from results to space-separated names, as needed for `LanguageRules.library_results`."""
     return {name: result for result, names in names_by_result.items() for name in names.split()}

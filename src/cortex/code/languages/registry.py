@@ -99,8 +99,8 @@ def lower_file(data: bytes, language: str) -> ParsedFile:
     if recovered is None:
         return parsed
     repaired = replace(support.lowering(source).run(recovered.tree.root_node), error_lines=recovered.error_lines)
-    # Use the recovered tree only if it reveals a new symbol or top-level statement and keeps at least half of the
-    # symbols, because the removed statement may have been a whole class.
+    # Use the recovered tree only if it reveals a new symbol or top-level statement. It must also keep at least half of
+    # the symbols, because the removed statement may have been a whole class.
     before, after = ({unit.qualified_name for unit in file.units} for file in (parsed, repaired))
     uncovers = after - before or recovered.tree.root_node.child_count > tree.root_node.child_count
     return repaired if uncovers and 2 * len(after) >= len(before) else parsed

@@ -12,14 +12,14 @@ LibraryResult = Literal[
     "subject",  # the subject itself: `clone`, `unwrap`, `filter`, `bind`
     "last_argument",
     "element",  # an element from iterating the subject: `next`
-    "item",  # the subject's item under the next argument, or the default after that: `get`, `pop`
+    "item",  # the subject's item for the key in the next argument, or the default argument: `get`, `pop`
     "elements",  # a list of the subject's elements: `sorted`, `keys`
     "values",  # a list of a mapping's values
     "pairs",  # a list of a mapping's keys and values
     "numbered",  # a list of numbers and elements: `enumerate`
     "zipped",  # a list of tuples with an element of each argument
     "arguments",  # a list of the arguments: `List.of`
-    "mapped",  # a list of the results of the function among the arguments: `map`
+    "mapped",  # a list of the results of the function argument: `map`
     "attribute",  # the subject's member that the next argument names: `getattr`
     "type",  # the class of the subject
     "super",  # the receiver, with members looked up in the subject's bases
@@ -37,8 +37,8 @@ LibraryResult = Literal[
     "number",
 ]
 
-# The meaning of a generic library type's arguments. A `wrapper` is treated as its first argument. A `function`'s last
-# argument is its result, while all arguments of a `consumer` are parameters.
+# How to interpret a generic library type's arguments. A `wrapper` is treated as its first argument. For a `function`,
+# the last argument is the result. For a `consumer`, all arguments are parameters.
 LibraryShape = Literal["wrapper", "pointer", "list", "map", "tuple", "function", "consumer"]
 
 
@@ -70,7 +70,7 @@ class LanguageRules:
     has_extensions: ClassVar[bool] = True
     # A name can be used above its definition.
     hoisting: ClassVar[bool] = True
-    # Declared types are trusted: results are not inferred from bodies, and subclasses are not searched for members.
+    # Declared types are trusted. Results are not inferred from bodies, and subclasses are not searched for members.
     static_types: ClassVar[bool] = False
     # The lowering uses `share_scope` or shared namespaces.
     shared_namespaces: ClassVar[bool] = False
@@ -82,7 +82,7 @@ class LanguageRules:
     has_prototypes: ClassVar[bool] = False
     # Names that a module imports with `import_all` are re-exported.
     exports_wildcards: ClassVar[bool] = True
-    # The variable that lists the names for `import_all`. If a module lacks it, names starting with _ are skipped.
+    # The variable that lists the names that `import_all` imports. Without it, names starting with _ are skipped.
     export_list: ClassVar[str] = ""
     # `import_all` replaces the names that were bound above it.
     wildcards_rebind: ClassVar[bool] = False
@@ -92,21 +92,21 @@ class LanguageRules:
     default_export: ClassVar[str] = ""
     # A module that binds this name is imported as that value, as with `module.exports`.
     module_value: ClassVar[str] = ""
-    # Members of an external name with this many parts are unknown, because they may hold objects from the tree.
+    # Once an external name has this many parts, its members count as unknown. They may hold objects from the tree.
     outside_name_parts_max: ClassVar[int] = 8
     # The methods that syntax calls implicitly. Keys: `call`, `subscript`, `iterate`, `next`, `enter` and `exit`.
     protocols: ClassVar[Mapping[str, tuple[str, ...]]] = {}
-    # External types that carry no information, such as `any`, named as `global_name` or an import names them.
+    # External types that carry no information, such as `any`. Use the name that `global_name` or an import gives.
     vague_types: ClassVar[frozenset[str]] = frozenset()
-    # The results of external functions, by full name, and of external methods, as `.name`.
+    # The results of external functions (keyed by full name) and external methods (keyed by `.name`).
     library_results: ClassVar[Mapping[str, LibraryResult]] = {}
-    # External functions and methods that certainly call their function arguments. All others possibly do.
+    # External functions and methods that are known to call their function arguments. Others only possibly call them.
     library_callers: ClassVar[frozenset[str]] = frozenset()
     # If set, only these methods are known to pass their receiver's elements to a function argument.
     element_callers: ClassVar[frozenset[str] | None] = None
     # Generic external types by their last name, and generic functions that return such a type.
     library_types: ClassVar[Mapping[str, LibraryShape]] = {}
-    # Like `library_results`, for members that are read and not called.
+    # Like `library_results`, but for members that are read instead of called.
     library_properties: ClassVar[Mapping[str, LibraryResult]] = {}
     # The methods that call a function value, such as `invoke`.
     invoking_methods: ClassVar[frozenset[str]] = frozenset()
@@ -145,7 +145,7 @@ class LanguageRules:
         return ()
 
     def find_defining_files(self, path: str, name: str) -> Sequence[str]:
-        """Find the files that define an unbound name that `path` can use without an import, such as a macro."""
+        """Find the files that define an unbound name, such as a macro, that `path` can use without an import."""
         return ()
 
     def global_name(self, name: str) -> str | None:
@@ -157,7 +157,7 @@ class LanguageRules:
         return type_name
 
     def is_outside_class(self, name: str) -> bool:
-        """Check whether an external name is a class, so that calling it returns an instance with the same name."""
+        """Check whether an external name is a class. Calling a class returns an instance with the same name."""
         return name.rpartition(".")[2][:1].isupper() and not name.startswith("<")
 
     def is_called_implicitly(self, name: str) -> bool:
@@ -169,7 +169,7 @@ class LanguageRules:
         return True
 
     def import_words(self, path: str) -> Sequence[str]:
-        """List words such that every specifier for this file has one of them among its last two words."""
+        """List the words used to find imports of this file. Every such specifier has one among its last two words."""
         folder, name = posixpath.split(path)
         return [*keys.import_words(posixpath.splitext(name)[0]), *keys.import_words(folder), ""]
 

@@ -23,7 +23,7 @@ from cortex.code.workspaces.session_rows import find_by_folder, find_by_tree, fi
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut, Unavailable
 
-# This is less than the number of job threads, so that a thread is always free to run the release.
+# Fewer than the number of job threads, so that a thread is always free to release a lock.
 WAITERS_MAX = 16
 
 _POLL_SECONDS = 0.1
@@ -102,7 +102,7 @@ def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarg
 
 
 def _find_session_of_lease(workspace: Workspace, lease: Lease) -> CodeSession | None:
-    """Return the open session in which a lock was taken. The lock's token can renew it from any other tree."""
+    """Return the open session in which a lock was taken. A renewal by token may come from any other tree."""
     db, tree_id = workspace.work_db, lease.holder.tree_id
     if tree_id.startswith("virtual/"):
         session = find_session(db, lease.tree_name)

@@ -24,7 +24,7 @@ class ClockReading(NamedTuple):
     wall_time: float
 
     def seconds_since(self, earlier: "ClockReading") -> float:
-        """Return the elapsed time by uptime. Across a reboot, use the wall clock, but at least the new uptime."""
+        """Return the elapsed time, measured by uptime. After a reboot, use the wall clock, but at least the uptime."""
         if self.boot == earlier.boot and self.uptime >= earlier.uptime:
             return self.uptime - earlier.uptime
         return max(self.uptime, self.wall_time - earlier.wall_time)
@@ -130,7 +130,7 @@ def take_lease(db: Tx, job: TakeLock, target: LockTarget, holder: LockHolder, tr
 
 
 def renew_lease(tx: Tx, lease: Lease, job: TakeLock) -> Lease:
-    """Restart a lease's timer. The token stays the same, and so do the TTL and reason unless the job sets them."""
+    """Restart a lease's timer and keep its token. The TTL and reason change only if the job sets them."""
     seconds = job.ttl_seconds or lease.ttl_seconds
     renewed = lease._replace(reason=job.reason or lease.reason, ttl_seconds=seconds, seconds_left=seconds)
     _save_lease(tx, renewed)
@@ -167,7 +167,7 @@ def release_tree(tx: Tx, tree_id: str) -> None:
 
 def _read_leases(db: Tx) -> list[Lease]:
     rows = db.execute("SELECT * FROM lease ORDER BY token").fetchall()
-    now = read_clock()  # read last: a row newer than `now` would seem to predate a reboot
+    now = read_clock()  # read the clock last: a row newer than `now` would seem to predate a reboot
     return [_make_lease(row, now) for row in rows]
 
 
@@ -183,6 +183,6 @@ def _save_lease(tx: Tx, lease: Lease) -> None:
 
 
 def _make_token(tx: Tx) -> int:
-    """Return an increasing token. The counter covers a clock that goes back, and the clock covers a restored backup."""
+    """Return an increasing token. The counter survives a clock rollback, and the clock survives a restored backup."""
     last = query_integer(tx, "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'lease'")
     return max(last + 1, int(read_clock().wall_time * 1000))

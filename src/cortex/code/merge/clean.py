@@ -30,7 +30,7 @@ def merge_cleanly(roots: Three[MergeNode], merger: TreeMerger) -> tuple[bytes, M
 
 
 def _is_complete_side(texts: Three[bytes], merged: bytes) -> bool:
-    """Check whether the result is a side that already has the other's edits, which `check_tokens` counts twice."""
+    """Check whether the result is a side that already has the other's edits. `check_tokens` would count them twice."""
     if merged not in (texts.ours, texts.theirs):
         return False
     other = texts.theirs if merged == texts.ours else texts.ours

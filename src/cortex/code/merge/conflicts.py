@@ -27,7 +27,7 @@ _PROPOSALS_MAX = 20
 
 
 class _Locator:
-    """A mapping from the lines of a variant to the lines of the version that wins its conflicts."""
+    """Maps the lines of a merge variant to the lines of the version that wins conflicts in that variant."""
 
     def __init__(self, variant: list[bytes], source: bytes, root: MergeNode | None) -> None:
         self._variant, self.source = variant, source
@@ -119,7 +119,7 @@ def add_proposals(parts: Parts, language: str) -> Parts:
 
 
 def _propose(conflict: MergeConflict, before: str, after: str, language: str) -> str | None:
-    """Merge the file again with the less certain rules enabled, and with this conflict as the only difference."""
+    """Merge the file again as if this were its only conflict, with the less certain rules enabled."""
     if conflict.kind in {"reference", "duplicate", "order"} or language in {"markdown", "sql"}:
         return None
     texts = Three(conflict.base, conflict.ours, conflict.theirs)

@@ -96,7 +96,7 @@ def merge_lines(texts: Three[bytes]) -> bytes | None:
     merged = merge_sequences(lines)
     if merged is None:
         return None
-    # Among equal lines the two diffs can put one edit in two places, and diff3 would apply it twice.
+    # With repeated lines, the two diffs can place the same edit differently. diff3 would then apply it twice.
     if _includes_edits(base, ours, theirs):
         return texts.ours
     return texts.theirs if _includes_edits(base, theirs, ours) else b"\n".join(merged)

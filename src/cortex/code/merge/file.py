@@ -45,9 +45,8 @@ def merge_file(
 ) -> FileMerge:
     """Merge three versions of a file. Any change that no rule can merge becomes a conflict in the result.
 
-    `path` determines the language, and whether this is a lock file. `base` is empty for a file that both sides added.
-    `seconds_max` is CPU time. `package_names` are defined in other files and need no import, as after a move within a
-    Go package.
+    `path` determines the language, and whether this is a lock file. `base` is empty if both sides added the file.
+    `seconds_max` is CPU time. `package_names` are names from other files that need no import, as within a Go package.
     """
     return _merge_contents(
         Three(base, ours, theirs), lambda texts: _merge_in_time(texts, path, package_names, seconds_max)
@@ -82,7 +81,7 @@ def _merge_in_time(texts: Three[bytes], path: str, package_names: Container[str]
 
 
 def _merge_texts(texts: Three[bytes], path: str, package_names: Container[str]) -> FileMerge:
-    if (merged := texts.merge_trivially()) is not None:  # One side changed only the format.
+    if (merged := texts.merge_trivially()) is not None:  # One side changed only the encoding or line endings.
         return FileMerge(parts=(merged.decode(),), method="trivial")
     if advice := advise_on_lock_file(path):
         refusal = None if merge_lines(texts) is not None else Unmergeable("both_changed", advice)
@@ -125,7 +124,7 @@ def _merge_source(texts: Three[bytes], language: str, package_names: Container[s
 
 
 def _find_incompatible_changes(roots: Three[MergeNode], *, merges_by_lines: bool) -> Iterator[Unmergeable]:
-    """Yield changes that merge into valid code but are incompatible. A syntax merge gets an extra check."""
+    """Yield changes that merge into valid code but are incompatible. A merge by syntax gets an extra check."""
     if roots.base.language in {"markdown", "html", "css", "sql"}:
         return
     outlines = roots.map(Outline)

@@ -19,7 +19,7 @@ _WARNINGS_MAX = 20
 
 @dataclass(frozen=True)
 class _SideChanges:
-    """The rows that a side wrote, and the existing functions that it changed, each with its new tokens."""
+    """The lines that a side wrote, and the existing functions that it changed. Each function has its new tokens."""
 
     side: Side
     units: UnitFinder

@@ -15,7 +15,7 @@ from cortex.code.merge.versions import Three, Unmergeable
 
 
 def find_merged_side(roots: Three[MergeNode]) -> bytes | None:
-    """Return the text of a side that is already the result of a clean merge with the other side, or None."""
+    """Return a side's text if it already is the result of a clean merge with the other side. Otherwise return None."""
     base, ours, theirs = roots
     merged = [side.source for side, other in ((ours, theirs), (theirs, ours)) if _contains(base, side, other)]
     return merged[0] if len(merged) == 1 else None
@@ -42,7 +42,7 @@ def _list_lines(root: MergeNode) -> list[bytes]:
 
 
 def _keeps_deleted_lines(roots: Three[MergeNode]) -> bool:
-    """Check whether ours still has a line that theirs deleted, which a replay would mistake for a new addition.
+    """Check whether ours still has a line that theirs deleted. Repeating the merge would treat it as newly added.
 
     A line that theirs also has elsewhere, such as `try {`, counts only at its old position.
     """
@@ -56,7 +56,7 @@ def _keeps_deleted_lines(roots: Three[MergeNode]) -> bool:
 
 
 def _changes_deleted_code(roots: Three[MergeNode]) -> bool:
-    """Check whether ours changed code that theirs deleted, which a replay would mistake for a new addition."""
+    """Check whether ours changed code that theirs deleted. Repeating the merge would treat it as newly added."""
     base, ours, theirs = roots.map(lambda root: [line for line in split_lines(root.source) if line.strip()])
     deletions = {new.start for _, new in find_edits(base, theirs) if new.start == new.stop}
     if any(old.start in deletions for old, _ in find_edits(theirs, ours)):

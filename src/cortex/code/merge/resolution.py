@@ -43,7 +43,7 @@ def resolve_with_text(merge: FileMerge, number: int, text: str) -> FileMerge:
 
 
 def resolve_all(merge: FileMerge, side: Side) -> FileMerge:
-    """Let one side win every open conflict. The other side's changes outside the conflicts stay."""
+    """Let one side win every open conflict. The other side's changes outside the conflicts are kept."""
     return replace(merge, parts=tuple(part if isinstance(part, str) else getattr(part, side) for part in merge.parts))
 
 

@@ -31,8 +31,8 @@ class LineSpan(Struct, frozen=True):
 class MergeConflict(Struct, frozen=True, kw_only=True):
     """Complete lines that could not be merged. `number` starts at 1 and is stable as other conflicts are resolved.
 
-    `unit` is the qualified name of the enclosing declaration or key, or "" at the top level. A conflict of the kind
-    `binary` covers the whole file, and its texts are the bytes read as Latin-1, so do not display them.
+    `unit` is the qualified name of the enclosing declaration or key, or "" at the top level. A `binary` conflict covers
+    the whole file. Its texts are the raw bytes decoded as Latin-1, so do not display them.
     """
 
     number: int

@@ -46,7 +46,7 @@ def _normalize_line_ends(texts: Three[str]) -> tuple[Three[str], str]:
 def _decode(contents: Three[bytes]) -> tuple[Three[str], str]:
     encodings = contents.map(_find_lossless_encoding)
     if "latin-1" in encodings:
-        # Both are guesses for "not Unicode", and a single byte can tip the guess.
+        # Latin-1 and cp1252 are both guesses for non-Unicode text. A single byte can change the guess.
         encodings = encodings.map(lambda name: "latin-1" if name == "cp1252" else name)
     texts = Three(*(content.decode(name or "ascii") for content, name in zip(contents, encodings, strict=True)))
     encoding = _merge_property(encodings, default="utf-8")

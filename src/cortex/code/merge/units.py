@@ -22,7 +22,7 @@ class UnitFinder:
             if node.kind in IMPORTS:
                 break
             if function := _read_function_name(node):
-                # The member above may be this function with its decorators, `export` or `const`.
+                # The enclosing member may be this same function, with its decorators, `export` or `const`.
                 is_named = names and names[-1] == _display(function) and not self._is_member(node)
                 return ".".join(names if is_named else [*names, _display(function)])
             if self._is_member(node) and (

@@ -1,4 +1,4 @@
-"""Variants of a conflicting merge: the file is merged three times, with the base, ours and theirs winning.
+"""Variants of a conflicting merge. The file is merged three times: base, ours and theirs each win once.
 
 The variants agree on everything that merged cleanly, so their differences are exactly the conflicts.
 """
@@ -20,7 +20,7 @@ _ROUNDS_MAX = 8
 
 @dataclass(frozen=True)
 class MergeVariants:
-    """The three results, and the reasons why they differ: refusals by checks, by rules, and a general one."""
+    """The three merge results, and the refusals that explain why they differ."""
 
     texts: Three[bytes]
     general_refusal: Unmergeable | None = None
@@ -29,13 +29,13 @@ class MergeVariants:
 
 
 def build_line_variants(texts: Three[bytes], refusal: Unmergeable | None = None) -> MergeVariants:
-    """Build the variants by lines alone. If a refused file's lines merge cleanly, every change is a conflict."""
+    """Build the variants by line merge. If a refused file's lines merge cleanly, every change becomes a conflict."""
     variants = VERSION_NAMES.map(lambda winner: merge_lines_preferring(texts, winner))
     return MergeVariants(texts if refusal and variants.ours == variants.theirs else variants, refusal)
 
 
 def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[Unmergeable]) -> MergeVariants:
-    """Build the variants of a file that was refused for these reasons. The variants of the two sides always differ."""
+    """Build the variants of a file whose merge was refused. The variants for ours and theirs always differ."""
     texts = roots.map(lambda root: root.source)
     gate_refusals = [refusal for refusal in refusals if refusal.subject]
     for _ in range(_ROUNDS_MAX):

@@ -52,7 +52,7 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
             users += list_direct_users(inquiry, change.id)
     inquiry.edges.update(step.certainty for step in users)
     lines = [_describe_users(inquiry, changes, users), _describe_collisions(inquiry, changes, users)]
-    # Record this last, because the query is retried if a file changes while it runs.
+    # Record the reported versions last, because the query is retried if a file changes while it runs.
     _described.setdefault(inquiry.view.tree, {}).update({path: inquiry.view.files.get(path) for path in old_blobs})
     return inquiry.answer(EditNotes, lines=[escape_closing_tags(line) for line in lines if line])
 

@@ -24,9 +24,9 @@ from cortex.errors import Forbidden, Invalid
 
 
 def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobContext, Any], CodeAnswer]:
-    """Build the job handler for `answer`. The job type is taken from its `question` parameter.
+    """Build the job handler for the query function `answer`. Its `question` parameter gives the job type.
 
-    An explicit deadline includes indexing time. The default one starts after indexing, so a first result is complete.
+    An explicit deadline includes indexing time. The default starts after indexing, so that a first result is complete.
     """
 
     def handle(ctx: JobContext, job: CodeQuestion[Any]) -> CodeAnswer:
@@ -45,7 +45,7 @@ def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobC
 
 
 def show_code(ctx: JobContext, job: ShowCode) -> CodeAnswer:
-    """Show source, with an access check: this is the only query that can quote unindexed files such as secrets."""
+    """Show source after an access check. Only this query can quote unindexed files, such as secrets files."""
 
     def answer(inquiry: Inquiry, question: ShowCode) -> CodeAnswer:
         shown = listing.show_code(inquiry, question)
@@ -73,7 +73,7 @@ def describe_edit(ctx: JobContext, job: DescribeEdit) -> CodeAnswer:
 
 
 def _record_author(ctx: JobContext, job: TreeJob[Any], edited: Sequence[str]) -> None:
-    """Record the caller as the author of its tool's changes. `edited` is empty after a shell command."""
+    """Record the caller as the author of the changes that its tool made. `edited` is empty after a shell command."""
     with open_versions(ctx, job) as opened:
         paths = []
         for name in edited:

@@ -12,7 +12,7 @@ from cortex.code.resolve.edges import CodeEdge
 FORM_BYTES_MAX = 24 * 1024 * 1024
 MEMO_BYTES_MAX = 28 * 1024 * 1024
 _RECOUNTS_PER_TURNOVER = 8
-# The estimated growth of the cached files between two memo trims, as a number of new files.
+# The estimated growth of the file cache between two memo trims, counted in files.
 _ADDITIONS_PER_TRIM = 8
 _ENTRY_BYTES = 200
 _RESULT_BYTES = 260
@@ -90,7 +90,7 @@ class ResolverCache:
             self.form_bytes -= self._counted_bytes.pop(self.forms.popitem(last=False)[0])
 
     def trim_memos(self, current: MemoTable) -> None:
-        """Empty memo tables until the rest fit: the least recently grown first, `current` last."""
+        """Empty memo tables until the rest fit. Start with the least recently grown, and empty `current` last."""
         with self._lock:
             self._evict_forms(_ADDITIONS_PER_TRIM)
             self._tables.pop(current, None)

@@ -1,4 +1,4 @@
-"""The search for the callers of a function or class. If it hits a limit, the rest are reported as possible."""
+"""The search for the callers of a function or class. At a limit, the remaining candidates are reported as possible."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -23,8 +23,8 @@ from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.handovers import is_handed_over, is_inert_use
 from cortex.code.resolve.hierarchy import list_overridden, may_dispatch, may_replace_member
 
-# Following a parameter requires finding the callers of another function, which is expensive. A query does it for this
-# many calls found by name, and as many found by value flow. Other calls are reported as possible.
+# Following a parameter is expensive, because it needs the callers of another function. A query follows this many calls
+# found by name, and as many found by value flow. Other calls are reported as possible.
 FOLLOWED_CANDIDATES_MAX = 12
 FALLBACK_EDGES_MAX = 50
 
@@ -116,7 +116,7 @@ class _CallerFinder:
 
 
 def _link_outside_dispatch(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
-    """Report the enclosing symbol as a possible caller of a method that overrides one from external code."""
+    """If a method overrides one from external code, report its enclosing symbol as a possible caller."""
     owners = list_declaring_classes(solver, method)
     if not list_overridden(solver, method) and all(find_foreign_base(solver, cls) for cls in owners):
         source, target = (
@@ -127,7 +127,7 @@ def _link_outside_dispatch(solver: Solver, method: Definition) -> Iterator[CodeE
 
 
 def _link_instantiations(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
-    """Report each instantiation of a class as a possible caller of a method that may be called implicitly."""
+    """If a method may be called implicitly, report each instantiation of its class as a possible caller."""
     target = solver.unit_id(method.path, method.scope)
     for cls in list_declaring_classes(solver, method):
         for subclass in (cls, *(list_few_descendants(solver, cls) or ())):

@@ -1,4 +1,4 @@
-"""Distinguishing a function that is passed to code that may call it from one that is only exported or aliased."""
+"""Deciding whether a function is passed to code that may call it, or is only exported or aliased."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import find_last_name
@@ -9,7 +9,7 @@ _CARRIERS = (ex.MappingExpr, ex.SequenceExpr, ex.UnionExpr, ex.DeclaredExpr)
 
 
 def is_inert_use(solver: Solver, site: Site) -> bool:
-    """Check whether a use of a function only exports it, or reads a property that the tree has set on it."""
+    """Check whether a use of a function only exports it, or only reads a property that the tree's code set on it."""
     form, rules = solver.form(site[0]), solver.rules(site[0])
     if not rules.module_value:
         return False

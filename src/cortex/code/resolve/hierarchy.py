@@ -99,7 +99,7 @@ def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> b
 
 
 def may_replace_member(solver: Solver, path: str, access: AttributeExpr, method: Definition) -> bool:
-    """Check whether, in a dynamic language, an access may reach `method` although it resolves to another member.
+    """Check whether an access may reach `method` although it resolves to another member. Dynamic languages allow this.
 
     A subclass may replace a field with a property, or change which base `super` resolves to.
     """

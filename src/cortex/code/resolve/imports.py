@@ -13,7 +13,7 @@ from cortex.code.units import MODULE_UNIT, UnitId
 
 
 def find_import_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
-    """Find a file's imports. In languages with shared namespaces, include the first use of each other file."""
+    """Find a file's imports. With shared namespaces, the first use of another file also counts as an import."""
     form = solver.form(path)
     sites = form.list_by_key(keys.IMPORTS)
     if _has_implicit_imports(solver, path):

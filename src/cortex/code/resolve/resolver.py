@@ -35,11 +35,11 @@ _GRAPH_KINDS = frozenset({"call", "callback", "dispatch", "overload"})
 
 
 class Resolver:
-    """Edge queries for one state of a tree. Create a new resolver after any change; doing so reads no files.
+    """Edge queries for one state of a tree. Create a new resolver after any change. Creating one reads no files.
 
     `level` is how many times a parameter is followed to its callers' arguments. `deadline` is a `time.monotonic` value.
-    After it, the result contains the edges found so far, and repeating the query continues from there. Without
-    `guesses`, uses on unknown receivers may be omitted, since they are the same for all methods of one name.
+    At the deadline, a query returns the edges found so far, and repeating it continues from there. Without `guesses`,
+    uses on unknown receivers may be omitted, since they are the same for all methods of one name.
     """
 
     def __init__(

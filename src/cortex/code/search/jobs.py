@@ -21,7 +21,7 @@ SYNTAX_MODES = ("pattern", "tree-sitter")
 
 _Text = Annotated[str, Meta(min_length=1, max_length=QUERY_CHARS_MAX)]
 _LANGUAGE_ALIASES = {"c#": "csharp", "golang": "go"}
-# A placeholder must be one letter or next to an operator or bracket, so "where is $HOME read" is not a pattern.
+# A placeholder must be one letter, or be next to an operator or bracket. So "where is $HOME read" is not a pattern.
 _LOOKS_LIKE_PATTERN = re.compile(
     r"\$\$\$|\$[A-Z_]\b|[(\[{=] ?\$[A-Z_][A-Z\d_]*\b|\$[A-Z_][A-Z\d_]*(?:[(\[):]|\.\w| ?[=!<>+*&|])"
 )
@@ -130,7 +130,7 @@ class VectorSpace(Struct, frozen=True):
 
 
 class TextBatch(CodeAnswer, frozen=True, kw_only=True):
-    """Texts that have no vector, by key, and the text to embed for the query of a search."""
+    """The texts that have no vector yet, by key. `query_text` is the text to embed for a search's query."""
 
     vectors: VectorCoverage
     texts: dict[int, str]
@@ -138,7 +138,7 @@ class TextBatch(CodeAnswer, frozen=True, kw_only=True):
 
 
 class ExchangeVectors(CodeQuestion[TextBatch], frozen=True, kw_only=True):
-    """Store vectors and get up to `limit` texts to embed next. With `search`, get only those it needs most."""
+    """Store vectors, and get up to `limit` texts to embed next. With `search`, get only those most relevant to it."""
 
     space: VectorSpace
     vectors: dict[int, bytes] = {}
@@ -154,7 +154,7 @@ class RunCodeSearch(CodeQuestion[CodeHits], frozen=True, kw_only=True):
     search: SearchCode
     space: VectorSpace | None = None
     query_vector: bytes | None = None
-    # Set if the model splits the query into fragments. Its vector then only reorders the full-text matches.
+    # True if the model splits the query into word fragments. The query's vector then only reorders full-text matches.
     needs_words: bool = False
 
 

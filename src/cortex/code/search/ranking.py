@@ -14,16 +14,16 @@ from cortex.code.units import VARIABLE_KINDS
 
 WORDS_SHARE = 0.4
 MEANING_SHARE = 0.6
-# A cosine up to UNRELATED_COSINE scores 0. A search's best cosine scores 1 if it reaches CLOSE_COSINE.
+# A cosine similarity up to UNRELATED_COSINE scores 0. The best one in a search scores 1 if it reaches CLOSE_COSINE.
 UNRELATED_COSINE = 0.15
 CLOSE_COSINE = 0.4
 # The best full-text match scores 1 only if it reaches this value. Weaker matches let the semantic score dominate.
 CLOSE_WORDS = 0.6
 # The semantic score assumed for a symbol without a vector, relative to its full-text score.
 ASSUMED_MEANING = 0.6
-# The score factor for each reason why a symbol is less likely to be wanted: it is a test, document or variable.
+# A symbol's score is multiplied by this if it is a test, a document or a variable, once for each that applies.
 SIDE_FACTOR = 0.8
-# The number of symbols whose exact cosine is computed, in addition to the search's limit.
+# Exact cosine similarity is computed for this many symbols, in addition to the search's limit.
 NEAREST_CANDIDATES = 1_000
 WORD_CANDIDATES = 500
 

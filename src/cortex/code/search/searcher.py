@@ -26,7 +26,7 @@ NEWEST_FILES = 5
 
 
 class UnitSearcher(Resident):
-    """A searcher that caches arrays only for the last searched tree, so that more worktrees need no more memory."""
+    """A searcher that caches arrays only for the last searched tree, so that memory does not grow with worktrees."""
 
     def __init__(self) -> None:
         self._table: UnitTable | None = None

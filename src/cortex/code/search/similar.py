@@ -39,7 +39,7 @@ _KEYWORD = re.compile(
 
 
 class _Fingerprint(NamedTuple):
-    """The terms of some code, and its token sequences with all names and literals replaced by one token."""
+    """The terms and token sequences of some code. In the sequences, one token replaces all names and literals."""
 
     terms: Counter[str]
     runs: Counter[tuple[str, ...]]

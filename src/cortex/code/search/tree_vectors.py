@@ -47,7 +47,7 @@ class TreeVectors:
         return pending[self._slots]
 
     def offer_pending(self, count: int) -> Positions:
-        """Pick the symbols to embed next, tests last. Picks rotate, so that two embedders can share the work."""
+        """Pick the symbols to embed next, tests last. Calls rotate, so that two embedders can share the work."""
         pending = self.mark_pending()
         if self._is_offered[self._slots[pending]].all():
             self._is_offered[:] = False

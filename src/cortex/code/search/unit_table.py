@@ -1,4 +1,4 @@
-"""A tree's symbols as arrays. All statistics come from these, so other trees' blobs do not affect scores."""
+"""A tree's symbols as arrays. All statistics come from these arrays, so other trees do not affect scores."""
 
 import math
 from collections import Counter
@@ -73,7 +73,7 @@ class UnitTable:
         return int(self._start_by_blob[view.sources[unit.path]]) + unit.ordinal
 
     def list_newest(self, count: int) -> list[Positions]:
-        """List the symbol positions of each most recently indexed file, newest first."""
+        """List the symbol positions of the most recently indexed files, grouped by file, newest first."""
         newest = np.argsort([-file.blob for file in self.files])[:count]
         return [self._starts[file] + np.arange(self._counts[file]) for file in newest]
 

@@ -1,4 +1,4 @@
-"""Collisions: changes in other trees to the symbols that we changed, to their callees, and to their callers."""
+"""Collisions: other trees' changes to the symbols that we changed, or to their callees or callers."""
 
 import re
 from collections import defaultdict
@@ -73,7 +73,7 @@ class CollisionSearch:
                 self._add_concern(step.unit, "called_by", by_address[step.via])
 
     def compare(self, peer: PeerTree, callees: Iterable[UnitChange] = ()) -> list[UnitCollision]:
-        """Return the collisions with one peer. Also search its new code for calls of `callees`, which takes longer."""
+        """Return the collisions with one peer. Passing `callees` adds a slower search of its new code for calls."""
         collisions = [
             _make_collision(peer, relation, ours, change)
             for file in peer.changes
@@ -102,7 +102,7 @@ class CollisionSearch:
                 yield change
 
     def _find_new_callers(self, peer: PeerTree, callees: Iterable[UnitChange]) -> Iterator[UnitCollision]:
-        """Find the peer's new calls of our changed symbols. Resolve them in the peer, but only if the names occur."""
+        """Find the peer's new calls of our changed symbols. Resolve calls only if the peer mentions the names."""
         ours = {one.describe().address: one for one in callees if one.unit.kind in CALLABLE_KINDS | TYPE_KINDS}
         words = {word for one in ours.values() for word in re.findall(rb"\w+", one.unit.qualified_name.encode())}
         inquiry = self._inquiry

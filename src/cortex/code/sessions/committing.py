@@ -33,7 +33,7 @@ ATTEMPTS_MAX = 4
 
 
 def merge_session(ctx: JobContext, job: MergeSession) -> SessionMerge:
-    """Merge a session. No lock is held during a check, so plan again afterwards and require the same result."""
+    """Merge a session. No lock is held during a check, so the plan is then recomputed and must be unchanged."""
     checks: dict[str, MergeCheck] = {}
     while True:
         with ExitStack() as scratch_folders:
@@ -90,7 +90,7 @@ def _attempt_merge(
 ) -> tuple[MergePlan, SessionMerge]:
     collisions: list[SessionCollision] = []
     notes: list[str] = []
-    if not job.preview:  # search before planning, since it refreshes the trees that a plan reads
+    if not job.preview:  # search for collisions first, since that refreshes the trees that a plan reads
         session_guards.require_running(session_rows.read_again(workspace.work_db, session))
         into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
         trees = sides.open_sides(workspace, session, into)
@@ -133,7 +133,7 @@ def _track_ignored(workspace: Workspace, plan: MergePlan, report: SessionMerge) 
 
 
 def _check_owner(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeSession) -> None:
-    """Require the session's owner if the merge keeps work out of its target. Any writer may do other merges."""
+    """Require the session's owner if the merge keeps work out of its target. Other merges need only write access."""
     if any(decision.choice in {"ours", "base"} for decision in plan.decisions.applied):
         owners.require_session_owner(workspace.work_db, ctx.caller, plan.session, "leave some of its changes out")
     if sides.name_target(workspace, plan.target) != plan.session.target and not job.keep_open:
@@ -180,7 +180,8 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: M
     session_rows.clear_merge_state(tx, session)
     flush_marks.clear_marks(workspace, session, plan.trees)
     session_rows.update_session(tx, session, state="active")
-    if sides.name_target(workspace, plan.target) == session.target:  # otherwise its own target still lacks the work
+    # After a merge into another tree, the session's own target still lacks the work.
+    if sides.name_target(workspace, plan.target) == session.target:
         sides.save_snapshot(workspace, session, "base", plan.offered)
         session_rows.update_session(tx, session, target_branch=plan.target.head.branch)
 

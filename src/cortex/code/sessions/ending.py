@@ -86,7 +86,7 @@ def end_session(
 
 
 def release_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
-    """Run `teardown` in a folder that Cortex created, and remove it if safe. Call this without the workspace lock."""
+    """Run `teardown` in a folder that Cortex created, then remove it if safe. Do not hold the workspace lock."""
     if not _has_own_folder(session):
         return []
     notes = run_folder_script(ctx, record, session, "teardown") + _remove_folder(ctx, record, session)

@@ -1,4 +1,4 @@
-"""Flush marks: records of the file versions that a tree and a target agreed on after a flush or resolution."""
+"""Flush marks, which record the file versions that a tree and its target shared after a flush or resolution."""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -50,7 +50,7 @@ def select_unflushed(db: Tx, tree: int, changes: Sequence[PathChange]) -> list[P
 
 
 def advance_base(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> Tree:
-    """Return the base with the flushed files applied, except those reset by the target or changed by shared commits."""
+    """Return the base plus the flushed files. Skip files that the target reset or that shared commits changed."""
     base, _, target = trees
     stored = _find_marks(workspace, session, trees)
     marks = stored.read(workspace.work_db) if stored else {}
@@ -68,7 +68,7 @@ def advance_base(workspace: Workspace, session: CodeSession, trees: sides.Sessio
 
 
 def clear_marks(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> None:
-    """Clear the marks in the transaction of a merge or update, after which the sides agree on newer versions."""
+    """Clear the marks in the transaction of a merge or update. After it, the two sides share newer versions."""
     if stored := _find_marks(workspace, session, trees):
         stored.clear(workspace.work_db)
 

@@ -47,7 +47,7 @@ def delete_spare_branch(git: Git, branch: str) -> bool:
 
 
 def copy_uncommitted(origin: Tree, committed: Tree, folder: Path, submodules: set[str]) -> None:
-    """Make a fresh checkout of `committed` equal to `origin`, byte for byte. Raises OSError."""
+    """Turn a fresh checkout of `committed` into a byte-for-byte copy of `origin`. Raises OSError."""
     changes = [
         change
         for change in compare_files(committed.files, origin.files)
@@ -112,7 +112,7 @@ def _list_only_staged(git: Git, tree: DiskTree) -> list[str]:
 
 
 def _list_unsaved(root: Path, folder: str, saved: set[str], originals: set[Path]) -> Iterator[str]:
-    """Yield files, including ignored ones, that are not saved, cached, installed or identical to an original."""
+    """Yield the files that are not saved, cached, installed or identical to an original. Include ignored files."""
     is_installed = bool(folder) and is_environment(root / folder)
     for file in list_hand_edits(root / folder) if is_installed else sorted((root / folder).iterdir()):
         path = file.relative_to(root).as_posix()

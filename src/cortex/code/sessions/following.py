@@ -26,7 +26,7 @@ from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 
-# For each open tree that follows a target: its own revision and the target's after the last update.
+# For each open tree that follows a target: the revisions of the tree and the target after the last update.
 _followed: WeakKeyDictionary[Tree, tuple[str, str]] = WeakKeyDictionary()
 
 
@@ -43,12 +43,12 @@ def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
 
 
 def update_following_folders(ctx: JobContext, workspace: Workspace, target: str) -> list[str]:
-    """Update the session folders that follow a target after a merge, since their agents read them without Cortex."""
+    """After a merge, update the session folders that follow its target. Their agents read them directly from disk."""
     notes = []
     for session in session_rows.list_following_folders(workspace.work_db, target):
         try:
             update_from_target(ctx, workspace, session)
-        except CortexError as error:  # the merge has succeeded, so its caller gets this as a note
+        except CortexError as error:  # the merge has succeeded, so report this error only as a note
             notes.append(f"The session {session.name} could not be updated: {error.message}.")
     return notes
 

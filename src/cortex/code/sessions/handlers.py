@@ -40,7 +40,7 @@ def show_session(ctx: JobContext, job: jobs.ShowSession) -> results.SessionDetai
 
 
 def show_status(ctx: JobContext, job: jobs.ShowSessionStatus) -> results.SessionChanges:
-    """Show a session's changes. In a worktree without a session, compare with its merge base with the main checkout."""
+    """Show a session's changes. A worktree without a session is compared with its merge base with the main checkout."""
     place = find_target(ctx, job)
     with use_workspace(ctx, place.record) as workspace:
         session = opening.choose_session(ctx, workspace, job.session, place.root)

@@ -27,7 +27,7 @@ _SETTINGS_NAMES = (
     ".*-version",
     ".tool-versions",
 )
-# These are listed explicitly, because git reports only the folder if all of it is ignored.
+# These are listed explicitly, because git reports a fully ignored folder without listing its files.
 _NESTED_SETTINGS = (".claude/settings.local.json", ".codex/config.toml", ".cursor/mcp.json", ".vscode/settings.json")
 _SUGGESTIONS_MAX = 3
 _NODE_INSTALLS = {
@@ -117,7 +117,7 @@ def fill_scratch_folder(local: LocalFiles, folder: Path) -> list[str]:
     """Copy the settings and environments into a temporary folder. Raises OSError and Unavailable."""
     notes, paths = _copy_settings(local, folder), environments.PathMap({local.source: folder})
     for path in local.environments:
-        if (folder / path).is_symlink():  # a rule such as `.venv/` does not match a link, so the tree had it
+        if (folder / path).is_symlink():  # a rule such as `.venv/` does not match a link, so the tree included it
             (folder / path).unlink()
     for path in _list_free(local.environments, folder):
         environments.copy_environment(local.source / path, folder / path, paths, environments.copy_file)

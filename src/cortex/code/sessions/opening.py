@@ -42,7 +42,7 @@ def open_session(ctx: JobContext, job: SessionJob[Any]) -> Iterator[tuple[Worksp
 
 
 def choose_session(ctx: JobContext, workspace: Workspace, name: str | None, root: Path | None) -> CodeSession | None:
-    """Return the named session, or that of the caller's worktree, or (in the main checkout) the caller's only one."""
+    """Return the named session, or else the caller's: that of its worktree, or its only one in the main checkout."""
     if name is not None:
         session = session_rows.find_session(workspace.work_db, name) or session_rows.find_by_folder(
             workspace.work_db, name

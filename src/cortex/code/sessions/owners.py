@@ -38,7 +38,7 @@ def require_tree_owner(db: Tx, caller: JobCaller, tree: StoredTree) -> None:
 
 
 def was_merged_completely(db: Tx, session: CodeSession) -> bool:
-    """Check whether a session merged without decisions or overwrites, either of which may have dropped lines."""
+    """Check whether a session merged without conflict resolutions or overwrites. Either may have dropped lines."""
     merges = session_rows.list_merges(db, session)
     return session.state == "merged" and not any(merge.decisions or merge.overwritten for merge in merges)
 

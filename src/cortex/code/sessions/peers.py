@@ -17,7 +17,7 @@ from cortex.code.workspaces.workspace import Workspace
 
 
 class PeerTree(NamedTuple):
-    """Another tree. `base` and `tree` are only for reading the blobs of `changes`; `open` returns the complete tree."""
+    """Another tree. Use `base` and `tree` only to read the blobs of `changes`. `open` returns the complete tree."""
 
     name: str
     session: CodeSession | None
@@ -30,7 +30,7 @@ class PeerTree(NamedTuple):
 def list_peers(
     workspace: Workspace, tree: Tree, paths: Collection[str], limit: int, *, whole: bool
 ) -> Iterator[PeerTree]:
-    """Yield our session's target, then the `limit` most active worktrees and as many virtual sessions.
+    """Yield our session's target, then the most active worktrees and virtual sessions, up to `limit` of each.
 
     Only changes to `paths` are listed, unless `whole` is set. Sessions that wrote nothing are skipped.
     """

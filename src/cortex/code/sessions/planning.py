@@ -99,7 +99,7 @@ def require_target(session: CodeSession, target: Tree | None) -> Tree:
 
 
 def list_writes(result: Tree, changes: Iterable[PathChange]) -> list[FileWrite]:
-    """Return the writes for these changes. A new file expects version 0, so that it never replaces an ignored one."""
+    """Return the writes for these changes. A new file expects version 0, so that it never replaces an ignored file."""
     return [
         FileWrite(change.path, result.read(change.path), change.new.mode, None if change.old else 0)
         if change.new
@@ -162,7 +162,7 @@ def _check_git_index(workspace: Workspace, trees: sides.SessionSides, decisions:
 def list_stale_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree]) -> list[str]:
     """Return the files that the session read and the target then changed.
 
-    Reads in a folder cannot be observed, so there every file that the session may read counts as read.
+    Reads on disk cannot be observed. For a session with a folder, every file that it may read counts as read.
     """
     reads = session_rows.list_reads(workspace.work_db, session)
     stale = {path for path, is_outdated in reads.items() if is_outdated}
@@ -187,7 +187,7 @@ def _protect_uncommitted(
 ) -> Tree:
     """Add a conflict for each file in which the session undid uncommitted work of the target.
 
-    Return a base against which that work counts as a change of ours, so that the merge keeps it.
+    Return a new base in which that work appears as the target's change, so that the merge keeps it.
     """
     base, committed = DraftTree(trees.base), workspace.trees.open_commit(trees.base.head.commit)
     discarded = sides.list_discarded(workspace, trees.base, trees.theirs, changes)

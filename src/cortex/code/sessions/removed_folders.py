@@ -17,11 +17,11 @@ class LastFiles(NamedTuple):
     """The reconstructed files of a removed folder. `tree` exists only in memory."""
 
     tree: Tree
-    # Files that are restored, because their deletion came last and may have been part of removing the folder.
+    # Files that were restored. They were deleted last, so possibly as part of removing the folder.
     put_back: list[str]
     # Files taken from commits that were made while Cortex was not watching.
     committed: list[str]
-    # Uncommitted changes that Cortex recorded before such commits or before it stopped watching. They may be outdated.
+    # Uncommitted changes that may be outdated. They were recorded before such commits, or before watching stopped.
     unconfirmed: list[str]
     was_unwatched: bool
 
@@ -32,8 +32,8 @@ def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredT
     tree = Tree("", seen.name, "virtual", seen.read_blob)
     tree.head = seen.head
     tree.copy_files(seen)
-    # Restore the files deleted with the folder, or a merge would delete them in the target. Committed files that were
-    # missing from the start stay missing.
+    # Restore the files that were deleted with the folder. Otherwise a merge would delete them in the target. Committed
+    # files that were missing from the start stay missing.
     taken = store.select_taken_by_removal(row) if row else {}
     put_back = sorted(path for path, version in taken.items() if path in started or version.cause != "base")
     tree.apply([PathChange(path, None, taken[path].entry) for path in put_back])

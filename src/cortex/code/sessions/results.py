@@ -13,7 +13,7 @@ from cortex.code.model import (
     SessionMergeRecord,
 )
 
-# The most urgent comes first. `calls`: our symbol calls theirs. `called_by`: their symbol uses ours.
+# Ordered by urgency. `calls`: our symbol calls theirs. `called_by`: their symbol uses ours.
 CollisionRelation: TypeAlias = Literal["same_unit", "calls", "called_by", "same_file"]
 
 

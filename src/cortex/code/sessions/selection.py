@@ -16,7 +16,7 @@ class SelectedChanges(NamedTuple):
     """A session's changes, grouped by how they are handled. Changes that the target already has are omitted."""
 
     carried: list[PathChange]
-    # Changes to secrets files that git does not track. They would overwrite the only copy of the target's version.
+    # Changes to secrets files that git does not track. Merging them would overwrite the target's only copy.
     secrets: list[PathChange]
     unreadable: list[PathChange]
     # New paths in the session's git index, which the target has to track even if it ignores them.

@@ -68,7 +68,7 @@ def _list_secrets_files(workspace: Workspace, row: StoredTree, tree: Tree) -> No
     listed.replace_files(dict(workspace.store.read_listing(row.base)))
     listed.apply([change for change in compare_files(listed.files, tree.files) if not _is_oversized(tree, change.path)])
     store_listing(workspace.work_db, listed)
-    # Clear the origin revision so that no fork reuses this listing, since some of its content is not stored.
+    # Some of this listing's content is not stored. Clear the origin revision, so that no fork reuses the listing.
     update = "UPDATE tree SET base = ?1, revision = ?1, origin_revision = NULL WHERE id = ?2"
     workspace.work_db.execute(update, (listed.revision, row.id))
 
@@ -82,7 +82,7 @@ def _is_oversized(tree: Tree, path: str) -> bool:
 
 
 def get_base_row(workspace: Workspace, session: CodeSession) -> StoredTree:
-    """Return the stored tree whose base is the session's. A virtual session uses its own until its base advances."""
+    """Return the stored tree with the session's base. A virtual session uses its own until the base advances."""
     moved = tree_rows.find_tree(workspace.work_db, name_snapshot(session, "base"))
     return moved or get_stored_tree(workspace, name_snapshot(session, "base") if session.folder else session.name)
 
@@ -127,7 +127,7 @@ def list_unconfirmed(workspace: Workspace, session: CodeSession, tree: Tree) -> 
 
 
 def require_known_work(workspace: Workspace, session: CodeSession, tree: Tree) -> None:
-    """Raise Conflict if a session without changes may have lost unrecorded ones when its folder was removed."""
+    """Raise Conflict if a session shows no changes, but may have lost unrecorded ones when its folder was removed."""
     if (last := _find_last_files(workspace, session, tree)) and last.was_unwatched:
         raise Conflict(
             f"cannot merge: {session.folder} no longer exists, and no changes in it were recorded",
@@ -136,7 +136,7 @@ def require_known_work(workspace: Workspace, session: CodeSession, tree: Tree) -
 
 
 def require_current(session: CodeSession, tree: Tree, action: str) -> None:
-    """Raise Conflict if the folder exists but cannot be read as a worktree, since it may have newer files."""
+    """Raise Conflict if the folder exists but cannot be read as a worktree. It may contain newer files."""
     if session.folder and not (tree.root or session.ended_at) and _is_orphaned(session):
         raise Conflict(
             f"cannot {action}: {session.folder} is no longer a worktree of this repository",
@@ -166,7 +166,7 @@ def open_worktree(workspace: Workspace, root: Path) -> Tree | None:
 
 
 def list_changes(workspace: Workspace, base: Tree, tree: Tree) -> list[PathChange]:
-    """Return a side's changes, ignoring git's conversions and files that still exist but are now ignored."""
+    """Return a side's changes. Skip git's conversions, and files that still exist but are now ignored by git."""
     return [
         change
         for change in workspace.changes(tree, base)
@@ -192,7 +192,7 @@ def list_discarded(workspace: Workspace, base: Tree, tree: Tree, changes: list[P
 
 
 def _lacks_edits(trees: Three[Tree], path: str) -> bool:
-    """Check whether theirs has none of the edits of ours, and did not rewrite those lines either."""
+    """Check whether `theirs` lacks all the edits in `ours`, and did not rewrite those lines either."""
     base, ours, theirs = (Counter((read_available(tree, path) or b"").splitlines()) for tree in trees)
     edited = [line for line in (ours - base) + (base - ours) if line.strip()]
     return bool(edited) and all(theirs[line] == base[line] for line in edited) and _merge_lines(trees, path) is not None
@@ -253,7 +253,7 @@ def _is_orphaned(session: CodeSession) -> bool:
 
 
 def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> None:
-    """Transfer a removed folder's locks to its reconstructed tree, so that merging and ending it still find them."""
+    """Transfer a removed folder's locks to its reconstructed tree, so that merging or ending the session finds them."""
     folder = Path(str(session.folder)).as_posix()
     named = {
         lease.holder.tree_id
@@ -265,7 +265,7 @@ def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> 
 
 
 def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:
-    """Advance the base by the commits that both sides have come to share through a pull, merge or rebase."""
+    """Advance the base to include commits that both sides now share after a pull, merge or rebase."""
     git, started, own, aimed = workspace.trees.git, base.head.commit, tree.head.commit, target.head.commit
     if not (git and started and own and aimed) or own == started:
         return base

@@ -83,7 +83,7 @@ def _choose_name(workspace: Workspace, wanted: str | None, suggestion: str = "")
 
 
 def _choose_target(ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree) -> Tree:
-    """Return the requested tree, or else the origin if it is writable and not adopted, or else the main tree."""
+    """Return the requested tree. Default to the origin if it is writable and not adopted, or else to the main tree."""
     if job.into:
         return opening.open_named_target(ctx, workspace, job.into)
     if opening.is_writable(origin) and not job.adopt:
@@ -118,7 +118,8 @@ def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, ori
     if job.name and (job.name in {"HEAD", origin.name} or _has_branch(workspace, job.name)):
         raise Conflict(f"{job.name} names a branch or worktree, which the session would hide", "choose another name")
     target = _choose_target(ctx, workspace, job, origin)
-    with unsynced_transaction(workspace.work_db) as tx:  # no work to lose yet; the session's first write syncs it
+    # There is no work to lose yet. The session's first write does the fsync.
+    with unsynced_transaction(workspace.work_db) as tx:
         session = _draft_session(ctx, workspace, job, _choose_name(workspace, job.name), target)
         session = session_rows.insert_session(
             tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id
@@ -158,7 +159,7 @@ def _start_with_folder(
         on_failure.callback(_undo_worktree, git, folder, branch)
         with ThreadPoolExecutor(1, "cortex-checkout") as pool:
             checkout = pool.submit(folders.add_worktree, git, folder, branch, commit)
-            if job.folder:  # it may be inside the origin, whose scan must recognise it as a worktree
+            if job.folder:  # the folder may be inside the origin, whose scan must recognise it as a worktree
                 checkout.result()
             workspace.refresh(origin, ctx.progress)
             target = _choose_target(ctx, workspace, job, origin)
@@ -178,7 +179,7 @@ def _start_with_folder(
 
 
 def _choose_folder(ctx: JobContext, workspace: Workspace, job: StartSession, name: str) -> tuple[Path, str]:
-    """Return an unused folder and branch. An earlier session of that name may have left them, or stored versions."""
+    """Return an unused folder and branch. An earlier session of that name may have left either, or stored versions."""
     parent = real_path(ctx.settings.folder) / FOLDERS_NAME / workspace.record.id
     free = next(
         one

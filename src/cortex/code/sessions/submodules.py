@@ -1,4 +1,4 @@
-"""Detection of submodules that a session added, removed or moved to another commit. Trees hold only files."""
+"""Detection of submodules that a session added, removed or moved to another commit. Trees do not record these."""
 
 from cortex.code.sessions.sides import SessionSides
 from cortex.code.trees import paths

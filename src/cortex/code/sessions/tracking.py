@@ -1,4 +1,4 @@
-"""Lookups of the files that git tracks on each side of a session. Trees lack this, and some merges depend on it."""
+"""Lookups of the files that git tracks on each side of a session. Some merges need this, and trees do not record it."""
 
 import os
 from collections.abc import Iterable

@@ -73,8 +73,8 @@ def check_markers(trees: SessionSides, changes: Sequence[PathChange], decisions:
 def _find_markers(tree: Tree, path: str) -> list[int]:
     """Return the numbers of the lines that open or close a conflict.
 
-    A marker in git's default form counts on its own, since half a conflict may remain. Other markers count only if the
-    file has all three kinds in that length, since rows of these characters are also used as decoration.
+    A marker in git's default form counts on its own, since half a conflict may remain. Markers of another length count
+    only if the file has all three kinds in that length, since such rows are also used as decoration.
     """
     content = read_available(tree, path) or b""
     if b"<<<<<<<" not in content and b">>>>>>>" not in content:

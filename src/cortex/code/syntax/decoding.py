@@ -5,7 +5,7 @@ import re
 
 # Git checks the same number of bytes for a NUL.
 _SNIFF_BYTES = 8_000
-# UTF-32 comes first: its little-endian mark starts with that of UTF-16.
+# UTF-32 comes first, because its little-endian byte order mark starts with that of UTF-16.
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF32_LE, "utf-32-le"),
     (codecs.BOM_UTF32_BE, "utf-32-be"),

@@ -82,7 +82,7 @@ def combine_fingerprint(blob: str, mode: int, stat_data: tuple[int, int, int, in
 
 
 def is_settled(status: os.stat_result) -> bool:
-    """Check whether any further write is certain to change this stat data."""
+    """Check whether the file is old enough that any further write must change its stat data."""
     return has_tick_passed(status.st_mtime_ns if os.name == "nt" else status.st_ctime_ns, time.time_ns())
 
 

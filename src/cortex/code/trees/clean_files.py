@@ -1,7 +1,7 @@
 """Fingerprints taken from git's index, so that the first scan of a worktree need not read its clean files.
 
 An entry of the index pairs a file's stat data with the blob that git would commit for it. That blob is the file's exact
-content only if git did not convert it and the file cannot have changed without a change of its stat data.
+content on two conditions: git did not convert the file, and any later write would have changed its stat data.
 """
 
 import re
@@ -21,10 +21,10 @@ from cortex.errors import Unavailable
 TRACKED_FILES_MIN = 200
 
 _CACHED_INDEXES = 4
-# These conversions can keep a file's size. Line-end conversion cannot, so comparing sizes finds it under any setting.
+# These conversions can preserve a file's size. Line-ending conversion cannot, so comparing sizes always detects it.
 _UNFILTERED_FILES = ":(attr:!filter !ident !working-tree-encoding)"
-# A regular file without a conflict, `assume-unchanged` or `skip-worktree`. Git does not promise to keep the format of
-# `--debug`. If it changes, nothing matches and all files are read.
+# Matches a regular file without a conflict, `assume-unchanged` or `skip-worktree`. Git may change the format of
+# `--debug`. In that case nothing matches, and all files are read.
 _ENTRY = re.compile(
     r"^H (100644|100755) ([0-9a-f]+) 0\t[^\0]*\0  ctime: (\d+):(\d+)\n  mtime: (\d+):(\d+)\n"
     r"  dev: \d+\tino: (\d+)\n.*\n  size: (\d+)\t",
@@ -53,7 +53,7 @@ def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: 
     blob_sizes = git.read_sizes([entry[1] for entry in entries])
     for (mode, blob, ctime, ctime_ns, mtime, mtime_ns, inode, size), blob_size in zip(entries, blob_sizes, strict=True):
         changed_ns = int(ctime) * 1_000_000_000 + int(ctime_ns)
-        # A file that changed in the same tick as the index was written may have changed again with the same times.
+        # A file changed in the index's own clock tick may have been written again without getting new times.
         is_settled = changed_ns < written_ns if shares_clock else blobs.has_tick_passed(changed_ns, written_ns)
         if is_settled and blob_size == int(size) <= blobs.CONTENT_BYTES_MAX:
             modified_ns = int(mtime) * 1_000_000_000 + int(mtime_ns)

@@ -32,7 +32,7 @@ class ChangedMeanwhile(Unavailable):
 
 
 class _KnownFingerprints:
-    """The fingerprints of an earlier scan and, if `walker` is given, those in the git indexes of its repositories."""
+    """The fingerprints from an earlier scan. With `walker`, also those from the git indexes of its repositories."""
 
     def __init__(self, earlier: Sequence[int], walker: FolderWalker | None) -> None:
         self._fingerprints = set(earlier)
@@ -81,7 +81,7 @@ class DiskTree(Tree):
         return rules.git if rules else None
 
     def suspect(self, path: str = "") -> None:
-        """Make the next refresh check a path (by default everything), even if the change feed did not report it."""
+        """Make the next refresh check a path, even if the change feed did not report it. The default is all paths."""
         self._suspects.add(path)
 
     def distrust_stat_data(self) -> None:
@@ -121,7 +121,7 @@ class DiskTree(Tree):
         return content
 
     def is_hidden(self, path: str) -> bool:
-        """Check whether a missing path is unreadable or not checked out (sparse, submodule), rather than deleted."""
+        """Check whether a missing path was not deleted, but is unreadable or not checked out (sparse, submodule)."""
         if rules := self.walker.find_repository(path):
             inner = rules.relative(path)
             if inner in rules.tracked.skip_worktree or paths.is_below(inner, rules.tracked.submodules):

@@ -56,8 +56,8 @@ class Git:
         self.folders = folders
         self._object_reader: subprocess.Popen[bytes] | None = None
         self._packed_head: tuple[object, str | None] = None, None
-        # The repository to read each submodule's objects from: in this worktree, or in a sibling that has it checked
-        # out.
+        # The repository that holds each submodule's objects. It is in this worktree, or in a sibling that has it
+        # checked out.
         self.submodules: dict[str, Git] = {}
 
     def run(self, *arguments: str, stdin: bytes = b"", writing: dict[str, str] | None = None) -> str:
@@ -129,7 +129,7 @@ class Git:
         return TrackedPaths(*(set(map(sys.intern, pattern.findall(listing))) for pattern in _TRACKED_PATTERNS))
 
     def select_ignored(self, candidates: Iterable[str]) -> set[str]:
-        """Return the paths that git ignores. The `./` prefix stops git from reading a leading colon as magic."""
+        """Return the paths that git ignores. The `./` prefix keeps a leading colon from being pathspec magic."""
         names = os.fsencode("".join(f"./{path}\0" for path in candidates))
         matches = self.run("check-ignore", "--no-index", "--stdin", "-z", stdin=names) if names else ""
         return {path.removeprefix("./") for path in matches.split("\0")[:-1]}
@@ -144,7 +144,7 @@ class Git:
         return self.run(*self._disable_filters(), "hash-object", "--stdin-paths", stdin=quoted.encode()).split()
 
     def list_dirty(self) -> list[tuple[str, bool]]:
-        """Return the paths that `git status` reports and all submodules, each with a flag that is true if tracked."""
+        """Return all submodules and the paths that `git status` reports, each with whether it is tracked."""
         options = ("--porcelain", "-z", "--untracked-files=all", "--no-renames", "--ignore-submodules=all")
         lines = self.run(*self._disable_filters(), "status", *options).split("\0")[:-1]
         submodules = self.list_tracked().submodules if (self.root / ".gitmodules").exists() else ()
@@ -174,7 +174,7 @@ class Git:
             submodule.close()
 
     def _find_packed_head(self, reference: str, loose: str) -> str | None:
-        """Return the commit of a packed HEAD, cached until `packed-refs` changes so that queries need not run git."""
+        """Return the commit of a packed HEAD. To avoid running git, it is cached until `packed-refs` changes."""
         stamp = stamp_file(self.folders.common / "packed-refs")
         if loose or stamp is None or self._packed_head[0] != (reference, stamp):
             commit = self.find_commit("HEAD")

@@ -67,7 +67,7 @@ def is_linked_worktree(root: Path) -> bool:
 
 
 def name_worktree(root: Path, folders: GitFolders | None) -> str:
-    """Return the folder's name. Add the parent's name if it equals the main worktree's, as it does with Codex."""
+    """Return the folder's name. If the main worktree has the same name, as with Codex, add the parent folder's name."""
     has_main_name = folders and folders.tree_id != MAIN_TREE_ID and root.name == folders.common.parent.name
     return paths.printable(f"{root.parent.name}/{root.name}" if has_main_name else root.name)
 
@@ -99,7 +99,8 @@ def find_repository_root(root: Path, folders: GitFolders) -> Path:
 
 def list_linked_names(common: Path) -> list[str]:
     try:
-        return sorted(os.listdir(common / "worktrees"))  # noqa: PTH208 (there may be thousands)
+        # Avoid Path objects, since there may be thousands of worktrees.
+        return sorted(os.listdir(common / "worktrees"))  # noqa: PTH208
     except OSError:
         return []
 

@@ -62,7 +62,8 @@ class GitRules:
         return [
             *(common / name for name in ("config", "info/exclude", "info/attributes")),
             private / "config.worktree",
-            *(self.git.root / os.path.expanduser(name) for name in user_files),  # noqa: PTH111 (it must not raise)
+            # Unlike Path.expanduser, this never raises.
+            *(self.git.root / os.path.expanduser(name) for name in user_files),  # noqa: PTH111
         ]
 
 
@@ -89,7 +90,7 @@ class FolderRules:
         }
 
     def enter(self, folder: str) -> None:
-        """Read the rules of a folder. Its parent must have been entered first."""
+        """Read the rules of a folder. Call this for its parent folder first."""
         self._files[folder] = list(self._files[paths.parent(folder)]) if folder else []
         with suppress(CortexError, OSError):  # in git, too, an unreadable file ignores nothing
             self._files[folder] += [] if folder else self._ignore.inherit_ignore_files(self._root)

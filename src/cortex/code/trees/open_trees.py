@@ -22,7 +22,7 @@ OPEN_FILES_MAX = 100_000
 
 
 class _LinkedWorktree(NamedTuple):
-    """A linked worktree with the stamps of the files that it was read from."""
+    """A linked worktree, with the stat data of the git files that describe it."""
 
     worktree: Worktree
     root: Path
@@ -56,7 +56,7 @@ class OpenTrees:
             return None
 
     def list_worktrees(self, seen_roots: Iterable[str]) -> list[Worktree]:
-        """Return the workspace's existing worktrees. `seen_roots` adds those that were moved without telling git."""
+        """Return the workspace's existing worktrees. `seen_roots` helps find those that were moved without git."""
         if self.git_folders is None:
             return [Worktree(MAIN_TREE_ID, self.root.name, str(self.root))]
         listed = filter(None, [self._read_worktree(self.root), *self._list_linked(self.git_folders.common)])
@@ -144,9 +144,9 @@ class OpenTrees:
             tree.close()
 
     def make_room(self, spared: Container[Tree], dispensable: Iterable[Path | str]) -> None:
-        """Close trees during a job until the limits are met: first unused ones, then the `dispensable` ones."""
+        """Close trees during a job until the limits are met. Close unused ones first, then the `dispensable` ones."""
         unused = [key for key, tree in self.by_key.items() if key not in self._used_by_job and tree not in spared]
-        # Close the newest first. Each job visits the siblings in the same order, so the oldest one is needed next.
+        # Close the newest first. Each job visits the sibling trees in the same order, so the oldest is needed next.
         for key in [*reversed(unused), *dispensable]:
             if self.is_full():
                 self.close_tree(key)

@@ -17,10 +17,10 @@ from cortex.errors import Unavailable
 
 _Rules: TypeAlias = GitRules | FolderRules
 
-# Installed packages, caches and other tools' repositories are left out even if no rule says so, unless git tracks them.
+# Installed packages, caches and other tools' repositories are always skipped, unless git tracks them.
 _TOOL_FOLDERS = {"node_modules", "__pycache__", ".hg", ".svn", ".jj"}
 _TOOL_MARKERS = {"pyvenv.cfg", "CACHEDIR.TAG", "conda-meta"}
-# A change to one of these can change what belongs to the tree in the whole folder.
+# A change to one of these can affect which files in its folder belong to the tree.
 _RULE_NAMES = {".git", ".gitignore", *_TOOL_MARKERS}
 # IO_REPARSE_TAG_MOUNT_POINT. Windows reports a junction as a folder, although it may lead anywhere.
 _JUNCTION_TAG = 0xA0000003
@@ -62,7 +62,7 @@ class FolderWalker:
         return changed
 
     def forget(self, changed: Collection[str]) -> tuple[str, ...]:
-        """Drop the cached state of paths before a new walk. Return the prefixes of those that are folders."""
+        """Drop the cached state of these paths before a new walk. Return the prefixes of the folders among them."""
         prefixes = ("",) if "" in changed else tuple(f"{path}/" for path in changed if path in self._folders)
         for folder in [folder for folder in self._folders if f"{folder}/".startswith(prefixes)] if prefixes else ():
             del self._folders[folder]

@@ -17,7 +17,7 @@ _LATEST_IDS = "SELECT max(id) FROM version GROUP BY tree, path"
 
 
 class VersionBudget:
-    """The size budget. It prunes once the database has grown by more than the room that was left at the last check."""
+    """The size budget. It prunes when the database has used up the space that was free at the last check."""
 
     def __init__(self, db: Tx, megabytes: int) -> None:
         self.megabytes = megabytes
@@ -40,7 +40,7 @@ class VersionBudget:
 
 
 def list_pinned(db: Tx) -> set[str]:
-    """Return the blobs that are never pruned: explicit pins, and the base and current files of trees not on disk."""
+    """Return the blobs that are never pruned: pinned ones, and the base and current files of trees not on disk."""
     rows = db.execute(
         "SELECT oid FROM pin UNION SELECT oid FROM version"
         f" WHERE id IN ({_LATEST_IDS}) AND tree IN (SELECT id FROM tree WHERE kind != 'disk') AND oid NOT NULL"
@@ -78,9 +78,9 @@ def prune_versions(tx: Tx, target_bytes: int, limit_bytes: int) -> int:
 
 
 def _rank_for_pruning(db: Tx, sizes: dict[str, int]) -> list[str]:
-    """Sort blobs for pruning: unused first, each file's latest content last, and otherwise by age times size.
+    """Sort blobs in pruning order: unused first, each file's latest content last, and the rest by age times size.
 
-    With age alone, one large generated file that keeps changing would push out all source code.
+    With age alone, one large generated file that keeps changing would evict all source code.
     """
     newest = query_integer(db, "SELECT coalesce(max(id), 0) FROM version")
     ages = dict(db.execute("SELECT oid, ? - max(id) + 1 FROM version GROUP BY oid", (newest,)))
@@ -89,7 +89,7 @@ def _rank_for_pruning(db: Tx, sizes: dict[str, int]) -> list[str]:
 
 
 def _delete_old_rows(tx: Tx, rows_max: int) -> None:
-    """Delete the oldest superseded rows, except each file's latest content, and update `complete_since`."""
+    """Delete the oldest superseded rows and update `complete_since`. Keep the row of each file's latest content."""
     horizon = tx.execute("SELECT id, at FROM version ORDER BY id DESC LIMIT 1 OFFSET ?", (rows_max,)).get
     if horizon:
         deleted = tx.execute(

@@ -32,7 +32,7 @@ class _WatchPeriod(Struct, frozen=True):
 
 
 class WatchGap(NamedTuple):
-    """The latest period without a watcher. `since` is None if none ran before it, and `until` if none runs now."""
+    """The latest period without a watcher. `since` is None if no watcher ran before it, `until` if none runs now."""
 
     since: str | None
     until: str | None

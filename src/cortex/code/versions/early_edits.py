@@ -7,12 +7,12 @@ from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.versions import recording
 from cortex.code.versions.store import TreeStore
 
-# Deletions are recorded only from the first scan on, so that scan cannot be postponed for long.
+# Deletions are not recorded until the first scan, so that scan cannot be postponed for long.
 _POSTPONE_SECONDS_MAX = 2.0
 
 
 class EarlyEdits:
-    """A recorder for files that are newer than the checkout. Its tree is never scanned, and has its own change feed."""
+    """Records files that are newer than the checkout. Its tree is never scanned, and has its own change feed."""
 
     def __init__(self, store: TreeStore, tree: DiskTree, checked_out_at: float) -> None:
         self._store = store

@@ -1,4 +1,4 @@
-"""One change feed for all worktrees that the watcher has closed, since a user has few inotify instances."""
+"""One change feed for all worktrees that the watcher has closed, since inotify instances are limited per user."""
 
 import os
 from collections.abc import Iterable

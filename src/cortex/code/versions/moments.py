@@ -10,7 +10,7 @@ _CLOCK = re.compile(r"\d\d:\d\d(:\d\d)?")
 
 
 def parse_moment(text: str) -> str:
-    """Parse a time into its stored form. Without an offset it is local, and a time of day means its last occurrence."""
+    """Parse a time into its stored form. The default zone is local. A time of day means its latest occurrence."""
     try:
         return times.read_span(text, times.now())[0]
     except Invalid:

@@ -1,7 +1,7 @@
 """Recording files on disk as versions.
 
-Queries, hooks and the watcher only report paths. Each file is read here, under the workspace database's write lock, so
-versions are in order and recorded once, even if several observers report a change or report it late.
+Queries, hooks and the watcher only report paths. Each file is read here, under the workspace database's write lock.
+Versions are therefore recorded once and in order, even if several observers report a change or one reports it late.
 """
 
 import os
@@ -69,7 +69,7 @@ def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Itera
 
 
 def keep_current(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Sequence[str]) -> list[FileVersion]:
-    """Record files that are about to be overwritten, and store their content even if it was pruned or left to git.
+    """Record files that are about to be overwritten. Store their content even if it was pruned or git has it.
 
     Return their current versions. Raises OSError.
     """
@@ -132,7 +132,7 @@ def _record_file(
 ) -> None:
     latest = store.read_latest(row, version.path)
     if version.entry != latest.entry and (version.blob or not tree.is_hidden(version.path)):
-        # A folder full of data must not push out other trees' versions when it is first seen.
+        # The first scan of a folder full of data must not evict other trees' versions.
         room = store.budget.measure_room() // 2 if version.cause == "found" else store.budget.limit_bytes
         if (
             content

@@ -34,7 +34,7 @@ def insert_tree(tx: Tx, name: str, kind: StoredKind, base: str, origin: Tree, au
 
 
 def delete_tree(tx: Tx, name: str) -> None:
-    """Delete a tree with its versions. The next pruning frees the content that only it used."""
+    """Delete a tree and its versions. The next pruning frees the content that no other tree uses."""
     tx.execute("DELETE FROM tree WHERE name = ?", (name,))
 
 
@@ -74,7 +74,7 @@ def list_latest(db: Tx, tree: int, path: str = "", at: str | None = None) -> lis
 
 
 def list_last_deletions(db: Tx, tree: int) -> list[FileVersion]:
-    """Return the deletions without an author that were detected after all other changes of a tree."""
+    """Return the deletions that have no author and were detected after all other changes to a tree."""
     rows = db.execute(
         f"SELECT {_COLUMNS} FROM version WHERE tree = ?1 AND at >"
         " (SELECT coalesce(max(at), '') FROM version WHERE tree = ?1 AND (oid NOT NULL OR cause != 'seen'))",

@@ -34,7 +34,7 @@ _SEARCHED_BYTES = 1_024
 
 
 def mask_hash(blob: str | None) -> str | None:
-    """Replace a hidden file's hash with zeros, since the hash could be used to test guesses of a short password."""
+    """Replace a hidden file's hash with zeros, since the hash could be used to guess a short password."""
     return blob and "0" * len(blob)
 
 

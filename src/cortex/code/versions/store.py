@@ -130,7 +130,7 @@ class TreeStore:
         return {each.path: each for each in previous if each.blob}
 
     def add_version(self, row: StoredTree, latest: FileVersion, new: FileVersion, content: bytes | None) -> FileVersion:
-        """Number, date and store the version that follows `latest`. The caller holds a transaction."""
+        """Number, date and store the version that follows `latest`. The caller must hold a transaction."""
         new = replace(new, version=latest.version + 1, at=max(new.at or times.now(), latest.at))
         if new.blob and content is not None and not new.omitted:
             work_file.keep_content(self.db, new.blob, content, latest.blob)
@@ -141,11 +141,11 @@ class TreeStore:
         return new
 
     def fork_tree(self, origin: Tree, name: str, author: str, kind: StoredKind = "virtual") -> StoredTree:
-        """Copy a refreshed tree into a new stored tree, except secrets files and oversized files that git lacks.
+        """Copy a refreshed tree into a new stored tree. Skip secrets files, and oversized files that git does not have.
 
         Only the first fork of a revision reads files. Raises Conflict and ChangedMeanwhile.
         """
-        # A virtual tree has nothing to lose before its first write, which is synced.
+        # A virtual tree has nothing to lose before its first write, and that write does an fsync.
         with (unsynced_transaction if kind == "virtual" else transaction)(self.db) as tx:
             if rows.find_tree(tx, name):
                 raise Conflict(f"a tree named {name} already exists", "choose another name")

@@ -23,7 +23,7 @@ from cortex.code.versions.watcher import POLL_SECONDS, WorktreeWatcher
 
 # A workspace is in use for this long after its last job or change.
 IN_USE_SECONDS = 24 * 3_600
-# The maximum number of workspaces in use to watch, not counting those under `cortex vfs watch`.
+# The maximum number of workspaces to watch because they are in use. `cortex vfs watch` is not limited by it.
 WATCHED_MAX = 12
 
 _ORDER_FILE_NAME = "watch.json"
@@ -65,7 +65,7 @@ class WatchThread(threading.Thread):
 
     @contextmanager
     def prefer_job(self) -> Iterator[None]:
-        """Postpone scans that can wait while a job runs, since the two threads would slow each other down."""
+        """Postpone non-urgent scans while a job runs, since the two threads would slow each other down."""
         self._is_job_running.set()
         try:
             yield
@@ -141,7 +141,7 @@ class WatchThreads:
             is_same = (saved.budget_mb, saved.always) == (order.budget_mb, order.always)
             if not is_same or order.used_at - saved.used_at > _SAVE_SECONDS:
                 saved = order
-                with suppress(OSError):  # this worker can still watch
+                with suppress(OSError):  # this worker can watch even if the file cannot be saved
                     replace_atomically(folder / _ORDER_FILE_NAME, msgspec.json.encode(order))
             if thread is None or not thread.is_alive():
                 thread = self._start(folder, saved)

@@ -28,7 +28,7 @@ DELAY_SECONDS = 0.5
 OPEN_WORKTREES_MAX = 16
 OPEN_FILES_MAX = 100_000
 
-# Deletions are recorded only after a quiet period, so that none is recorded if the whole worktree is being removed.
+# Deletions are recorded only after a quiet period, so that removing a whole worktree records none.
 _DELETIONS_QUIET_SECONDS = 0.25
 _DELETIONS_SECONDS_MAX = 5.0
 _LIST_SECONDS = 2.0
@@ -88,7 +88,7 @@ class WorktreeWatcher:
                 self._visit(worktree, self._open)
                 self._poll_open()
                 if worktree.tree and len(worktree.tree.files) * room > OPEN_FILES_MAX:
-                    break  # the next poll recomputes how many fit
+                    break  # the next poll recomputes how many worktrees fit
         if others and time.monotonic() > self._next_turn:
             turn = min(others, key=lambda worktree: worktree.visited_at)
             self._visit(turn, self._open)
@@ -171,7 +171,7 @@ class WorktreeWatcher:
                 self._visit(worktree, lambda each: self._refresh(each, reported.get(each.root, [])))
 
     def _list_reported(self) -> dict[Path, list[str]]:
-        """Return the paths for which another process recorded a state that this watcher missed, and so must recheck."""
+        """Return the paths to recheck, because another process recorded a state that this watcher missed."""
         reported: dict[Path, list[str]] = {}
         sql = "SELECT version.id, name, path, oid, cause FROM version JOIN tree ON tree.id = tree"
         sql += " WHERE version.id > ? ORDER BY version.id"
@@ -186,7 +186,7 @@ class WorktreeWatcher:
         return reported
 
     def _visit(self, worktree: _Worktree, action: Callable[[_Worktree], None]) -> None:
-        """Run an action on a worktree. On failure, close it until later, so that the others can continue."""
+        """Run an action on a worktree. If it fails, close the worktree for now, so that the others can continue."""
         started = time.thread_time()
         try:
             action(worktree)
@@ -206,7 +206,7 @@ class WorktreeWatcher:
         tree.fingerprints = worktree.fingerprints
 
         def poll_others(*_: object) -> None:
-            self._list_worktrees()  # a first scan must not delay other worktrees, nor new ones
+            self._list_worktrees()  # a first scan must not delay other worktrees, including new ones
             self._poll_open()
 
         def apply_and_poll(changes: Sequence[SeenChange]) -> None:
@@ -223,7 +223,7 @@ class WorktreeWatcher:
             tree.refresh(apply_and_poll, poll_others)
             trees.learn_submodules(tree)
             is_listed = self._worktrees.get(worktree.root) is worktree
-            if is_listed and (tree.git_folders or not trees.git_folders):  # otherwise it has been removed
+            if is_listed and (tree.git_folders or not trees.git_folders):  # otherwise the worktree has been removed
                 recording.record_tree(store, tree)
                 worktree.tree = tree
         finally:

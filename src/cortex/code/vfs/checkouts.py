@@ -1,4 +1,4 @@
-"""Distinguishing files that git checked out from uncommitted work, using the commits that a folder has been on."""
+"""Distinguishing files that git checked out from uncommitted work, using the commits in a folder's reflog."""
 
 import hashlib
 import re
@@ -87,7 +87,7 @@ def _read_reflog(git: Git) -> list[_HeadMove]:
 
 
 def _date_commit(git: Git, move: _HeadMove) -> str:
-    """Return a commit's time, preferably from its object file, since git's whole seconds are too coarse for agents."""
+    """Return a commit's time. Prefer the time of its object file, since git records only whole seconds."""
     seconds: float = move.seconds
     with suppress(OSError):  # the object has been packed
         seconds = (git.folders.common / "objects" / move.commit[:2] / move.commit[2:]).stat().st_mtime
@@ -95,7 +95,7 @@ def _date_commit(git: Git, move: _HeadMove) -> str:
 
 
 def _list_changes(git: Git, lines: list[str]) -> list[tuple[str, str, str, str]]:
-    """Return (commit, path, old blob, new blob) tuples. Each line is a commit, optionally with one to compare it to."""
+    """Return (commit, path, old blob, new blob) tuples. Each input line names a commit, or two to compare."""
     stdin = "".join(f"{line}\n" for line in lines).encode()
     fields = iter(git.run("diff-tree", "--stdin", "-r", "-m", "-z", "--root", "--no-renames", stdin=stdin).split("\0"))
     changes, commit = [], ""

@@ -170,7 +170,7 @@ def _plan_copies(
 
 
 def _refuse_user_settings(opened: VersionedTree, path: str) -> None:
-    """Refuse hidden files in the home folder. Any MCP tool set can create files, and a `~/.zshenv` would run code."""
+    """Refuse dotfiles in the home folder. Every MCP tool set can create files, and a `~/.zshenv` would run code."""
     root, home = opened.tree.root, find_user_home()
     if root is None or home is None or not (root / path).is_relative_to(home := real_path(home)):
         return

@@ -15,7 +15,7 @@ from cortex.code.vfs.checkouts import CheckoutHistory
 from cortex.code.vfs.opening import VersionedTree
 from cortex.errors import Unavailable
 
-# Losses within this time of a folder's last loss count as one event, such as `git reset --hard; git clean -fd`.
+# Losses this close to a folder's last loss count as the same event, as with `git reset --hard; git clean -fd`.
 SAME_ACT_SECONDS = 10
 
 _CONFLICT_START = re.compile(rb"^<{7} (HEAD|ours|Updated upstream)\b", re.MULTILINE)
@@ -114,7 +114,7 @@ def select_last_deletions(source: VersionedTree, path: str) -> dict[str, FileVer
 
 
 def select_wiped(source: VersionedTree, path: str) -> dict[str, FileVersion]:
-    """Return the work that a removed worktree lost in a final wipe. Clients clean a worktree before removing it."""
+    """Return the work that a removed worktree lost in its final cleanup. Clients clean one before removing it."""
     latest, committed, base = _list_latest(source, ""), _list_committed(source), _list_base(source)
     if not latest or any(each.entry not in {None, committed.get(each.path)} for each in latest):
         return {}
@@ -133,7 +133,7 @@ def select_taken_by_removal(source: VersionedTree, path: str) -> dict[str, FileV
 def select_own_work(
     source: VersionedTree, target: VersionedTree, files: dict[str, FileVersion]
 ) -> dict[str, FileVersion]:
-    """Drop the files that a worktree began with or got by a merge or rebase, since the target may have newer ones."""
+    """Drop the files that a worktree began with or received in a merge or rebase. The target may have newer ones."""
     trees, ours, theirs = source.workspace.trees, source.tree.head.commit, target.tree.head.commit
     base = shared = _list_base(source)
     if trees.git and ours and theirs:

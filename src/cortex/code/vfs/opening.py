@@ -144,7 +144,7 @@ class VersionedTree:
             raise Forbidden(f"{version.path} is an ignored file", hint)
 
     def load(self, version: FileVersion) -> tuple[FileVersion, bytes]:
-        """Return a version, with its permissions from disk if known, and its content. Raises NotFound and TooLarge."""
+        """Return a version and its content. Permissions come from disk if known. Raises NotFound and TooLarge."""
         self.check_reads([version.path])
         self.check_ignored(version)
         version, content = self._read_version(version)
@@ -186,7 +186,7 @@ def rebase_path(path: str, old_top: str, new_top: str) -> str:
 
 @contextmanager
 def open_versions(ctx: JobContext, job: TreeJob[Any], path: str | None = None) -> Iterator[VersionedTree]:
-    """Open the job's tree. If it names none, an absolute `path` selects the worktree, even a removed one."""
+    """Open the job's tree. If the job names no tree, an absolute `path` selects the worktree, even a removed one."""
     try:
         target = access.find_target(ctx, job)
     except (Invalid, NotFound):
@@ -216,7 +216,7 @@ def _find_recorded_target(ctx: JobContext, places: list[str | None]) -> access.J
 
 
 def _find_tree(ctx: JobContext, workspace: Workspace, name: str | None, start: Path | None) -> Tree:
-    """Find a tree by name. Prefer a removed worktree to the branch of that name, which lacks its uncommitted work."""
+    """Find a tree by name. A removed worktree wins over a branch of that name, which lacks the uncommitted work."""
     if name is None or ((row := rows.find_tree(workspace.work_db, name)) and row.kind != "disk"):
         return workspace.tree(name, start)
     here = Path(ctx.caller.folder or workspace.record.root)

@@ -99,7 +99,7 @@ def _describe_gap(
 
 
 def _choose_target(opened: VersionedTree, job: jobs.RestoreFiles) -> VersionedTree:
-    """Choose the tree to write to. Never write to a removed worktree, or overwrite files in a tree not asked for."""
+    """Choose the tree to write to. Never use a removed worktree, or overwrite files in an unrequested tree."""
     if not opened.is_removed or job.folder or job.dry_run:
         return opened
     if job.to or job.source:

@@ -97,7 +97,7 @@ class CodeClient:
             return None
 
     def _open_runner(self) -> "JobRunner":
-        invocation.require_own_process()  # an index is too large for the resident process
+        invocation.require_own_process()  # an index is too large to load in the resident process
         from cortex.code.worker.runner import JobRunner  # imported late: it loads the index and the resolver
 
         with self._lock:

@@ -1,4 +1,4 @@
-"""The process that embeds a tree after a command has exited. It exits when it is done or the worker stops."""
+"""The process that embeds a tree's symbols after a command has exited. It exits when done or when the worker stops."""
 
 import os
 import pickle  # nosec B403

@@ -72,7 +72,7 @@ def start_embedder_process(settings: Settings, caller: JobCaller, job: ExchangeV
     command = build_python_command("-m", "cortex.code.worker.embedder_process")
     pipe = spawn_detached(files, command, piped=True).stdin
     assert pipe is not None
-    with pipe:  # other users can read arguments, and the settings may contain an embedder's API key
+    with pipe:  # use a pipe: other users can read arguments, and the settings may contain an API key
         pickle.dump((settings, caller, job), pipe)
     return True
 

@@ -29,7 +29,7 @@ class WorkerFiles(DaemonFiles):
             with self.open_file(path) as handle, file_lock.hold_lock(handle, path):
                 yield
         finally:
-            with suppress(OSError):  # the folder is gone, or a worker deletes the file
+            with suppress(OSError):  # the folder is gone, or a worker has deleted the file
                 path.unlink()
 
     def is_leased(self) -> bool:

@@ -10,7 +10,7 @@ from cortex.code.worker.launch import WorkerLauncher
 from cortex.errors import CortexError
 
 CHECK_SECONDS = 1.0
-# The pause after a restart doubles up to this, in case the worker keeps crashing.
+# The pause between restarts doubles up to this limit, in case the worker keeps crashing.
 _PAUSE_SECONDS_MAX = 60.0
 
 
@@ -29,7 +29,7 @@ def keep_worker(files: WorkerFiles) -> Iterator[None]:
 
 
 def was_killed(files: WorkerFiles) -> bool:
-    """Check for an address without a running worker, which a clean exit never leaves behind. Raises OSError."""
+    """Check for an address file without a running worker. A clean exit never leaves one behind. Raises OSError."""
     return files.address.exists() and not files.is_running() and files.address.exists()
 
 

@@ -61,7 +61,7 @@ class WorkerLauncher:
                 running = process.returncode is None
                 if (connection := self._connect_to_current(check)) is not None:
                     return connection
-            if process.returncode > 0:  # it failed on its own, so a retry would not help
+            if process.returncode > 0:  # the worker exited with an error, so a retry would not help
                 break
         raise ChildProcessError(f"the code worker exited during startup; see {self._files.log}")
 

@@ -59,7 +59,7 @@ class _RunningJob:
 
 
 class WorkerServer(DaemonServer):
-    """A server that runs each job in a second thread, while the connection's thread watches for a disconnect."""
+    """A server that runs each job in its own thread, while the connection's thread watches for a disconnect."""
 
     def __init__(self, files: WorkerFiles, handlers: Iterable[Handler]) -> None:
         super().__init__(files, idle_seconds=FIRST_JOB_SECONDS, build=identify_build())

@@ -26,7 +26,7 @@ _CREATE_HINT = "register one with `cortex workspace create NAME FOLDER`"
 
 
 class JobTarget(NamedTuple):
-    """The target of a job. `root` is the caller's or the named worktree, and `folder` the caller's folder in it."""
+    """A job's target. `root` is the named worktree, or else the caller's. `folder` is the caller's folder in it."""
 
     record: WorkspaceRecord
     tree_name: str | None = None
@@ -92,7 +92,7 @@ def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
 
 
 def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
-    """Find the workspace that a job names, or that of the caller's folder (registered if needed), or the newest."""
+    """Find the named workspace. Default to that of the caller's folder (registering it if needed), then the newest."""
     own = ctx.settings.folder
     records = registry.recall_records(own) if ctx.in_worker else registry.list_workspaces(own).workspaces
     tree_name = job.tree if isinstance(job, TreeJob) else None
@@ -136,7 +136,8 @@ def _find_named_folder(
     name: str | None, start: Path, current: TreeLocation, records: list[WorkspaceRecord]
 ) -> Path | None:
     """Return the folder that a job's `tree` names. A bare name like `docs` means the branch, not a subfolder."""
-    if name is None or not os.path.isdir(folder := expand_folder(name, start)):  # noqa: PTH112 (it must not raise)
+    # Unlike Path.is_dir, this never raises.
+    if name is None or not os.path.isdir(folder := expand_folder(name, start)):  # noqa: PTH112
         return None
     is_path = name.startswith((".", "~")) or name.endswith("/") or Path(name).is_absolute()
     return folder if is_path or current.git_folder is None or locate_folder(folder, records) != current else None

@@ -16,7 +16,7 @@ from cortex.errors import Unavailable
 
 _INDEX_STEP_SECONDS = 0.5
 _WARM_STEP_SECONDS = 0.05
-# Every edit empties the resolver's cache, so this is the background CPU time that one edit may cost.
+# Every edit empties the resolver's cache. This limits the background CPU time spent refilling it after one edit.
 _WARM_SECONDS_MAX = 2.0
 
 
@@ -30,7 +30,7 @@ def finish_indexing(view: IndexedTree) -> Iterator[None]:
 
 
 def warm_resolver(view: IndexedTree) -> Iterator[None]:
-    """Refill the resolver's cache: first the callers queried before an edit, then calls in recently changed files."""
+    """Refill the resolver's cache. Repeat recent caller queries first, then resolve calls in recently changed files."""
     if warm_resolver not in view.memo:
         subjects = [*reversed(view.resolver.recent_units), *reversed(view.tree.previous), *view.sources]
         view.memo[warm_resolver] = deque(dict.fromkeys(subjects)), 0.0

@@ -27,7 +27,7 @@ _WORKSPACE_ID = re.compile(r"\w[\w.-]*")
 
 
 class InstalledWorkFile(NamedTuple):
-    """The path of the replaced database's copy, and a note on forgotten versions and changed commands."""
+    """The path of the saved copy of the replaced database, and a note on forgotten versions and changed commands."""
 
     kept: Path | None
     note: str | None
@@ -130,8 +130,8 @@ def _erase_forgotten(path: Path, source: Tx) -> str | None:
     try:
         with closing(_open(path)) as current, work_file.translate_errors(path):
             marked = {str(blob) for (blob,) in current.execute("SELECT oid FROM version WHERE omitted = 'forgotten'")}
-            # Snapshot files are never pruned, so a missing one was forgotten, although it has no version row to record
-            # that.
+            # Snapshot files are never pruned, so a missing one must have been forgotten. It has no version row to
+            # record that.
             missing = (marked | list_pinned(current)).difference(work_file.list_contents(current))
     except Corrupt:
         return f"workspace {workspace} was damaged, so versions forgotten since the backup are back: see `vfs forget`"

@@ -72,7 +72,7 @@ def create_workspace(ctx: JobContext, job: jobs.CreateWorkspace) -> WorkspaceDet
 
 
 def list_workspaces(ctx: JobContext, job: jobs.ListWorkspaces) -> WorkspaceList:
-    """List accessible workspaces. An unreadable one has no known project, so it is reported only with full access."""
+    """List accessible workspaces. An unreadable one has no known project, so only callers with full access see it."""
     everything = registry.list_workspaces(ctx.settings.folder)
     visible = [record for record in everything.workspaces if ctx.caller.can_access(record.project)]
     return everything if ctx.caller.projects is None else WorkspaceList(visible)

@@ -50,9 +50,9 @@ def locate_root(root: Path) -> TreeLocation:
 def locate_folder(folder: Path, records: Sequence[WorkspaceRecord]) -> TreeLocation:
     """Return the location of the tree that contains a folder.
 
-    That is the nearest repository or explicitly created workspace, or else the nearest folder that was registered
-    automatically or has a manifest, or else the folder itself. A dotfiles repository in the home folder does not claim
-    the folders below it.
+    The nearest repository or explicitly created workspace wins. Next comes the nearest folder that was registered
+    automatically or has a manifest, then the folder itself. A dotfiles repository in the home folder does not claim the
+    folders below it.
     """
     created = {record.root for record in records if not record.adopted}
     adopted = {record.root for record in records}
@@ -67,7 +67,7 @@ def locate_folder(folder: Path, records: Sequence[WorkspaceRecord]) -> TreeLocat
 
 
 def is_too_wide(folder: Path) -> bool:
-    """Check whether a folder is or contains the home or temporary folder, which must not be indexed by accident."""
+    """Check whether a folder is or contains the home or temporary folder. Those must not be indexed by accident."""
     shared = (find_user_home() or folder.anchor, tempfile.gettempdir(), folder.anchor)
     return any(real_path(Path(path)).is_relative_to(folder) for path in shared)
 

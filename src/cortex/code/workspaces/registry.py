@@ -42,7 +42,7 @@ def list_workspaces(folder: Path) -> WorkspaceList:
 
 
 def recall_records(folder: Path) -> list[WorkspaceRecord]:
-    """Return the workspace records, cached until the registry changes, so their `revision` may be outdated."""
+    """Return the workspace records. They are cached until the registry changes, so their `revision` may be outdated."""
     listed = _list_as_of(folder, stamp_file(folder))
     return (list_workspaces(folder) if listed.unreadable else listed).workspaces
 
@@ -146,8 +146,8 @@ def _insert(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
         path = folder / workspace_id / WORK_FILE_NAME
         if not path.exists():
             break
-        # The id belongs to a workspace that moved, or to this root's own unreadable one. In that case fail, since a new
-        # workspace would hide its data.
+        # The id belongs to a workspace that moved, or to an unreadable one at this root. In the second case, fail,
+        # since a new workspace would hide its data.
         try:
             _read_record(path, object())
         except CortexError as error:

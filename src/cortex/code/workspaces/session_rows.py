@@ -18,7 +18,7 @@ _STATE = "iif(ended_at IS NULL AND expires_at <= :now, 'expired', state)"
 _COLUMNS = ", ".join(_STATE if name == "state" else name for name in _FIELDS)
 _HAS_STATE = f":state IN ('all', {_STATE}, iif(ended_at IS NULL, 'open', 'ended'))"
 _INSERT = f"INSERT INTO session VALUES (NULL, {', '.join(f':{name}' for name in _FIELDS[1:])}, :tree) RETURNING id"
-# Without a path to look for, only this many of the latest versions are searched for active sessions.
+# If no path is given, only this many of the latest versions are searched for active sessions.
 _RECENT_VERSIONS_MAX = 5_000
 
 

@@ -15,7 +15,7 @@ from cortex.code.trees.tree import Tree
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 
-# With more differences than this, a tree is stored against its new HEAD.
+# If HEAD has moved and more files than this have changed, the tree is stored relative to the new HEAD.
 _DIFFERENCES_MAX = 500
 
 
@@ -55,7 +55,7 @@ def _load(db: Tx, trees: OpenTrees, tree: DiskTree, row: TreeRow | None) -> None
     """Load the state that any process last saved. A folder without saved state starts from its HEAD."""
     tree.suspect()
     if row is not None:
-        with suppress(Unavailable):  # git has pruned the base, or is gone
+        with suppress(Unavailable):  # git has pruned the base commit, or git is unavailable
             tree.copy_files(trees.open_commit(row.base))
             differences = tree_rows.read_differences(db, row.id)
             tree.apply(differences)

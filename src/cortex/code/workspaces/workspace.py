@@ -71,7 +71,7 @@ class Workspace(Resident):
         read_stored = partial(work_file.read_content, self.work_db)
         self.trees = OpenTrees(Path(record.root), settings.folder, read_stored, watch=watch)
         self.store = TreeStore(self.work_db, self.trees, settings.versions_mb)
-        # The folders that were already compared in full with their versions. After that, recording changes is enough.
+        # The folders already compared in full with their stored versions. For these, recording changes is enough.
         self._recorded: WeakSet[DiskTree] = WeakSet()
         # The most recently used is last.
         self._views: dict[Tree, IndexedTree] = {}
@@ -170,7 +170,7 @@ class Workspace(Resident):
         return view
 
     def siblings(self, tree: Tree, progress: Progress = ignore_progress) -> Iterator[Tree]:
-        """Yield the other worktrees, refreshed, most recently active first. Each is valid until the next one."""
+        """Refresh and yield the other worktrees, most recently active first. Each is valid only until the next."""
         seen_at = {row.root: row.seen_at for row in tree_rows.list_trees(self.index.db)}
         others = [worktree for worktree in self.worktrees() if worktree.root != str(tree.root)]
         others.sort(key=lambda other: -max(seen_at.get(other.root, 0), self.trees.read_git_activity(other)))

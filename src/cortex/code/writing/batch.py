@@ -11,7 +11,7 @@ FOLLOW_CAUSE = "follow"
 
 
 class FileWrite(NamedTuple):
-    """A file's new content, or None to delete it. `mode` defaults to the old one; version 0 requires a new file."""
+    """A file's new content, or None to delete it. `mode` defaults to the old one. Version 0 means it must be new."""
 
     path: str
     content: bytes | None
@@ -30,5 +30,5 @@ class WriteBatch(NamedTuple):
     lock_tokens: Sequence[int] = ()
     # The tree that is being flushed or merged.
     source: Tree | None = None
-    # Writes the caller's own rows in the transaction that commits the files.
+    # A callback that writes the caller's own rows in the transaction that commits the files.
     record: Callable[[Tx], object] = lambda _tx: None

@@ -55,7 +55,7 @@ def write_files(
 
 
 def check_destinations(workspace: Workspace, root: Path, changes: Sequence[PathChange]) -> None:
-    """Raise OutOfScope for a path outside `root`, or in the folder of git, of Cortex or of a nested worktree."""
+    """Raise OutOfScope for a path outside `root`, or inside git's folder, Cortex's folder or a nested worktree."""
     targets.check_paths(changes)
     reserved = {real_path(workspace.settings.folder), *(workspace.trees.git_folders or ())}
     for folder in {folder for change in changes for folder in paths.ancestors(change.path)}:

@@ -11,7 +11,7 @@ from cortex.code.writing.batch import FOLLOW_CAUSE, FileWrite, WriteBatch
 
 
 def check_locks(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:
-    """Raise LockConflict unless the batch has the token of each lock that it touches, and no expired token.
+    """Raise LockConflict if the batch lacks the token of a lock that it touches, or has an expired token.
 
     A flush or merge implicitly has the tokens of the locks that were taken in its source.
     """
@@ -45,6 +45,6 @@ def _changes_unit(workspace: Workspace, tree: Tree, file: FileWrite, target: Loc
 
 
 def _hash_units(units: list[Unit], target: LockTarget) -> list[tuple[str, str]]:
-    """Return the body hashes of a symbol and its members, which in Go or Rust are defined outside their type."""
+    """Return the body hashes of a symbol and its members. In Go and Rust, members are defined outside their type."""
     inside = (unit for unit in units if target.contains(LockTarget(target.path, unit.qualified_name)))
     return sorted((unit.qualified_name, unit.body_hash) for unit in inside)

@@ -178,7 +178,7 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
         _refuse_ignored(workspace, tree, row, batch.files)
     steps = _plan_steps(workspace, batch, recording.keep_current(store, tree, row, names))
     _refuse_data_loss(workspace, tree, batch, steps)
-    if not workspace.may_read_secrets and batch.cause != "follow":  # following only copies the target's files
+    if not workspace.may_read_secrets and batch.cause != "follow":  # following a target only copies the target's files
         refuse_exposure(tree, {new.path: b"" if new.mode == LINK else content or b"" for _, new, content in steps})
     if not store.budget.megabytes:
         steps = [step._replace(new=replace(step.new, omitted="budget")) if step.content else step for step in steps]
@@ -192,7 +192,7 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
 
 
 def _refuse_ignored(workspace: Workspace, tree: DiskTree, row: StoredTree, files: Sequence[FileWrite]) -> None:
-    """Refuse to replace an ignored file that Cortex did not write, since saving a version would make it readable."""
+    """Refuse to replace an ignored file that Cortex did not write. Saving its old version would make it readable."""
     deleted = {file.path.casefold() for file in files if file.content is None and file.path in tree.files}
     for path in (file.path for file in files if file.path not in tree.files and file.path.casefold() not in deleted):
         entry, _ = targets.read_file(tree.root, path, tree.algorithm)

@@ -40,7 +40,7 @@ class GoLowering(ExpressionLowering):
 
     def on_generic_type(self, node: Node) -> int:
         name, arguments = self.text(node.children[0]), self.lower_each(node.children[-1])
-        if name in ("iter.Seq", "iter.Seq2") and arguments:  # `range` reads them like a map
+        if name in ("iter.Seq", "iter.Seq2") and arguments:  # `range` iterates over these like a map
             return self.builder.collection("map", arguments[-1], arguments[0])
         return self.builder.instance(self.lower_type_name(node), arguments)
 

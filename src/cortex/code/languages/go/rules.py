@@ -28,7 +28,7 @@ _STANDARD_METHODS = split_names("""
 
 
 class GoRules(LanguageRules):
-    """Go's resolution rules. A module id is a package's folder, a slash, and which test files it includes."""
+    """Go's resolution rules. A module id is a package's folder, a slash, and a suffix that selects test files."""
 
     family = "go"
     constructors = ()
@@ -52,7 +52,7 @@ class GoRules(LanguageRules):
         return f"{folder}/{_WITH_TESTS if folder == dirname(path) else ''}"
 
     def may_be_inside(self, specifier: str) -> bool:
-        """Guess by folder name if there is no go.mod, because the tree's own import path is then unknown."""
+        """Without a go.mod, guess by folder name, because the tree's own import path is unknown."""
         return not self._roots and bool(self.tree.folders_named(specifier.rpartition("/")[2]))
 
     def module_files(self, module: str) -> Sequence[str]:

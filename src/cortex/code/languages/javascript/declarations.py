@@ -50,7 +50,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
-        # The top-level names that are exported under their own name, and those exported under any name.
+        # Two sets of top-level names: those exported under their own name, and those exported under any name.
         self._visible_names: set[str] = set()
         self.exported_names: set[str] = set()
         self.is_module = False
@@ -578,7 +578,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             return declared if node.child_by_field_name("type") else self.lower_null(node)
         value = self.lower_named(initial, name, node, target, this)
         typed = self.builder.declared(declared, value)
-        # A function or non-empty object is more precise than its declared type, which then only types parameters.
+        # A function or non-empty object is more precise than its declared type. That type only types its parameters.
         is_explicit = self.find_definition(initial) or (initial.type == "object" and initial.named_child_count)
         return value if is_explicit else typed
 

@@ -229,7 +229,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return value
 
     def _extend_prototype(self, prototype: str, source: Node) -> int:
-        """Add an object literal's members to a constructor function's class. Any other value becomes its base."""
+        """Add an object literal's members to a constructor function's class. Any other value becomes a base class."""
         name = prototype.removesuffix(_PROTOTYPE)
         if source.type == "call_expression" and self.field_text(source, "function") == "Object.create":
             source = next(iter(list_code_children(source.children[-1])), source)
@@ -245,7 +245,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.instance(extended)
 
     def _lower_special_call(self, node: Node, callee: str, arguments: list[Node]) -> int | None:
-        """Lower a call that imports, derives an object, extends a prototype or declares a test, or else return None."""
+        """Lower a call that imports, derives an object, extends a prototype or declares a test. Else return None."""
         first = arguments[0]
         if callee in ("require", "import") and first.type == "string":
             self.is_module = True

@@ -36,7 +36,7 @@ class ModuleFinder:
         return self._find_first(self._list_targets(path, specifier.partition("?")[0]))
 
     def list_aliases(self, path: str) -> list[str]:
-        """List the specifiers that resolve to a file without containing its name, such as its package name."""
+        """List the specifiers that resolve to a file but do not contain its name, such as the name of its package."""
         return self._aliases.get(path, [])
 
     def _list_targets(self, path: str, specifier: str) -> Iterator[str]:
@@ -70,7 +70,7 @@ class ModuleFinder:
 
     def _find_option(self, project: str, name: str) -> tuple[str, object]:
         """Find a compiler option. Return the folder of the file that sets it, and its value."""
-        # A project file may only reference others, such as a tsconfig.app.json in the same folder.
+        # A project file may contain only references to others, such as a tsconfig.app.json in the same folder.
         parts = [join_path(dirname(project), part) for part in list_strings(self._read(project).get("references"))]
         pending = [*(part for part in reversed(parts) if dirname(part) == dirname(project)), project]
         for _ in range(_CONFIGURATIONS_MAX):

@@ -20,7 +20,7 @@ _VAGUE_TYPES = split_names("mixed object callable array iterable string")
 _TYPES_WITHOUT_MEMBERS = split_names("int integer float bool boolean true false null void never resource")
 _STRINGS = ("string", "encapsed_string")
 _INCLUDED_PATH = re.compile(r"""['"]/?([\w./-]+)['"][\s)]*$""")
-# Functions that may be given the name of another function as a string.
+# Functions that accept the name of another function as a string.
 _TAKE_NAMES = PhpRules.library_callers | split_names("""
     add_action add_filter add_shortcode register_shutdown_function set_error_handler set_exception_handler
     spl_autoload_register

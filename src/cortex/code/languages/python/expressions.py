@@ -34,7 +34,7 @@ class PythonExpressions(Lowering):
 
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
-        # By scope and name: the scope that `global` or `nonlocal` refers to, and a variable's annotated type.
+        # Keyed by scope and name: the scope that `global` or `nonlocal` refers to, then each variable's annotated type.
         self.outer_scopes: dict[tuple[int, str], int] = {}
         self.declared_types: dict[tuple[int, str], int] = {}
         # The names that imports and definitions bind, in any scope.
@@ -239,7 +239,7 @@ class PythonExpressions(Lowering):
                 self.narrow_variable(self.text(arguments[0]), arguments[1])
 
     def narrow_variable(self, name: str, classes: Node) -> None:
-        """Narrow a variable, unless to a built-in type: that would discard what is known about a list's items."""
+        """Narrow a variable's type. Skip built-in types, which would discard what is known about a list's items."""
         scope = self.builder.scope
         if (
             scope.kind == "function"

@@ -144,7 +144,7 @@ class PythonLowering(PythonExpressions):
         if isinstance(self.builder.expressions[added], ex.SequenceExpr):
             self.builder.store_item(current, OPAQUE, self.builder.element(added))
         elif left is not None and left.type == "identifier":
-            # After `+=`, a counter no longer has its initial constant value, and a list also has the added items.
+            # After `+=`, a counter is no longer its initial constant, and a list also contains the added items.
             is_constant = isinstance(self.builder.expressions[added], ex.ConstantExpr)
             with self.builder.block():
                 self.assign_target(left, OPAQUE if is_constant else added)

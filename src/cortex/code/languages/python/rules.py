@@ -120,7 +120,7 @@ class PythonRules(LanguageRules):
         return base + "/" if not base or self.tree.has_folder(base) else None
 
     def may_be_inside(self, specifier: str) -> bool:
-        """Allow any top-level name if the root is a package, whose name is unknown: `x.cart` may be its `cart.py`."""
+        """If the root is a package, accept any name for it, since its name is unknown: `x.cart` may be `./cart.py`."""
         top, _, rest = specifier.partition(".")
         is_candidate = rest and top not in sys.stdlib_module_names and self.tree.has_file("__init__.py")
         return bool(is_candidate and self._find_below("", rest))

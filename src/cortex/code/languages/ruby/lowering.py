@@ -37,7 +37,7 @@ class RubyBody(Struct):
 
     receiver: Literal["instance", "class"] = "instance"
     method: str = ""
-    # The class's instance methods, used to give class methods of the same name a distinct qualified name.
+    # The class's instance methods. A class method with the same name gets a distinct qualified name.
     instance_methods: frozenset[str] = frozenset()
     is_singleton: bool = False
     is_private: bool = False
@@ -358,7 +358,7 @@ class RubyLowering(ExpressionLowering):
         return owner if name == "new" else builder.attribute(owner, name, node)
 
     def _is_lexically_visible(self, name: str) -> bool:
-        """Check whether a name is a top-level function in this file, or may be a `let` of the open test."""
+        """Check whether a name is a top-level function in this file, or may be a `let` of the enclosing test."""
         bindings = self.builder.scopes[0].bindings.get(name, ())
         return self.builder.unit.kind == "test" or any(binding.visibility == "scope" for binding in bindings)
 
@@ -398,7 +398,7 @@ class RubyLowering(ExpressionLowering):
             return self.lower_field(block, "body")
 
     def _declare(self, node: Node, name: str, arguments: list[Node]) -> bool:
-        """Lower a call if it is a declaration, such as `require` or `attr_reader`. Return whether it was."""
+        """Lower a declaring call such as `require` or `attr_reader`. Return False for any other call."""
         builder = self.builder
         if name in ("require", "require_relative", "autoload") and arguments and arguments[-1].type == "string":
             self.lower(arguments[-1])
@@ -433,7 +433,7 @@ class RubyLowering(ExpressionLowering):
                 builder.store(builder.receiver(), "@" + name, OPAQUE, symbol)
 
     def _declare_block(self, node: Node, name: str, arguments: list[Node], block: Node) -> bool:
-        """Lower a call if its block defines a test, a method or a `let`. Return whether it did."""
+        """Lower a call whose block defines a test, a method or a `let`. Return False for any other call."""
         first = arguments[0] if arguments else None
         if name in _TEST_BLOCKS and not self.body.method:
             self._lower_test(node, name, first, block)

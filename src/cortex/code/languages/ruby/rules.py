@@ -51,7 +51,7 @@ class RubyRules(LanguageRules):
         return next((file for file in files if file != path and self.tree.has_file(file)), None)
 
     def global_name(self, name: str) -> str | None:
-        """Accept only core names. Others may be defined at run time, or be bases that generate methods at run time."""
+        """Accept only core names. Others may be defined at run time, or be base classes that generate methods."""
         return name if name in KERNEL_METHODS or name in _CORE_CLASSES else None
 
     def is_called_implicitly(self, name: str) -> bool:

@@ -49,7 +49,7 @@ class TypedBuilder(FormBuilder):
             self.call(self.receiver("super"), [], node, kind="operator")
 
     def mark_escaped(self, value: int, node: Node) -> None:
-        """Mark a value as passed to unanalyzed code. If it is a function or class, it is possibly called from here."""
+        """Mark a value as passed to unanalyzed code. A function or class then counts as possibly called from here."""
         self.call(OPAQUE, [value], node, kind="operator")
 
     def mark_called(self, index: int) -> int:
@@ -69,7 +69,7 @@ class TypedBuilder(FormBuilder):
         return self.declared(self.call_operator(owner, method, arguments, node), self.subscript(owner))
 
     def class_of(self, instance: int) -> int:
-        """Return an instance's class, as a name expression if possible, because callers are searched for by name."""
+        """Return an instance's class. Prefer a name expression, because the search for callers works by name."""
         expression = self.expressions[instance]
         return expression.type if isinstance(expression, ex.InstanceExpr) else self.type_of(instance)
 

@@ -58,8 +58,8 @@ class CLowering(TypedLowering):
             elif base == self.builder.constant("void"):
                 base = OPAQUE
             elif layer.type == "array_declarator" and self.builder.has_type_arguments(base):
-                # Other arrays are treated as their element, but for an array of containers a subscript would then go
-                # one level too deep.
+                # Other arrays are treated as their element. For an array of containers, a subscript would then go one
+                # level too deep.
                 base = self.builder.array_of(base)
             self.lower_field(layer, "size")
         return base

@@ -19,7 +19,7 @@ _TYPE_KINDS = {"interface_declaration": "interface", "struct_declaration": "stru
 
 
 class CSharpLowering(TypedLowering):
-    """Lowering for C#. A property with code becomes one function for all accessors, and any other becomes a field."""
+    """Lowering for C#. A property with code becomes one function for all accessors. Other properties become fields."""
 
     branches = frozenset(
         {"if_statement", "for_statement", "foreach_statement", "while_statement", "do_statement", "catch_clause"}

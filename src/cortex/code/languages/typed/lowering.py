@@ -39,11 +39,11 @@ def extend_unit(unit: Unit, first: Node) -> None:
 
 
 class TypedLowering(ExpressionLowering):
-    """A lowering in which the value of a type's node is an instance of that type."""
+    """A lowering that evaluates a type node to an instance of that type."""
 
-    # Node types of a dotted name, with the fields of its qualifier and of its last part.
+    # Maps each node type of a dotted name to the field names of its qualifier and its last part.
     qualified_names: ClassVar[dict[str, tuple[str, str]]] = {}
-    # Node types of a name with type arguments. The name is the first child, the list of arguments the last.
+    # Node types of a name with type arguments. The first child is the name, and the last is the argument list.
     generic_names: ClassVar[frozenset[str]] = frozenset()
     # The method that each binary operator calls.
     operators: ClassVar[dict[str, str]] = {}

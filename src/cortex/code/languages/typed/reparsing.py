@@ -12,7 +12,7 @@ from tree_sitter import Node, Parser, Range, Tree
 from cortex.code.syntax.parsing import count_broken_bytes, load_grammar, parse_source
 
 FRAGMENT_BYTES_MAX = 64 * 1024
-# Nested macros are parsed once for each level. All fragments together may be this many times the size of the file.
+# Nested macros are parsed once per level. The parsed fragments may total this many times the file's size.
 FRAGMENT_PASSES_MAX = 4
 
 _SPACES = bytes(byte if byte in b"\r\n" else ord(" ") for byte in range(256))
@@ -96,7 +96,7 @@ def parse_c(source: bytes, language: str) -> Tree:
 
 
 def _blank_unfinished_body(body: re.Match[bytes]) -> bytes:
-    """Blank a body with unmatched brackets. One stray character remains, so that it still has a syntax error."""
+    """Blank out a body with unmatched brackets. Leave one stray character, so that the syntax error remains."""
     is_member = _MEMBER_HEADER.match(body.string, body.string.rfind(b"\n", 0, body.start()) + 1)
     if not body[1] or is_member or not has_unmatched_brackets(body[0]):
         return body[0]
@@ -124,7 +124,7 @@ def _patch_kotlin(source: bytes) -> bytes:
 
 
 def _parse_best(source: bytes, language: str, rewrite: Callable[[bytes], bytes]) -> Tree:
-    """Parse the source, using the rewritten version only if it has fewer errors, because rewrites are heuristic."""
+    """Parse the source. Rewrites are heuristic, so use the rewritten version only if it has fewer errors."""
     tree = parse_source(source, language)
     if not tree.root_node.has_error or (rewritten := rewrite(source)) == source:
         return tree
@@ -154,9 +154,9 @@ class _Branch:
 
 
 def _flatten_conditionals(source: bytes) -> bytes:
-    """Blank `#if` lines, so that all branches are parsed as code.
+    """Blank out `#if` lines, so that all branches are parsed as code.
 
-    Also blank `#if 0` branches, and later branches with unbalanced braces, which would repeat the first one's braces.
+    Also blank out `#if 0` branches, and later branches whose unbalanced braces would repeat those of the first branch.
     """
     text = bytearray(source)
     branches: list[_Branch] = []

@@ -37,7 +37,7 @@ class RustLowering(TypedLowering):
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
         self._fragments = FragmentParser(source, "rust")
-        # Modules that are reached through a name of this file: inline ones and imported ones.
+        # The inline and imported modules that this file can refer to by name.
         self._named_modules = {name.decode() for name in re.findall(rb"\bmod +(\w+) *\{", source)}
 
     # Expressions, patterns and types. A reference is treated as the value that it points to.
@@ -154,7 +154,7 @@ class RustLowering(TypedLowering):
             name = get_field(part, "name") if part.type == "field_pattern" else None
             key, field = self.text(name) or str(position), OPAQUE
             if self.text(path) != "Err":
-                # A bare name is that of a struct, or of an imported variant.
+                # A bare name refers to a struct or an imported enum variant.
                 of_struct = OPAQUE if names_enum else self.builder.attribute(self.builder.instance(named), key, part)
                 field = self.builder.declared(
                     of_struct, self.builder.attribute(enum, f"{self.read_simple_name(path)}.{key}", part)

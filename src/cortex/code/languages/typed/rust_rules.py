@@ -33,7 +33,7 @@ class _Manifest(msgspec.Struct):
 
 
 class RustRules(TypedRules):
-    """Rust's resolution rules. Modules are found by Cargo's file layout, and crates by the tree's manifests."""
+    """Rust's resolution rules. Modules are found from Cargo's file layout. Crates are found from the manifests."""
 
     family = "rust"
     library = libraries.RUST

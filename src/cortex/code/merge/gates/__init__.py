@@ -1,1 +1,1 @@
-"""Checks that refuse a merge, whether the lines or the trees produced it."""
+"""Checks that can reject the result of a line merge or a syntax tree merge."""

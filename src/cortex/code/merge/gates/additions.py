@@ -89,7 +89,7 @@ def _list_own(outlines: Three[Outline], side: Outline, occurrences: list[Occurre
 def _collect_claims(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:
     """Map each (scope, value) that a side's new declarations use to the declaration that uses it."""
     base, claims = outlines.base, dict[tuple[NamePath, bytes], NamePath]()
-    # Skip values that the base already uses for the same key or for two siblings, since they need not be unique.
+    # Skip values that the base already uses for the same key or for two siblings. Those need not be unique.
     by_key = {(each.owner[-1:], read_literal(each.node)) for each in base.literals}
     by_scope = Counter((each.owner[:-1], read_literal(each.node)) for each in base.literals)
     for each in _list_own(outlines, side, side.literals):
@@ -141,7 +141,7 @@ def _is_constant_value(literal: Occurrence) -> bool:
 
 
 def _is_field_of_new_type(each: Occurrence, scope: NamePath) -> bool:
-    """Check whether this is on a member of a new type. Two new types may use the same tag or annotation."""
+    """Check whether an occurrence is on a member of a new type. Two new types may use the same tag or annotation."""
     return len(each.owner) > len(scope) + 1
 
 
@@ -159,7 +159,7 @@ def _is_naming_tag(key: bytes) -> bool:
 
 
 def _identify_decorator(node: MergeNode) -> bytes | None:
-    """Return a decorator's name with its first literal, or else its arguments. Return None if it may be repeated."""
+    """Identify a decorator by its name and first literal, or else its arguments. Return None if it is repeatable."""
     name = _DECORATOR_NAME.search(node.text)
     if name is None or _REPEATABLE.search(name[0]) or _read_route(node):
         return None
@@ -217,7 +217,7 @@ def _find_shifted_fields(outlines: Three[Outline]) -> Iterator[Unmergeable]:
         if not (first and second):
             continue
         one, two = ours[record][first[0]], theirs[record][second[0]]
-        # Callers of a Python record are often in other files, and no compiler reports the shift.
+        # A Python record is often constructed in other files, and no compiler reports shifted arguments.
         is_open = one.language == "python" and is_required_field(one) == is_required_field(two)
         if is_open or any(_is_built_by_position(side.root, record[-1]) for side in outlines[1:]):
             reason = f"both sides added a field to {quote_code(record[-1])}, and positional arguments would shift"

@@ -56,7 +56,7 @@ _DOCUMENT_CLAIMS = {
 
 
 class _Clash(NamedTuple):
-    """`description` completes "the merged file would have". `subject` is a word of the offending lines."""
+    """`description` completes "the merged file would have". `subject` is a word from the offending lines."""
 
     description: str
     subject: bytes

@@ -52,7 +52,7 @@ def find_broken_uses(
 ) -> Iterator[tuple[int, str]]:
     """Yield the `lines` of another file that work with `before` but not `after`, each with the breaking change.
 
-    `calls` lists the lines that are known to call a symbol of the changed file, each with the symbol's qualified name.
+    `calls` pairs each line that is known to call a symbol of the changed file with that symbol's qualified name.
     """
     for line, unit in calls:
         old, new = (_read_signatures(_find_callable(outline, unit)) for outline in (before, after))
@@ -66,7 +66,7 @@ def find_broken_uses(
     texts = user.source.split(b"\n")
     lost = set(_list_keys(before.root)) - set(_list_keys(after.root)) - set(_list_keys(user))
     for key in sorted(lost):
-        # Any object can have a property of this name, so `.key` counts only after the name of the key's owner.
+        # Any object can have a property of this name. So match only `owner.key`, where `owner` is the parent key.
         owners = [path[-2] for path in before.declarations if len(path) > 1 and path[-1] == key]
         read = _compile_read(key, [rb"\b" + re.escape(owner) for owner in owners])
         if not read.search(after.root.source):

@@ -27,7 +27,7 @@ _METHODS = parse_kinds("method_signature method_definition method_declaration fu
 
 
 def list_assigned_constants(scope: MergeNode) -> Iterator[bytes]:
-    """Yield the JavaScript constants of this scope that are assigned to, except names that are redeclared inside."""
+    """Yield this scope's JavaScript constants that are reassigned. Skip names redeclared in an inner scope."""
     declarations = map(unwrap_declaration, scope.children) if scope.language in SCRIPT_LANGUAGES else ()
     constants = {read_name(node) for node in declarations if node.read_field("kind") == b"const"}
     assigned, declared, pending = [], Counter[bytes](), [scope] if constants else []

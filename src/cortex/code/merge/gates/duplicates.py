@@ -83,7 +83,7 @@ def _enter_unnamed(member: MergeNode, path: _Path) -> _Path:
 
 
 def _identify_item(item: MergeNode) -> int:
-    """Return a scope id for a list item. Equal data objects share one, so one added by both sides is a duplicate."""
+    """Return a scope id for a list item. Equal data objects share an id, so adding one on both sides is a duplicate."""
     return hash(item.text) if item.language in {"json", "yaml", "toml"} else item.start
 
 

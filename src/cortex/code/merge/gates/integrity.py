@@ -53,7 +53,7 @@ def check_indentation(roots: Three[MergeNode], text: bytes) -> None:
 
 
 def check_tokens(texts: Three[bytes], merged: Counter[bytes]) -> None:
-    """Raise Unmergeable unless each token's count is the sum of both sides' changes, which may overlap."""
+    """Raise Unmergeable unless each token's count reflects both sides' changes. The changes may overlap."""
     base = count_tokens(texts.base)
     ours_added, ours_removed = _count_changes(texts.base, texts.ours)
     theirs_added, theirs_removed = _count_changes(texts.base, texts.theirs)
@@ -141,6 +141,6 @@ def _find_error(root: MergeNode) -> Exception | None:
     try:
         if parse := _PARSERS.get(root.language):
             parse(root.source.decode())
-    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:  # The last two are for deep nesting.
+    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:  # Deep nesting raises the last two.
         return error
     return None

@@ -28,7 +28,7 @@ def check_nesting(roots: Three[MergeNode], merged: MergeNode) -> None:
 
 
 def _check_parents(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """Raise Unmergeable if a new key changed its parent, unless the old parent is gone and so was renamed."""
+    """Raise Unmergeable if a new key got a different parent. If the old parent is gone, assume it was renamed."""
     base, ours, theirs, result = (Counter([(), *_list_key_paths(root)]) for root in (*roots, merged))
     displaced = {path[-1] for path in result if path not in ours and path not in theirs}
     for side in (ours, theirs):

@@ -30,7 +30,7 @@ _RECEIVER = re.compile(rb"\(\s*(\w+)")
 _EXPORTS = re.compile(rb"^__all__\b[^=\n]*= *[\[(][^\])]*", re.MULTILINE)
 
 _MEMBER_ACCESSES = parse_kinds("attribute member_expression field_expression selector_expression")
-# These have a `name` or `left` that is read, not bound.
+# In these nodes, the `name` or `left` field reads a name instead of binding it.
 _USES = _MEMBER_ACCESSES | parse_kinds("""
     keyword_argument call call_expression method_invocation pair keyed_element field_initializer
     type generic_type scoped_identifier qualified_identifier scoped_type_identifier
@@ -41,7 +41,7 @@ _BINDERS = parse_kinds("""
     parameters formal_parameters parameter_list typed_parameter default_parameter lambda_parameters
     method_parameters as_pattern_target object_pattern array_pattern namespace_use_clause anchor
 """)
-# An identifier in one of these nodes is a binding if the node itself is one, so the search continues upwards.
+# An identifier in one of these nodes is a binding only if the node is one, so the search continues upwards.
 _PATTERNS = parse_kinds("""
     pattern_list tuple_pattern dotted_name aliased_import expression_list pointer_declarator array_declarator
     init_declarator required_parameter
@@ -51,7 +51,7 @@ _IMPORT_PATHS = parse_kinds("scoped_identifier qualified_identifier qualified_na
 _SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
 _CONSTRUCTORS = ("__init__", "__new__", "__post_init__", "constructor", "initialize", "__construct")
 _ARGUMENTS = re.compile(rb"\s*\(")
-# Python's special methods, with the token that calls each and the kinds of node in which it does.
+# Maps Python's special methods to the operator token that calls them and the node kinds that contain it.
 _OPERATORS = {
     f"__{method}__": (token.encode(), kinds)
     for kinds, tokens in {
@@ -134,7 +134,7 @@ def _is_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: Mer
 
 
 def _is_local_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
-    """Check whether one function lost a parameter or variable, while other functions still have one of that name."""
+    """Check whether `remover` dropped a function's parameter or variable, and `user` added uses of it there."""
     before, remaining, after = (_count_roles_by_function(root, name) for root in (base, remover, user))
     return not remaining[""]["binding"] and any(
         function

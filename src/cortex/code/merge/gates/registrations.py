@@ -36,7 +36,7 @@ def list_command_words(text: bytes) -> Iterator[bytes]:
 
 
 def _list_shared_calls(text: bytes) -> Iterator[tuple[bytes, bytes, bytes]]:
-    """Yield calls on objects created outside `text`. A test that creates its own router cannot conflict with others."""
+    """Yield calls on objects created outside `text`. A router that a test creates for itself cannot conflict."""
     created = set(re.findall(rb"(\$?\b\w+)\s*:?=(?![=>])", text))
     for call in _CALL.finditer(text):
         if call[1] not in created:

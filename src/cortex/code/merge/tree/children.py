@@ -46,7 +46,7 @@ def merge_children(context: MergeContext, nodes: Three[MergeNode], *, in_stateme
     for place, slot in enumerate(order):
         gap = merge_gaps(rows[slot].map(lambda child: child.gap if child else None))
         children = rows[slot].map(lambda child: child.node if child else None)
-        if gap is None:  # The child came first in its version, so it has no gap.
+        if gap is None:  # The child came first in its version, so no gap precedes it.
             gap = b" "
         parts += [gap if place else b"", _merge_slot(context, children, in_statement=in_statement)]
     return b"".join(parts) + merge_layout(nodes.map(lambda node: node.source[node.children[-1].end : node.end]))
@@ -66,7 +66,7 @@ def _order_slots(slots: Three[list[_Slot]]) -> list[_Slot] | None:
 
 
 def _is_displaced(slot: _Slot, slots: Three[dict[_Slot, _Child]]) -> bool:
-    """Check whether a side has a different child in this slot than the base, as after deleting the first of two."""
+    """Check whether a side moved another child into this slot, as happens after deleting the first of two."""
     if not any((slot[0], 2) in version for version in slots):
         return False
     check_deadline()

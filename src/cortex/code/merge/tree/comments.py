@@ -12,7 +12,7 @@ def starts_line(node: Node, source: bytes) -> bool:
 
 
 def adopts_comments(node: Node) -> bool:
-    """Check whether a node is a member list without brackets, whose leading comments are parsed outside it."""
+    """Check whether a node is a member list without brackets. The grammar puts its leading comments outside it."""
     if node.type == "block_node":
         return [child.type for child in node.children] == ["block_mapping"]
     owner = node.parent.type if node.type in {"block", "body_statement"} and node.parent else ""

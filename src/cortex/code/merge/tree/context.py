@@ -12,7 +12,7 @@ Places = Three[Sequence[MergeNode | ListElement]]
 
 
 class MergeContext(Protocol):
-    """The merger as the rules see it.
+    """The merger's interface for merge rules.
 
     `in_statement` is true inside a statement or expression, where separate edits are only proposed, not merged.
     """
@@ -24,7 +24,7 @@ class MergeContext(Protocol):
     def merge_elements(self, elements: Three[ListElement], *, in_statement: bool = False) -> bytes: ...
 
     def choose_winner(self, refusal: Unmergeable, places: Places) -> VersionName:
-        """Record a conflict and return the version that wins it. A merge that must be clean raises the refusal."""
+        """Record a conflict and return the winning version. If the merge must be clean, raise `refusal` instead."""
 
 
 def refuse_node(node: MergeNode) -> Unmergeable:

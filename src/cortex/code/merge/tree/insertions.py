@@ -30,7 +30,7 @@ def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule) 
 
 
 def order_insertions(ours: KeyedElements, theirs: KeyedElements) -> list[ElementKey]:
-    """Put ours first, except for elements of theirs that the language requires earlier. Each side keeps its order."""
+    """Put our insertions first, except where the language requires theirs earlier. Each side keeps its own order."""
     order: list[ElementKey] = []
     waiting = list(reversed(theirs))
     for key, element in ours.items():
@@ -52,7 +52,8 @@ def _rank(node: MergeNode) -> int:
     if node.parent and node.parent.kind == "modifiers" and b"\n" in node.following_space:
         return 1  # An annotation on its own line.
     is_import = (node.kind in kinds.IMPORTS and node.language != "rust") or _REQUIRE.match(node.text)
-    is_toml_key = node.language == "toml" and node.kind == "pair"  # Below a new table it would belong to that table.
+    # Below a new table, the key would belong to that table.
+    is_toml_key = node.language == "toml" and node.kind == "pair"
     if is_import or is_toml_key or is_required_field(node):
         return 1
     return 3 if belongs_last(node) else 2
@@ -87,7 +88,7 @@ def _mentions_value(users: KeyedElements, definers: KeyedElements) -> bool:
 
 
 def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:
-    """Check whether a value or base class refers to a declaration of the other side, which might end up after it."""
+    """Check whether a value or base class refers to a declaration from the other side, which might be placed later."""
     names = {read_name(element.main) for element in definers.values()}
     declarations = (unwrap_declaration(element.main) for element in users.values())
     pending = [
@@ -105,7 +106,7 @@ def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:
 def _is_order_significant(element: ListElement) -> bool:
     """Check whether an element's order matters, as for an initializer, a bare import or a positional field."""
     node = element.main
-    if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # Order matters if it may be the base class.
+    if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # A base class must come first.
         return element.gap is None or node.find_child("constructor_invocation") is not None
     is_bare_import = node.kind == "import_statement" and node.children[1].field == "source"
     return is_bare_import or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)

@@ -47,7 +47,7 @@ MERGED_BY_CHILD = DECLARATIONS | parse_kinds("""
     public_field_definition field_definition class_heritage property_signature method_signature function_declarator
 """)
 
-# These are evaluated in file order, so one that mentions another must come after it.
+# These are evaluated in file order, so a declaration must come after those that it mentions.
 VALUE_DECLARATIONS = parse_kinds("""
     expression_statement lexical_declaration variable_declaration field_declaration public_field_definition
     property_declaration const_item static_item var_declaration const_declaration declaration field_definition

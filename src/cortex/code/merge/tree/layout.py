@@ -30,7 +30,7 @@ def copy_element(element: ListElement) -> MergedElement:
 
 
 def merge_layout(texts: Three[bytes]) -> bytes:
-    """Merge the text between elements. Any other change wins over a change of white space."""
+    """Merge the text between elements. A change of white space loses to any other change."""
     if (merged := texts.merge_trivially()) is not None:
         return merged
     base, ours, theirs = texts.map(strip_layout)
@@ -52,7 +52,7 @@ def merge_gaps(gaps: Three[bytes | None]) -> bytes | None:
 def join_elements(
     elements: list[MergedElement], lists: Three[ElementList], separator: bytes, layout_side: Side | None = None
 ) -> bytes:
-    """Return the text of the merged list. `layout_side` is the side that reformatted it, whose gaps are preferred."""
+    """Return the text of the merged list. Prefer the gaps of `layout_side`, the side that reformatted the list."""
     if not elements:
         return _write_empty_list(lists)
     head = merge_gaps(lists.map(lambda each: each.head if each.elements else None))

@@ -11,8 +11,8 @@ from cortex.code.merge.tree.nodes import MergeNode
 class ListRule(NamedTuple):
     """The merge mode and separator of a list.
 
-    In `set` and `modifiers` mode, no element's order matters. In `declarations` mode that holds only for declarations,
-    and in `keywords` mode only for keyword arguments.
+    In `set` and `modifiers` mode, order never matters. In `declarations` mode, only declarations may be reordered. In
+    `keywords` mode, only keyword arguments may.
     """
 
     mode: Literal["set", "modifiers", "declarations", "keywords", "ordered"]
@@ -67,7 +67,7 @@ def _choose_for_ruby_arguments(node: MergeNode) -> ListRule:
 
 
 def _choose_for_kotlin_supertypes(node: MergeNode) -> ListRule | None:
-    """Skip `class A : B by b { }`, in which the grammar mistakes the class body for a part of the last supertype."""
+    """Skip `class A : B by b { }`, because the grammar parses its class body as part of the last supertype."""
     return None if node.text.endswith(b"}") else _COMMA_SET
 
 
@@ -88,7 +88,7 @@ def _choose_for_toml_array(node: MergeNode) -> ListRule:
     return _COMMA_LIST
 
 
-# Maps a rule, or a function that chooses one from the node's context, to the node kinds that it applies to.
+# Maps a rule to the node kinds that it applies to. A key may also be a function that chooses a rule for a node.
 _Table = dict[ListRule | Callable[[MergeNode], ListRule | None], str]
 
 _SCRIPT: _Table = {

@@ -140,7 +140,7 @@ def _match_by_similarity(base: KeyedElements, side: KeyedElements) -> dict[Eleme
 
 
 def _match_by_place(base: KeyedElements, side: KeyedElements) -> dict[ElementKey, ElementKey]:
-    """Match a removed element with an added one, if they are the only ones after the same neighbour."""
+    """Match a removed element with an added one, if they are the only such elements after the same neighbour."""
     common = base.keys() & side.keys()
     additions = group_by_predecessor(list(side), common)
     matches = {}

@@ -89,7 +89,7 @@ class TreeMerger:
         return merge_ordered(self, lists, rule.separator, in_statement=in_statement)
 
     def _merge_fixed_shape(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
-        """Merge a node that is not a list. For a declaration try by child first, and for other nodes by lines first."""
+        """Merge a node that is not a list. Declarations are tried by child first, other nodes by line first."""
         in_statement = in_statement or not _has_independent_children(nodes)
         if in_statement and (merged := self._merge_by_lines(nodes)) is not None:
             return merged
@@ -120,7 +120,7 @@ class TreeMerger:
         return merged.removeprefix(prefix)
 
     def _merge_leading(self, elements: Three[ListElement]) -> bytes:
-        """Merge the comments and attributes above an element as text, or else one by one, as for Rust's `derive`."""
+        """Merge the comments and attributes above an element as text. Failing that, merge them one by one."""
         try:
             return _merge_attached(elements.map(lambda each: each.main.source[each.start : each.main.start]))
         except Unmergeable:
@@ -145,7 +145,7 @@ class TreeMerger:
 
 
 class SettlingMerger(TreeMerger):
-    """A merger that continues after a conflict: it records the refusal and takes the version `winner`."""
+    """A merger that continues after a conflict. It records the refusal and uses the version named by `winner`."""
 
     def __init__(self, clean: TreeMerger, winner: VersionName) -> None:
         super().__init__()
@@ -170,7 +170,7 @@ class SettlingMerger(TreeMerger):
         except Unmergeable as refusal:
             winner = self.choose_winner(refusal, nodes.map(lambda node: [node]))
         texts = nodes.map(lambda node: node.text)
-        # A clean line merge would hide the conflict, so in that case the whole node is the conflict.
+        # If the lines merge cleanly, that would hide the conflict. In that case, treat the whole node as the conflict.
         return merge_lines_preferring(texts, winner) if merge_lines(texts) is None else texts.get(winner)
 
 
@@ -206,7 +206,7 @@ def _list_positional(arguments: ElementList) -> list[bytes]:
 
 
 def _key_annotations(nodes: list[MergeNode]) -> dict[tuple[bytes, int, int], MergeNode]:
-    """Key comments and attributes by their name, the number with that name, and their position among those."""
+    """Key each comment or attribute by its name, the count of nodes with that name, and its position among them."""
     names = [read_name(node.find_child("attribute")) or node.kind.encode() for node in nodes]
     return {(name, names.count(name), names[:place].count(name)): nodes[place] for place, name in enumerate(names)}
 

@@ -1,4 +1,4 @@
-"""The name by which a declaration, import or key is recognised in another version of the file."""
+"""Naming declarations, imports and keys, so that they can be recognised in another version of the file."""
 
 import re
 from collections.abc import Callable
@@ -80,7 +80,7 @@ def _read_parameter_types(node: MergeNode) -> bytes:
 
 
 def _read_type(parameter: MergeNode) -> bytes:
-    if parameter.language == "kotlin":  # Its grammar has no fields here, and default values are siblings.
+    if parameter.language == "kotlin":  # Kotlin's grammar has no fields here, and default values are siblings.
         return parameter.text.partition(b":")[2]
     pointers = re.sub(rb"[^*&]", b"", parameter.read_field("declarator")) if parameter.language == "cpp" else b""
     return parameter.read_field("type") + pointers or parameter.text
@@ -115,7 +115,7 @@ def _name_import(node: MergeNode) -> bytes | None:
     if node.find_child("scoped_use_list") or node.find_child("namespace_use_group"):
         return strip_layout(node.text.partition(b"{")[0])
     if node.kind == "using_directive":
-        return node.read_field("name") or None  # Only an alias has one.
+        return node.read_field("name") or None  # Only an alias has a name.
     if node.kind == "import_spec":
         return strip_layout(node.text)
     return b"import (" if node.find_child("import_spec_list") else None

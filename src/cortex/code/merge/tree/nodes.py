@@ -18,7 +18,7 @@ _MISPLACING_COMMENTS = ("python", "ruby", "yaml", "toml")
 
 
 class MergeNode:
-    """A node of one version's tree. `field` is its role in the parent; children are made on first use."""
+    """A node of one version's syntax tree. `field` is its role in the parent. Children are created on first use."""
 
     __slots__ = ("_adopted", "_children", "end", "field", "kind", "language", "parent", "raw", "source", "start")
 

@@ -41,7 +41,7 @@ def _merge_stretch(context: MergeContext, kind: ChunkKind, stretch: Three[list[L
 
 
 def _merge_pairs(context: MergeContext, rows: list[Three[ListElement]]) -> list[bytes]:
-    """Merge a conflicting range element by element. A range of several elements is merged only as a proposal."""
+    """Merge a conflicting range element by element. If it has several elements, the result is only a proposal."""
     if not rows or (len(rows) > 1 and not context.is_proposal) or not all(map(_is_same_element, rows)):
         raise Unmergeable("both_changed", "both sides changed the same or adjacent lines")
     base, *sides = rows[0].map(lambda element: _read_identity(element.main))

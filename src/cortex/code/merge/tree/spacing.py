@@ -36,7 +36,7 @@ def space_elements(
 def drop_repeated_headings(
     order: list[ElementKey], keyed: Three[KeyedElements], merged: dict[ElementKey, MergedElement]
 ) -> None:
-    """If both sides inserted between a comment and its element, keep the comment only above the first insertion."""
+    """Remove duplicates of a comment when both sides inserted elements between it and the element below it."""
     inserted: list[ElementKey] = []
     for key in order:
         if key not in keyed.base:
@@ -52,7 +52,7 @@ def drop_repeated_headings(
 def _choose_line_breaks(
     previous: ElementKey, key: ElementKey, keyed: Three[KeyedElements], successors: Three[_Successors]
 ) -> int | None:
-    """Choose the spacing of two elements from different sides, from the gaps below the first and above the second."""
+    """Choose the spacing between elements from different sides. Use the gaps below the first and above the second."""
     for upper, lower in permutations(_SIDES):
         first, second = keyed.get(upper).get(previous), keyed.get(lower).get(key)
         if first is None or second is None:

@@ -17,7 +17,7 @@ _WRAPPERS = parse_kinds("""
 
 
 def unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes | None:
-    """Return ours plus the elements that only theirs has, or None if they are not sets or an element differs."""
+    """Return ours plus the elements that only theirs has. Return None if they are not sets or an element differs."""
     if ours.kind != theirs.kind or ours.kind in SUPERTYPE_LISTS:
         return None
     if ours.kind in _WRAPPERS:

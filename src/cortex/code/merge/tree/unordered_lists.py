@@ -127,7 +127,7 @@ def _find_replacements(removed: ElementKey, base: KeyedElements, side: KeyedElem
 def _order_keys(
     context: MergeContext, keyed: Three[KeyedElements], alive: set[ElementKey], rule: ListRule
 ) -> Iterator[ElementKey]:
-    """Yield shared keys in the order of the side that reordered them, and each other key after its predecessor."""
+    """Yield shared keys in the order of the side that reordered them. Put every other key after its predecessor."""
     anchors = alive & keyed.ours.keys() & keyed.theirs.keys()
     groups = keyed.map(lambda version: group_by_predecessor([key for key in version if key in alive], anchors))
     for anchor in [None, *(key for key in _choose_order(keyed, rule) if key in anchors)]:

@@ -1,4 +1,4 @@
-"""A line merge that ignores indentation: one side put `if` or `try` around code, the other edited inside it."""
+"""A line merge that ignores indentation, for when one side wraps code in `if` or `try` and the other edits it."""
 
 import re
 from collections import Counter
@@ -38,7 +38,7 @@ def merge_wrapped(texts: Three[bytes]) -> bytes | None:
 
 
 def _find_merged_side(lines: Three[Lines]) -> Lines | None:
-    """Return a side that is already merged: removing the other side's edit and merging it again reproduces it."""
+    """Return a side that already has the other's edit. Removing that edit and merging it again must reproduce it."""
     for side, other in ((lines.ours, lines.theirs), (lines.theirs, lines.ours)):
         if not (_shifts_lines(lines.base + other, side) or _shifts_lines(lines.base, other)):
             continue
@@ -57,7 +57,7 @@ def _shifts_lines(old: Lines, new: Lines) -> bool:
 
 
 def _transfer_edits(old: Lines, new: Lines, target: Lines) -> Lines | None:
-    """Repeat in `target`, at its indentation, the line-for-line edits that turn `old` into `new`."""
+    """Apply the line-for-line edits from `old` to `new` to `target`, keeping the indentation of `target`."""
     if len(old) != len(new):
         return None
     edits = {before.lstrip(): after.lstrip() for before, after in zip(old, new, strict=True) if before != after}
@@ -80,7 +80,7 @@ def _merge(lines: Three[Lines]) -> Lines | None:
 
 
 def _breaks_edit(stripped: Three[Lines], wrapper: Side) -> bool:
-    """Check whether a side copied a line that the other edited, or added a loop or function and the other a jump."""
+    """Check whether `wrapper` copied an edited line, or added a loop or function while the other side added a jump."""
     editor = _OTHER_SIDE[wrapper]
     counts = stripped.map(Counter)
     copied_and_edited = (counts.get(wrapper) - counts.base) & (counts.base - counts.get(editor))
@@ -90,7 +90,7 @@ def _breaks_edit(stripped: Three[Lines], wrapper: Side) -> bool:
 
 
 def _adds_match(counts: Three[Counter[bytes]], side: Side, pattern: re.Pattern[bytes]) -> bool:
-    """Check whether the lines that only this side added match `pattern` more often than the lines that it removed."""
+    """Check whether `pattern` matches more of the lines that only this side added than of the lines that it removed."""
     own, other = counts.get(side), counts.get(_OTHER_SIDE[side])
     added, removed = (
         Counter(match for line in lines.elements() for match in pattern.findall(line))
@@ -145,7 +145,7 @@ def _merge_chunk(chunks: list[DiffChunk], place: int, lines: Three[Lines]) -> Li
     if len(shifts) != 1 or (shift := shifts.pop()) is None:
         raise _Ambiguous
     if shift and shift in (own := _find_shifts(chunks, place, lines, editor)) and 0 not in own:
-        raise _Ambiguous  # Both sides indented the lines, and it is unclear whether for the same wrapper.
+        raise _Ambiguous  # Both sides indented the lines, possibly for different wrappers.
     return [_shift_line(line, shift) for line in versions.get(editor)]
 
 

@@ -33,7 +33,7 @@ class MergedContent(NamedTuple):
 
 
 class ContentMerger:
-    """A merger for the files of three trees. `places` is a file's path in each tree. Open conflicts keep ours."""
+    """Merges the files of three trees. `places` is a file's path in each tree. An open conflict keeps our version."""
 
     def __init__(self, workspace: Workspace, trees: Three[Tree], files: FileMerger, decisions: MergeDecisions) -> None:
         self.trees = trees
@@ -110,7 +110,7 @@ class ContentMerger:
         return merge
 
     def _list_package_names(self, path: str) -> tuple[str, ...]:
-        """Return the top-level names in the changed files of the same folder, to which a definition may have moved."""
+        """Return the top-level names in the folder's changed files. A definition may have moved to one of them."""
         folder, suffix = paths.parent(path), posixpath.splitext(path)[1]
         return tuple(
             unit.name

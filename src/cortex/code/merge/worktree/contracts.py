@@ -29,7 +29,7 @@ def check_contracts(
     new_lines: Mapping[str, set[str]],
     decisions: MergeDecisions,
 ) -> None:
-    """Add a conflict for each new line of side `user` that the merge breaks. `side` queries that side's index."""
+    """Add a conflict for each line that the side `user` added and the merge breaks. `side` queries its index."""
     changed = {
         place: file.path
         for file in merged.files
@@ -50,7 +50,7 @@ def check_contracts(
                 reason = f"could not check this file's uses of {order.path}"
                 decisions.decide(file.path, "limit", reason, (order.path, merged.tree.revision), choices=("accept",))
             by_line = dict(sorted(broken or [], reverse=True))
-            for change, line in {change: line for line, change in by_line.items()}.items():  # the first use of each
+            for change, line in {change: line for line, change in by_line.items()}.items():  # the first use per change
                 reason = (
                     f"{OTHER_SIDE[user]} {change} in {order.path}, and {user} has a new use that needs the old form"
                 )
@@ -61,7 +61,7 @@ def check_contracts(
 def _plan_checks(
     side: Inquiry, tree: Tree, merged: Tree, path: str, lines: Mapping[int, str], changed: Mapping[str, str]
 ) -> Iterator[UseCheckOrder]:
-    """Yield a check request for each changed file that the lines call or may read a key from."""
+    """Yield a check request for each changed file whose functions or keys these lines may use."""
     content = read_shareable(tree, path)
     if content is None or not lines:
         return

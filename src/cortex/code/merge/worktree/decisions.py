@@ -14,7 +14,7 @@ from cortex.code.trees.tree import Tree
 
 
 class MergeDecisions:
-    """The conflicts of a merge. Stored resolutions apply first, then the strategy, which is attributed to `author`."""
+    """The conflicts of a merge. Stored resolutions apply first. The strategy decides the rest, as `author`."""
 
     def __init__(
         self, strategy: MergeStrategy = "auto", author: str = "", resolutions: Iterable[ConflictResolution] = ()

@@ -19,7 +19,7 @@ class MergeOrder(Struct, frozen=True, tag=True):
 
 
 class UseCheckOrder(Struct, frozen=True, tag=True):
-    """Two versions of a file, and the new `lines` and `calls` of another file that were written against `before`."""
+    """Two versions of a file, plus the new `lines` and `calls` in another file. Those were written against `before`."""
 
     path: str
     before: bytes

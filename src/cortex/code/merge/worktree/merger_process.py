@@ -1,4 +1,4 @@
-"""The process that merges single files. It kills itself if a grammar's scanner hangs, which no deadline can stop."""
+"""The process that merges single files. It kills itself if a grammar's scanner hangs, which deadlines cannot stop."""
 
 import sys
 

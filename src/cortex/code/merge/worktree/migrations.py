@@ -1,4 +1,4 @@
-"""The check for two new migrations with the same version. They are different files, so no file merge sees both."""
+"""The check for two new migrations with the same version. They are separate files, so a file merge cannot detect it."""
 
 import re
 from collections import defaultdict
@@ -24,7 +24,7 @@ def check_migrations(trees: Three[Tree], merged: Tree, decisions: MergeDecisions
 
 
 def find_rival_migrations(trees: Three[Tree], merged_paths: Container[str]) -> Iterator[tuple[str, str, str]]:
-    """Yield our and their new migration paths, both in `merged_paths`, with the version or parent that they share."""
+    """Yield each pair of our and their new migrations in `merged_paths`, with their shared version or parent."""
     theirs = _group_new_migrations(trees.theirs, trees.base, trees.ours, merged_paths)
     ours = _group_new_migrations(trees.ours, trees.base, trees.theirs, merged_paths) if theirs else {}
     for folder, version in sorted(ours.keys() & theirs.keys()):

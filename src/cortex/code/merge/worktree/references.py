@@ -1,4 +1,4 @@
-"""Checks on a merged tree, for code that worked on one side and is broken by the other's changes to other files."""
+"""Checks for code that worked on one side, but is broken by the other side's changes to other files."""
 
 import posixpath
 import time
@@ -78,7 +78,7 @@ def _open_inquiry(ctx: JobContext, workspace: Workspace, tree: Tree) -> Inquiry:
 def _check_syntax(
     result: Inquiry, sides: dict[Side, Inquiry], files: list[TrackedFile], decisions: MergeDecisions
 ) -> None:
-    """Add conflicts for syntax errors introduced by resolutions, which the file merge's own check does not cover."""
+    """Add conflicts for syntax errors that resolutions introduced. The file merge does not check for those."""
     for file in files:
         was_broken = any(file.places.get(side) in inquiry.view.syntax_errors for side, inquiry in sides.items())
         if file.path in result.view.syntax_errors and not was_broken:
@@ -101,7 +101,7 @@ def _list_new_lines(trees: Three[Tree], file: TrackedFile, side: Side) -> set[st
 def _find_lost_edges(
     result: Inquiry, side: Inquiry, files: list[TrackedFile], user: Side, new_lines: dict[str, set[str]]
 ) -> Iterator[_BrokenUse]:
-    """Yield new imports and calls that resolve on their own side but not in the merged tree, as after a module move."""
+    """Yield new imports and calls that resolve on their own side but not after the merge, as when a module moved."""
     for file in files:
         place = file.places.get(user)
         if place is None or file.path not in new_lines or file.path not in result.view.sources:

@@ -26,7 +26,7 @@ def find_renames(old: Tree, new: Tree, changes: Sequence[PathChange]) -> dict[st
     deleted, added = sorted({*deleted} - {*renames}), sorted({*added} - {*renames.values()})
     if deleted and added:
         renames |= _pair_similar(old, new, deleted, added)
-    # Empty and rewritten files are recognised only by moving with their folder.
+    # An empty or rewritten file counts as renamed only if it moved with its folder.
     folders, unpaired = find_folder_moves(new, renames), {*added} - {*renames.values()}
     for path in deleted:
         if path not in renames and (moved := follow_folder_moves(path, folders)) in unpaired:

@@ -1,6 +1,6 @@
 """Merging one file in a child process, without a workspace.
 
-The merger is imported inside functions, so that only the child loads it, unless the child is killed.
+The merger is imported inside functions, so that the parent loads it only if the child is killed.
 """
 
 import os
@@ -21,7 +21,7 @@ _HINT = "merge it with `git merge-file`"
 
 
 def merge_in_child(order: MergeOrder) -> FileMerge:
-    """Merge in a child process. A parser hang or crash gives `limit` conflicts; other failures raise Unavailable."""
+    """Merge in a child process. A parser hang or crash gives `limit` conflicts. Other failures raise Unavailable."""
     answer, exit_code = _ask_fork(order) if _can_fork() else _ask_new_process(order)
     if answer:
         return msgspec.msgpack.decode(answer, type=FileMerge)
@@ -33,7 +33,7 @@ def merge_in_child(order: MergeOrder) -> FileMerge:
 
 
 def _can_fork() -> bool:
-    """Check for a single thread, without which forking is unsafe. Linux also lists the threads of native libraries."""
+    """Check that this process has one thread, or forking is unsafe. On Linux, native threads are counted too."""
     with suppress(OSError):
         return sys.platform == "linux" and len(os.listdir("/proc/self/task")) == 1  # noqa: PTH208
     return False

@@ -63,7 +63,7 @@ def merge_trees(merger: ContentMerger) -> MergedTree:
 
 
 def overwrite_tree(trees: Three[Tree]) -> tuple[DraftTree, list[str]]:
-    """Overwrite ours with every file that theirs changed. Also return the paths at which that undoes our changes."""
+    """Overwrite ours with every file that theirs changed. Also return the paths where our changes are lost."""
     changed = {change.path for change in compare_files(trees.base.files, trees.theirs.files)}
     written = changed & trees.theirs.files.keys()
     folders = list_folders(written)
@@ -111,7 +111,7 @@ def _survives_deletion(merger: ContentMerger, places: Three[str | None], keeper:
 
 
 def _follow_folder(merger: ContentMerger, file: TrackedFile, moves: Mapping[Side, dict[str, str]]) -> None:
-    """Propose to move a new file whose folder the other side moved. Only propose, as its code may name the folder."""
+    """Propose moving a new file whose folder the other side moved. Only propose it, as code may name the folder."""
     if file.path is None or file.places.count(file.path) != 1:
         return
     mover: Side = "theirs" if file.path == file.places.ours else "ours"
@@ -139,7 +139,7 @@ def _find_clashes(files: list[TrackedFile]) -> dict[str, list[TrackedFile]]:
 
 
 def _resolve_clash(merger: ContentMerger, path: str, rivals: list[TrackedFile]) -> None:
-    """Move each file to its path on the winning side. Drop a file that loses twice, so that the loop terminates."""
+    """Move each file to its path on the winning side. Drop a file that loses twice, so that the caller's loop ends."""
     if all(file.path == path for file in rivals):
         kind, reason = "same_path", "each side put a different file at this path"
     else:

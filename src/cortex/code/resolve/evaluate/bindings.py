@@ -23,7 +23,7 @@ def find_reaching_bindings(
 ) -> list[int]:
     """Find the assignments that reach a position.
 
-    These are the earlier ones back to the last unconditional one, plus later ones in an enclosing loop.
+    These are the last unconditional assignment, those after it, and any later ones in an enclosing loop.
     """
     blocks = find_enclosing_blocks(form, block)
     earlier, later, last_certain = [], [], -1
@@ -67,7 +67,7 @@ def get_definition_flags(form: Form, binding: int) -> tuple[str, ...]:
 
 
 def find_latest_store(form: Form, owner: int, step: str) -> int | None:
-    """Find the store to `owner.a` or `owner["a"]` that has certainly run in this scope since `owner` was assigned."""
+    """Find a store to `owner.a` or `owner["a"]` that has certainly run in this scope since `owner` was assigned."""
     path = split_access_path(form.expression, owner)
     if path is None:
         return None

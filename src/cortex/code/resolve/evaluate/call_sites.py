@@ -77,8 +77,8 @@ def find_uses(
     """Find the expressions that contain a name or one of its aliases, starting with the file `path`.
 
     Without `guesses`, skip uses on an unknown receiver in other files, unless the language has overloads. With
-    `only_of`, skip plain names, `super` calls and calls of a file's own methods that certainly refer to another
-    function.
+    `only_of`, skip uses that certainly refer to another function. That check covers plain names, `super` calls and
+    calls of a file's own methods.
     """
     for alias in list_aliases(solver, path, name):
         files = _list_candidate_files(solver, alias, only_of) if only_of else solver.files_mentioning(alias, path)
@@ -105,7 +105,7 @@ def _list_candidate_files(solver: Solver, name: str, definition: Definition) -> 
         not skipped
         or rules.overloads
         or rules.implicit_receiver
-        # An extension may replace a class's own method, and a structural interface relates classes without a base.
+        # An extension may replace a class's own method. A structural interface relates classes with no common base.
         or any(solver.files_mentioning(key + name, path) for key in (keys.ADDED_MEMBER, keys.REQUIREMENT))
         or (related := _find_related_files(solver, definition)) is None
     ):
@@ -138,7 +138,7 @@ def _refers_to_other_constructor(solver: Solver, path: str, name: str, definitio
         return False
     constructed = _list_constructed_classes(solver, definition)
     uses = _list_super_uses(solver, path, name) if constructed else ()
-    # In a class that derives from both, `super` may resolve to this constructor.
+    # In a class that derives from both classes, `super` may resolve to this constructor.
     return bool(uses) and not any(
         select_definition(members, definition) or list_common_descendants(solver, constructed[0], cls)
         for cls, members in uses
@@ -226,9 +226,9 @@ def find_definition_uses(
 class CallSearch:
     """A search for the candidate calls of one definition.
 
-    After `find_calls`, `escapes` has the places that use the definition as a value, and `indirect` has the candidates
-    found by following those uses. `doubtful_escapes` has uses of the same name on an unknown owner. `thorough` is False
-    if the search only serves to evaluate a parameter.
+    After `find_calls`, `escapes` has the places that use the definition as a value. `indirect` has the candidates found
+    by following those uses. `doubtful_escapes` has uses of the same name on an unknown owner. `thorough` is False if
+    the search only serves to evaluate a parameter.
     """
 
     def __init__(self, solver: Solver, definition: Definition, *, thorough: bool, guesses: bool = True) -> None:
@@ -295,7 +295,7 @@ class CallSearch:
             and not is_local(solver, definition)
             and is_computed_variable(solver.form(path), expression)
         ):
-            # If the variable holds the definition, the value flow reaches it from where the definition is named.
+            # If the variable holds the definition, the data flow walk finds it from a use of the definition's name.
             return False
         is_attribute = isinstance(expression, ex.AttributeExpr)
         values = solver.evaluate(path, use) if is_attribute else solver.evaluate_directly(path, use)
@@ -320,7 +320,7 @@ class CallSearch:
                 yield from self._find_protocol_calls(cls, kinds) if kinds else _list_own_constructor_calls(solver, cls)
 
     def _find_protocol_calls(self, cls: v.ClassValue, kinds: list[str]) -> Iterator[Site]:
-        """Find implicit calls, which name no method, wherever the class is mentioned or its instances flow."""
+        """Find implicit calls, which name no method. Search where the class is mentioned or its instances flow."""
         uses = list(find_definition_uses(self.solver, cls))
         for path, use in uses:
             self.flow.add(path, use, calls_ahead=1)
@@ -337,7 +337,7 @@ def _list_family(solver: Solver, method: Definition) -> list[v.ClassValue]:
 
 
 def _list_named_definitions(solver: Solver, definition: Definition) -> list[Definition]:
-    """List the definitions that callers name: this one, or for a constructor the classes that have or inherit it."""
+    """List the definitions that callers refer to by name. For a constructor: the classes that have or inherit it."""
     if not is_constructor(solver, definition):
         return [definition]
     return [

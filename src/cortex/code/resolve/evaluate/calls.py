@@ -51,7 +51,7 @@ def _enter_context(solver: Solver, context: v.AbstractValue) -> Values:
 
 
 def _decorate(solver: Solver, originals: Values, result: Values) -> Values:
-    """Apply a decorator. If its result is unknown, keep the function. Otherwise return it along with its wrapper."""
+    """Apply a decorator. Return the original function, plus the decorator's wrapper if that is known."""
     wrappers = frozenset(one for one in result if isinstance(one, v.FunctionValue | v.InstanceValue))
     if not wrappers:
         return originals

@@ -194,7 +194,7 @@ def find_own_bindings(solver: Solver, cls: ClassValue, name: str) -> list[Site]:
 def find_class_bindings(solver: Solver, cls: ClassValue, name: str, skip: int) -> tuple[Site, ...]:
     """Find a name's bindings in the first ancestor that has any, after skipping `skip` ancestors.
 
-    Later ancestors add their overloads, and the declaration of a name that earlier ones only assign.
+    Later ancestors add their overloads. If earlier ones only assign the name, later ones also add its declaration.
     """
     bindings: list[Site] = []
     rules = solver.rules(cls.path)

@@ -17,7 +17,7 @@ _CALLS_AHEAD_MAX = 3
 
 
 class ValueFlow:
-    """One data flow walk. Each step has `calls_ahead`: how often its expression must be called to get the value."""
+    """One data flow walk. A step's `calls_ahead` is the number of times to call its expression to get the value."""
 
     def __init__(self, solver: Solver, searched_names: Iterable[str], steps_max: int) -> None:
         self.solver = solver
@@ -108,7 +108,7 @@ class ValueFlow:
             self._follow_name(path, find_last_name(form.expression, index), scope, ahead)
 
     def _follow_result(self, path: str, scope: int, ahead: int) -> None:
-        """Continue from the function that returns the value. For an implicitly called method, also from its class."""
+        """Continue from the function that returns the value, and from its class if it is called implicitly."""
         form = self.solver.form(path)
         function = form.scope(scope)
         self.add(path, function.start, ahead + ("property" not in function.flags))

@@ -49,7 +49,7 @@ def read_bindings(solver: Solver, bindings: Values) -> Values:
 
 
 def is_accessor_bound(solver: Solver, function: v.FunctionValue) -> bool:
-    """Check whether reading a function would run it if it were a property. Some languages have free properties."""
+    """Check whether reading a function would run it if it were a property. Some languages have top-level ones."""
     return function.receiver is not None or solver.rules(function.path).implicit_extensions
 
 
@@ -106,7 +106,7 @@ def is_final(solver: Solver, path: str, declared: Values) -> bool:
 
 @structure_query
 def list_returned_parameters(solver: Solver, path: str, scope_index: int) -> tuple[tuple[int, int], ...]:
-    """List (expression, position) for each parameter returned unchanged, so each call can get its own argument."""
+    """List (expression, position) for each parameter that is returned unchanged. Each call substitutes its argument."""
     form = solver.form(path)
     scope = form.scope(scope_index)
     if scope.yields or is_final(solver, path, solver.evaluate(path, scope.declared_result)):

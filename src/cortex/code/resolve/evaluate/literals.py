@@ -109,7 +109,7 @@ _ENCLOSING = (ex.UnionExpr, ex.DeclaredExpr, ex.MappingExpr, ex.SequenceExpr)
 
 
 def _list_bound_names(solver: Solver, path: str, value: int, consumer: int) -> list[tuple[str, range]]:
-    """List the names that an assignment or a same-file call binds a value to, each with the range where it applies."""
+    """List the names that an assignment or a call in this file binds a value to, each with its range of validity."""
     form = solver.form(path)
     expression = form.expression(consumer)
     if isinstance(expression, ex.AssignExpr | ex.StoreExpr):

@@ -89,7 +89,7 @@ def _find_member(solver: Solver, owner: v.AbstractValue, name: str, path: str) -
 
 
 def _name_missing_member(owner: v.AbstractValue, name: str) -> Values:
-    """Treat a missing member as external if the module is only a folder, which may share an external package's name."""
+    """Treat a missing member as external if the module is only a folder. An external package may have the same name."""
     if isinstance(owner, v.ModuleValue) and not owner.rules.module_files(owner.module):
         return only(v.OutsideValue(owner.module.replace("/", ".").lstrip(".") + name))
     return UNKNOWN
@@ -103,7 +103,7 @@ def _find_builtin_member(
         return NOTHING
     is_undescribed = rules.library_types and keys.get_last_word(owner.type) not in rules.library_types
     if is_undescribed and isinstance(owner, v.CollectionValue) and owner.elements <= v.UNKNOWNS:
-        # An external generic type without a description may return or wrap one of its type arguments.
+        # An external generic type that no library table describes may return or wrap one of its type arguments.
         return UNKNOWN
     if (
         rules.items_are_attributes

@@ -49,7 +49,7 @@ def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: s
 def list_rebinding_modules(solver: Solver, bindings: Values, position: int = END_OF_FILE) -> list[ModuleValue]:
     """List the modules imported by wildcard between a name's bindings and a position, latest first.
 
-    They may replace the bindings. Both are kept, because such an import is often inside a `try`.
+    These imports may replace the bindings. The bindings are kept too, because such an import is often inside a `try`.
     """
     path, bound_at = min((one.path, one.expression) for one in bindings if isinstance(one, BindingValue))
     wildcards = solver.form(path).scope(0).wildcards if solver.rules(path).wildcards_rebind else []
@@ -120,7 +120,7 @@ def _find_own_member(solver: Solver, module: ModuleValue | ScopeValue, name: str
 
 
 def _is_self_import(solver: Solver, module: ModuleValue | ScopeValue, binding: Site, name: str) -> bool:
-    """Check whether a binding is `from . import name` in a package's own file, which refers to the submodule."""
+    """Check whether a binding is `from . import name` in a package's own file. That refers to the submodule."""
     path, index = binding
     value = get_assigned_expression(solver.form(path), index)
     return isinstance(value, ex.ImportExpr) and value.name == name and find_module(solver, path, value) == module

@@ -66,7 +66,7 @@ def is_overload_ambiguous(solver: Solver, function: v.FunctionValue, chosen: Val
 
 
 def _may_have_other_arity(solver: Solver, function: v.FunctionValue) -> bool:
-    """Check whether calls may not match a function's parameters, because it is static or has a separate prototype."""
+    """Check whether a call's argument count may differ, because the function is static or has a separate prototype."""
     scope = solver.scope(function)
     return "static" in scope.flags or solver.form(function.path).scope(scope.parent or 0).kind == "extension"
 

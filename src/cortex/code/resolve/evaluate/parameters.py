@@ -138,7 +138,7 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
 
 
 def _find_declared_types(solver: Solver, path: str, definition: int) -> Values:
-    """Find the declared type of the variable that a function is assigned to, or of the result it is returned as."""
+    """Find a function's declared type, from the variable that holds it or the function that returns it."""
     form, declared = solver.form(path), []
     for consumer in map(form.expression, form.list_consumers(definition)):
         if isinstance(consumer, ex.DeclaredExpr):

@@ -9,7 +9,7 @@ from cortex.code.resolve.evaluate.bindings import find_enclosing_blocks, find_re
 
 
 def apply_call_order(form: Form, owner: int, index: int, use: ex.NameExpr, reaching: list[int]) -> list[int]:
-    """Adjust, for call order, the assignments that reach the read at `index` of a variable in the scope `owner`.
+    """Adjust the assignments that reach a read, using the order of calls. The variable belongs to the scope `owner`.
 
     A function sees the variable's values at each point where `owner` calls it, not only the final value. A value is
     dropped once a function has certainly replaced it.

@@ -32,10 +32,10 @@ from cortex.code.resolve.evaluate.values import (
 )
 from cortex.code.units import UnitId
 
-# A value is not tracked through a name that more files than this mention. Its calls are reported as possible.
+# A value is not tracked through a name mentioned in more files than this. Its calls are reported as possible.
 FOLLOWED_FILES_MAX = 20
 UNROLL_DEPTH = 14
-# More deeply nested queries are postponed and run on an empty stack. Each uses up to a dozen Python frames.
+# Queries nested deeper than this are postponed and run on an empty stack. Each uses up to a dozen Python frames.
 STACK_QUERIES_MAX = 40
 
 RulesLookup = Callable[[str], type[LanguageRules] | None]
@@ -54,7 +54,7 @@ _Key = tuple[Any, ...]
 
 
 def value_query(query: _ValueQuery) -> _ValueQuery:
-    """Memoize a function that returns values. Its level 0 result is reused at all levels unless it has a parameter."""
+    """Memoize a function that returns values. All levels reuse its level 0 result, unless that contains PARAMETER."""
 
     @wraps(query)
     def ask(solver: "Solver", *arguments: Hashable) -> Values:
@@ -90,7 +90,7 @@ class _StackFull(Exception):
 
 
 class Solver:
-    """The runner of queries: functions of the solver and hashable arguments that return a tuple or a frozenset.
+    """Runs queries. A query is a function of the solver and hashable arguments, and returns a tuple or a frozenset.
 
     `level` is how many times the running query may follow a parameter to its arguments. A query calls others only at
     the same or a lower level, so no cycle spans levels. The evaluators are passed in because they depend on this
@@ -133,7 +133,7 @@ class Solver:
         return result
 
     def trim_memos(self) -> None:
-        """Keep the memo tables within their budget. No query may be running, because postponed ones need the table."""
+        """Trim the memo tables to their budget. Never call this in a query, since postponed ones need the table."""
         if abs(self.table.size_bytes - self._trimmed_at_bytes) * _TRIMS_PER_BUDGET > self.cache.memo_bytes_max:
             self.cache.trim_memos(self.table)
             self._trimmed_at_bytes = self.table.size_bytes

@@ -38,8 +38,8 @@ class ConstantValue(AbstractValue, frozen=True):
 class FunctionValue(AbstractValue, frozen=True):
     """A function, with the class or instance from which it was read.
 
-    `role` is how a call reaches it: `wrapped` by a decorator, through a `transparent` wrapper that represents it, as
-    the `callback` of a library function, or `passed` to code that may or may not call it.
+    `role` says how a call reaches it: `wrapped` by a decorator, through a `transparent` wrapper, as the `callback` of a
+    library function, or `passed` to code that may or may not call it.
     """
 
     path: str
@@ -156,7 +156,7 @@ def unite(sets: Iterable[Values]) -> Values:
 
 
 def widen(values: Values) -> Values:
-    """Limit a set's size. First drop the values of its constants, and if that is not enough, return UNKNOWN."""
+    """Limit a set's size. First replace constants with their types. If the set is still too large, return UNKNOWN."""
     if len(values) > VALUES_MAX:
         values = frozenset(ConstantValue(one.type) if isinstance(one, ConstantValue) else one for one in values)
     return values if len(values) <= VALUES_MAX else UNKNOWN

@@ -14,7 +14,7 @@ _RECEIVERS = (v.InstanceValue, v.OutsideValue, v.ConstantValue, v.TypeVariableVa
 
 
 def find_extension_functions(solver: Solver, owners: Values, name: str, path: str) -> Values:
-    """Find the extension functions of a name that accept one of the owners. Uncertain matches give an unknown."""
+    """Find the extension functions with this name that accept one of the owners. An uncertain match adds an unknown."""
     files = solver.files_mentioning(keys.RECEIVER + name, path)
     if not files:
         return NOTHING
@@ -65,7 +65,7 @@ def _bind_receiver(solver: Solver, function: v.ScopeValue, owner: v.AbstractValu
 
 
 def find_by_arguments(solver: Solver, path: str, callee: int, name: str) -> Values:
-    """Find the functions of a name in the namespaces of a call's argument classes (argument-dependent lookup)."""
+    """Find the functions with this name in the namespaces of the arguments' classes (argument-dependent lookup)."""
     calls = [
         one
         for one in map(solver.form(path).expression, solver.form(path).list_consumers(callee))
