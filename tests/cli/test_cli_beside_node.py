@@ -102,5 +102,5 @@ def test_unanswered_store_is_applied_once(monkeypatch: pytest.MonkeyPatch, *, co
 
     answer = run(["--json", "store", "Invoices are sent on the 3rd"])
 
-    assert "without the node" in answer.stderr
+    assert "without the local server" in answer.stderr
     assert [answer.body["id"]] == [fact["id"] for fact in cortex("list")["facts"]]

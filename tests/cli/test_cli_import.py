@@ -40,7 +40,7 @@ def test_import_reports_legacy_agents_and_votes(old: Path) -> None:
         f"{old}  cortex4  1 stored, 0 already stored, 0 skipped",
         f"  ledger transactions: ok, 2 rows checked: {sound}",
         "  agents: 1 imported, 0 already known; votes: 1 imported, 0 already known; 1 skipped",
-        "  the agent 'ann b' is called 'ann-b' here",
+        "  the agent 'ann b' was imported as 'ann-b'",
         "  skipped consensus_votes, ann-b on fact 7: its fact was not imported",
         "here: 1 stored, 0 already stored, 0 skipped",
     ] == out.decode().splitlines()

@@ -278,7 +278,7 @@ def test_bare_uninstall_undoes_every_install(home: Path, monkeypatch: pytest.Mon
     assert (0, there) == (rehearsed[0], after)
     assert f"would remove  {home}/other/.vscode/mcp.json\n".encode() in rehearsed[1]
     assert before | {".claude.json": b"{}"} == tree(home)
-    assert done[1].endswith(b"Cortex is out of Claude Code, VS Code, Codex\n")
+    assert done[1].endswith(b"Removed Cortex from Claude Code, VS Code, Codex\n")
     assert (0, b"", b"nothing to uninstall\n") == again
 
 

@@ -62,10 +62,8 @@ def test_zero_weight_reason_and_custody_are_shown(fact: str) -> None:
         r"voted -1  [0-9a-f]{8}  by tester \(signed by the server\)  weight 0: the agent is untrusted", lines[0]
     )
     assert "note: an author earns no reputation by voting on its own fact" == lines[-1]
-    assert any(
-        "weight 0: the agent is untrusted" in line and "signed by the server" in line for line in said("votes", fact)
-    )
-    assert [True] == ["signed by the server" in line for line in said("agent", "list")]
+    assert any("weight 0: the agent is untrusted" in line and "custody server" in line for line in said("votes", fact))
+    assert [True] == ["custody server" in line for line in said("agent", "list")]
 
 
 def test_externally_signed_ballot_is_submitted_as_documented(fact: str, tmp_path: Path) -> None:
@@ -393,6 +391,6 @@ def test_status_shows_the_votes_log_and_both_verifications(fact: str) -> None:
     assert "votes log           none yet: the first vote creates it" in before
     assert "votes log verified  never: run `cortex vote-ledger verify`" in before
     assert any(re.match(r"holds +3 entries, 1 vote, 1 agent; last entry at ", line) for line in after)
-    assert "takes votes         yes" in after
+    assert "accepts votes       yes" in after
     assert "ledger verified     never: run `cortex ledger verify`" in after
     assert any(re.match(r"votes log verified  20\S+Z \(\d+s\), valid$", line) for line in after)
