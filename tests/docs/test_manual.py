@@ -303,7 +303,7 @@ echo unreached
     [
         ("cortex --db a.db ledger verify --json | jq -r .ok  # cortex nothing", [None]),
         ('A=1 cortex serch x && B="$(cortex search --nope)"', ["serch", "--nope"]),
-        ("sudo -u cortex cortex ledger verfy", ["verfy"]),
+        ("sudo -u cortex cortex ledger verifyy", ["verifyy"]),
         ("docker compose exec cortex cortex status \\\n --nope=1", ["--nope"]),
         ("systemctl enable cortex --now", []),
     ],

@@ -1,1 +1,1 @@
-"""Tampering scenarios for a votes ledger, and the verifiers that check them. Used by benchmarks and tests."""
+"""Tampering scenarios for a votes log, used by benchmarks and tests."""

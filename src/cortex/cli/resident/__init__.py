@@ -1,1 +1,1 @@
-"""The resident process. It keeps the embedding model loaded and runs commands and hooks for thin clients."""
+"""The resident process, which keeps the embedding model loaded and runs commands and hooks for thin clients."""

@@ -1,1 +1,1 @@
-"""A total order of votes and of changes to agents, policies and API keys. All members share it through etcd."""
+"""A total order, shared through etcd, of votes and of changes to agents, policies and API keys."""

@@ -1,1 +1,1 @@
-"""Handlers of code queries. Each refreshes a tree and then queries it."""
+"""Handlers of code queries, which refresh a tree before they query it."""

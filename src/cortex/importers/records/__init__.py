@@ -1,1 +1,1 @@
-"""Readers for lists of notes in JSON, YAML, CSV and Excel. Keys or columns are mapped to fact fields."""
+"""Readers that map the keys or columns of JSON, YAML, CSV and Excel files to fact fields."""

@@ -1,1 +1,1 @@
-"""Witnesses, timestamps and cosignatures. Third parties hold this evidence, so a log's owner cannot rewrite the log."""
+"""Witnesses, timestamps and cosignatures, which stop a log's owner from rewriting it unnoticed."""

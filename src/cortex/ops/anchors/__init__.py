@@ -1,1 +1,1 @@
-"""Anchors link a fact to code. They are created when the fact is written and checked when it is read."""
+"""Anchors, which link a fact to code and are checked whenever the fact is read."""

@@ -199,21 +199,16 @@ async def _append_votes(
     """Append the votes to the log. Return them, and the events that registered new agents as untrusted."""
     key = None if key_file is None else await asyncio.to_thread(load_key_file, key_file, votes[0].agent)
     ballots = [decode_ballot(vote) for vote in votes]
-    at, ids_and_salts = (
-        ctx.now(),
-        [(vote.vote_id or ctx.new_id(), ctx.new_salt() if vote.reason else b"") for vote in votes],
-    )
+    at = ctx.now()
+    ids_and_salts = [(vote.vote_id or ctx.new_id(), ctx.new_salt() if vote.reason else b"") for vote in votes]
     names = name_voters(ctx, votes, ballots, key)
     stand_ins = await persons.find_stand_ins(ctx, names, ballots, key)
     names = [stand_ins.get(name, name) if ballot is None else name for name, ballot in zip(names, ballots, strict=True)]
     local_voters = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
     signing_keys = await load_signing_keys(ctx, local_voters, key)
     promotion = None
-    if (
-        (needs_trust or persons.is_by_hand(ctx))
-        and ctx.caller.actor in local_voters
-        and any(vote.vote for vote in votes)
-    ):
+    caller_votes = ctx.caller.actor in local_voters and any(vote.vote for vote in votes)
+    if (needs_trust or persons.is_by_hand(ctx)) and caller_votes:
         promotion = await persons.plan_promotion(ctx, required=needs_trust)
     decided_votes: list[DecidedVote] = []
     leaves: list[bytes] = []
@@ -225,9 +220,8 @@ async def _append_votes(
             persons.refuse_person_names(tx, log, set(local_voters))
         checker = VoteChecker(tx, log, at, signing_keys, ctx.reach)
         decided = []
-        for number, item in enumerate(zip(votes, names, ballots, ids_and_salts, strict=True)):
+        for number, (vote, name, ballot, fresh) in enumerate(zip(votes, names, ballots, ids_and_salts, strict=True)):
             with name_item_in_errors(number, len(votes)):
-                vote, name, ballot, fresh = item
                 decided.append(checker.prepare_vote(vote, name, ballot, *fresh))
         trust, notes = ([], []) if promotion is None else promotion.decide(tx, log, at)
         notes += [
@@ -238,7 +232,6 @@ async def _append_votes(
         registered[:] = [one for one in checker.registered if getattr(one.event, "agent", None) not in promoted]
         signed_events = (*checker.registered, *trust, *(vote.signed for vote in decided))
         loose = tuple(vote.signed.event.id for vote, ballot in zip(decided, ballots, strict=True) if ballot is None)
-        command = EventsOrdered(at=at, events=signed_events, loose=loose)
 
         def build_response(tx: Tx, applied: list[Applied]) -> list[CountedVote]:
             vote_entries = applied[-len(decided) :]
@@ -246,7 +239,7 @@ async def _append_votes(
             first, *others = _build_responses(tx, log, decided, vote_entries)
             return [msgspec.structs.replace(first, notes=[*notes, *first.notes]) if notes else first, *others]
 
-        return Proposal(command, build_response)
+        return Proposal(EventsOrdered(at=at, events=signed_events, loose=loose), build_response)
 
     try:
         counted = await _commit(ctx, decide, decided_votes)
