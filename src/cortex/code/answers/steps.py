@@ -22,7 +22,7 @@ _GUESSES_NOTE = "Possible edges of very common names were not followed further."
 
 
 class UnitStep(NamedTuple):
-    """A step from the symbol at the address `via` to `unit`. The code at `lines` of the file `site` connects them."""
+    """An edge between two symbols. `via` is the source and `unit` the target. `site` and `lines` locate it."""
 
     unit: UnitId
     via: str

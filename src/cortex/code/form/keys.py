@@ -10,7 +10,7 @@ ALIAS = "="  # top-level assignments and imports that create an alias for the na
 BASE = "^"  # classes and extensions that have a base with this name
 DEFINITION = "!"  # functions, classes and top-level variables with this name
 EXTENSION = "+"  # extensions of a type with this name
-IMPORT = "<"  # imports whose specifier ends in the word
+IMPORT = "<"  # imports whose specifier ends with this name
 MEMBER = ":"  # definitions of a shared namespace, by their full dotted name
 FILE_MEMBER = ";"  # like MEMBER, but visible only to their own file and files that include it
 NAMESPACE = "{"  # declarations of the shared namespace, or of one inside it

@@ -1,4 +1,4 @@
-"""The line-based transport for one client on two descriptors. The process exits when the client disconnects."""
+"""The line-based stdio transport for a single client. The process exits when the client disconnects."""
 
 import asyncio
 import contextlib

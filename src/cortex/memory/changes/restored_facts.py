@@ -60,7 +60,7 @@ class _Version(NamedTuple):
 
 
 def list_counted(all_new: Sequence[RevisionContent]) -> list[RevisionContent]:
-    """Return the facts that count as items of their file. This excludes `nested` retracted facts."""
+    """Return the facts to include in the import's item count, which omits `nested` retracted facts."""
     return [new for new in all_new if not (isinstance(new, RestoredFact) and new.nested)]
 
 

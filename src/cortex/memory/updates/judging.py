@@ -50,7 +50,7 @@ class Link(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """The repeats and links of one fact. `boilerplate` lists this fact and the others that share its template."""
+    """A fact's duplicates and links. `boilerplate` lists all facts with its template, including this one."""
 
     text: ComparedText
     repeats: list[ComparedText]

@@ -19,7 +19,7 @@ _TYPE = (b"content-type", b"application/json")
 _PLAIN = (b"x-content-type-options", b"nosniff")
 # A response is private to its API key. Clients may cache it, but must revalidate with its ETag.
 _REVALIDATE = (b"cache-control", b"private, no-cache")
-# Responses to writes, and downloads, must not be cached.
+# Downloads and responses to writes must not be cached.
 NO_STORE = (_PLAIN, (b"cache-control", b"no-store"))
 
 _TAG = re.compile(r'(?:W/)?"([^"]*)"')
