@@ -110,7 +110,7 @@ def _predict_access(
             with suppress(CortexError):
                 edit = tool_permissions.build_permissions_edit(host, path, grant)
                 texts[path] = edit.take(reversible_edit.read_text(path) or "", "")
-    # If the client has no files in this scope, `install_edits` reports the error.
+    # If the client has no files in this scope, `list_install_edits` reports the error.
     path, *_ = [*config_paths.choose_files_to_write(host.servers.files, scope, machine), Path()]
     edit = mcp_entry.build_server_edit(host, path, launch)
     try:
