@@ -130,7 +130,7 @@ def require_known_work(workspace: Workspace, session: CodeSession, tree: Tree) -
     """Raise Conflict if a session shows no changes, but may have lost unrecorded ones when its folder was removed."""
     if (last := _find_last_files(workspace, session, tree)) and last.was_unwatched:
         raise Conflict(
-            f"cannot merge: {session.folder} no longer exists, and no changes in it were recorded",
+            f"cannot merge: {session.folder} no longer exists; Cortex was not watching it and has no changes from it",
             f"put the folder back if you have a copy, or run `cortex session abandon {session.name}`",
         )
 
