@@ -230,7 +230,7 @@ def test_listener_that_misses_cancellation_does_not_block_exit(two: tuple[Memory
         await asyncio.sleep(WAIT_SECONDS)
         ended.append(True)
 
-    of._loop.call_soon_threadsafe(lambda: of._keep(stubborn()))
+    of._loop.call_soon_threadsafe(lambda: of._start_task(stubborn()))
     assert begun.wait(WAIT_SECONDS)
 
     two[0].close()

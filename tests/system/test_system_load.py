@@ -29,6 +29,7 @@ CONNECTIONS = 20
 REFUSED = {429, 503}
 GROWTH_MIB_MAX = 8
 LOOKS_MAX = 500
+WARM_UP_PERIODS_MAX = 5
 
 
 def port(node: Node) -> int:
@@ -84,16 +85,19 @@ def test_no_failures_or_leaks_at_80_percent_load(node: Node, rounds: int) -> Non
     def loaded() -> http_load.Load:
         return http_load.drive(port(node), [talk(mixed) for _ in range(CLIENTS)], 0.8)
 
-    loaded()
-    before = left_open(node)
-    failed = 0
-    for _ in range(rounds):
-        failed += loaded().failed
-        time.sleep(0.2)  # the fifth in which it is idle
+    def leaves_nothing_open(rounds: int) -> bool:
+        before = left_open(node)
+        for _ in range(rounds):
+            assert 0 == loaded().failed
+            time.sleep(0.2)  # idle for a fifth of the time
+        # The server closes its clients' connections shortly after they leave.
+        return any(closed(node, before) for _ in range(LOOKS_MAX) if one(node, asked(node, "GET", "/health")))
 
-    assert 0 == failed
-    # The node closes what its clients left when it comes to that.
-    assert any(closed(node, before) for _ in range(LOOKS_MAX) if one(node, asked(node, "GET", "/health")))
+    loaded()
+    # Thread and connection pools grow on demand, up to their size. Only a leak grows in every period.
+    assert any(leaves_nothing_open(2) for _ in range(WARM_UP_PERIODS_MAX))
+    if rounds > 2:
+        assert leaves_nothing_open(rounds)
 
 
 @pytest.mark.parametrize("rounds", [2, pytest.param(60, marks=[pytest.mark.soak, pytest.mark.timeout(1800)])])
