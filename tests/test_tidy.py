@@ -207,7 +207,8 @@ def test_docs_mentioned_in_the_source_exist() -> None:
         *(path for name in folders for path in (ROOT / name).rglob("*")),
     ]
     # Benchmarks and demonstrations mention the docs of invented projects, and the changelog mentions former pages.
-    skipped = re.compile(r"\.(pyc|onnx|jsonl?)$|/bench/data/|^CHANGELOG")
+    # An existing checkout may hold the file list of an older build.
+    skipped = re.compile(r"\.(pyc|onnx|jsonl?)$|/bench/data/|\.egg-info/|^CHANGELOG")
     mention = re.compile(r"(?<![\w/])docs/[\w/-]+\.[a-z]+(?:#[\w-]+)?")
 
     assert [] == [
