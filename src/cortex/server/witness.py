@@ -103,7 +103,7 @@ class _WitnessSite:
             reply = refusal or await self._answer(request)
         except ClientDisconnect:
             return
-        except Exception:
+        except Exception:  # the client gets a 500 without details, and the log gets the traceback
             logger.exception("a request could not be answered")
             reply = Reply(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error\n")
         # The body of a refused request is never read, so its connection cannot be reused.

@@ -78,7 +78,7 @@ class name_item_in_errors:  # noqa: N801  # named like a function, as context ma
         self._prefix = f"votes[{number}]: " if total > 1 else ""
 
     def __enter__(self) -> None:
-        pass
+        pass  # all the work happens on exit
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if isinstance(error, CortexError) and self._prefix and not error.message.startswith(self._prefix):

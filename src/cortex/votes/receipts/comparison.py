@@ -49,7 +49,7 @@ class ReceiptPlace(NamedTuple):
 
 @dataclass(slots=True)
 class ReceiptClaim:
-    """What the receipts claim for one position: the vote's id, and whether the log proved or promised it."""
+    """The vote that the receipts expect at one position, and whether the log proved or only promised it."""
 
     vote: str
     proved: bool = False
