@@ -305,13 +305,33 @@ def test_hook_uses_the_resident_process_of_its_home(served: Machine, tmp_path: P
     assert (True, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
 
 
-def test_a_hook_whose_input_never_ends_does_not_wait_for_ever(machine: Machine) -> None:
+# A client that is slow to give up on its input, as on a loaded machine, finds the connection already closed.
+SLOW_TO_GIVE_UP = """
+import select, stat
+wait = thin_client._PendingInput.wait
+
+def wait_until_closed(self, seconds):
+    data = wait(self, seconds)
+    poller = select.poll()
+    for name in os.listdir("/dev/fd"):
+        if os.path.exists(f"/dev/fd/{name}") and stat.S_ISSOCK(os.fstat(int(name)).st_mode):
+            poller.register(int(name), 0)  # only a hang-up is reported
+    poller.poll(60_000)
+    return data
+
+thin_client._PendingInput.wait = wait_until_closed
+"""
+
+
+@pytest.mark.parametrize("before", ["", SLOW_TO_GIVE_UP], ids=["usual", "slow client"])
+def test_a_hook_whose_input_never_ends_times_out_once(machine: Machine, before: str) -> None:
     machine.start_resident()
 
-    with machine.start("hook", "claude-code", "SessionStart") as process:
+    with machine.start("hook", "claude-code", "SessionStart", env={"BEFORE": before}) as process:
         assert 0 == process.wait(100)
 
-    assert "within 2" in (machine.home / "hooks" / "trouble.log").read_text()
+    lines = (machine.home / "hooks" / "trouble.log").read_text().splitlines()
+    assert ["claude-code SessionStart: timed out after 2 s"] == [line.partition(" ")[2] for line in lines]
 
 
 def test_a_forwarded_hook_saves_with_the_clients_environment(machine: Machine) -> None:

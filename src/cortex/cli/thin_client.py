@@ -124,8 +124,7 @@ class _Exchange:
                 connection.send_bytes(marshal.dumps([_probe_path(path) for path in message[1]]))
                 self.is_accepted = True
             elif message[0] == "input":
-                self.input = _PendingInput(message[1])
-                connection.send_bytes(marshal.dumps(self.input.wait(message[2])))
+                self._send_input(connection, *message[1:])
             elif message[0] == "progress":
                 self._draw_progress(*message[1:])
             elif message[0] == "launch":
@@ -144,6 +143,12 @@ class _Exchange:
         if not connection.poll(SILENCE_SECONDS if self.is_accepted else waiting):
             raise TimeoutError
         return connection.recv_bytes()
+
+    def _send_input(self, connection: "Channel", bytes_max: int, seconds: float) -> None:
+        self.input = _PendingInput(bytes_max)
+        # If the input does not end, the hook times out and may already have closed the connection, so send nothing.
+        if (data := self.input.wait(seconds)) is not None:
+            connection.send_bytes(marshal.dumps(data))
 
     def _draw_progress(self, notes: bytes, done: int, total: int, label: str) -> None:
         _write_notes(notes)

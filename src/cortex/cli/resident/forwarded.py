@@ -143,10 +143,8 @@ class ForwardedInvocation(Invocation):
             self._output.append((name, data))
 
     def read_input(self, bytes_max: int) -> bytes:
-        data = self._ask_client("input", bytes_max, self.input_seconds)
-        if not isinstance(data, bytes):
-            raise TimeoutError(f"standard input did not end within {self.input_seconds:g} s")
-        return data
+        """Return the client's standard input. If it does not end within `input_seconds`, the client never replies."""
+        return cast("bytes", self._ask_client("input", bytes_max, self.input_seconds))
 
     def _send_progress(self, done: int, total: int, label: str) -> None:
         notes, self._output = b"".join(data for _, data in self._output), []  # results come after all progress
