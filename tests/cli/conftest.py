@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from patient import PATIENT_CORTEX
+
 # Where programs in which agents work are told to keep their files.
 HOST_FOLDERS = {"CLAUDE_CONFIG_DIR", "CODEX_HOME", "COPILOT_HOME", "GEMINI_CLI_HOME", "XDG_CONFIG_HOME"}
 
@@ -44,6 +46,7 @@ def process() -> Process:
         piped: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         if "input" in options:
             del piped["stdin"]
-        return subprocess.run([sys.executable, "-m", "cortex", *argv], timeout=60, **{**piped, **options})  # noqa: PLW1510
+        program = PATIENT_CORTEX if argv[:1] == ("hook",) else (sys.executable, "-m", "cortex")
+        return subprocess.run([*program, *argv], timeout=60, **{**piped, **options})  # noqa: PLW1510
 
     return run

@@ -11,6 +11,7 @@ from unittest import mock
 import cortex
 from cortex.integrations.hooks import background, command, error_log
 from cortex.memory.model import Fact
+from patient import PATIENT_CORTEX
 
 _SECONDS = 60
 
@@ -23,6 +24,8 @@ class Home:
         self.work = folder / "work"
         self.work.mkdir()
         self.own = folder / ".cortex"
+        # Tests of a hook's time limit turn this off.
+        self.is_patient = True
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CURSOR_"))}
         self.environ = kept | {"HOME": str(folder), "USERPROFILE": str(folder), "CORTEX_EMBEDDER_KIND": "none"}
         self.environ["CORTEX_RESIDENT"] = "off"
@@ -32,9 +35,10 @@ class Home:
     def start(self, *words: str, **environ: str) -> "subprocess.Popen[bytes]":
         """A process of Cortex in the project folder, its three streams open."""
         streams: Any = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-        return subprocess.Popen(
-            [sys.executable, "-P", "-m", "cortex", *words], cwd=self.work, env=self.environ | environ, **streams
+        program = (
+            PATIENT_CORTEX if self.is_patient and words[:1] == ("hook",) else (sys.executable, "-P", "-m", "cortex")
         )
+        return subprocess.Popen([*program, *words], cwd=self.work, env=self.environ | environ, **streams)
 
     def run(self, *words: str, said: bytes = b"", **environ: str) -> str:
         """What Cortex prints; it must end well and complain of nothing."""

@@ -177,6 +177,7 @@ def test_invalid_home_is_silent(home: Home) -> None:
 
 @pytest.mark.parametrize("before", [(), ("--json",), ("--url", "http://127.0.0.1:9")])
 def test_hook_times_out_if_stdin_stays_open(home: Home, before: tuple[str, ...]) -> None:
+    home.is_patient = False
     process = home.start(*before, "hook", "claude-code", "SessionStart")
 
     code = process.wait(60)

@@ -53,6 +53,15 @@ def is_gone(pid: int) -> bool:
     return state.strip()[:1] in ("", "Z")
 
 
+def has_open(pid: int, path: Path) -> bool:
+    """Whether a process has the file open. Needs /proc."""
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):  # the descriptor was closed meanwhile
+            if link.readlink() == path:
+                return True
+    return False
+
+
 @dataclass(frozen=True)
 class Outcome:
     code: int

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from tests.resident.conftest import FACT
-from tests.resident.machines import Machine, Outcome, wait_until
+from tests.resident.machines import Machine, Outcome, has_open, wait_until
 
 import local_model
 from cortex.base import ids
@@ -337,7 +337,7 @@ def test_a_hook_whose_input_never_ends_times_out_once(machine: Machine, before: 
 def test_a_forwarded_hook_saves_with_the_clients_environment(machine: Machine) -> None:
     machine.start_resident()
 
-    outcome = machine.hook(
+    outcome = machine.hook_in_time(
         "UserPromptSubmit", prompt="Remember that we always deploy on Tuesdays.", env={"CORTEX_PROJECT": "own"}
     )
 
@@ -375,13 +375,10 @@ def test_timed_out_hook_does_not_mark_facts_as_shown(machine: Machine) -> None:
     machine.hook_in_time("SessionStart")
     state = machine.home / "hooks" / "sessions" / f"{ids.uuid8('one')}.json"
 
-    def has_state_open() -> bool:
-        return any(os.path.realpath(link) == str(state) for link in Path(f"/proc/{pid}/fd").glob("*"))
-
     with state.open("wb") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
         assert b"" == machine.hook("SessionStart").out
-    wait_until(lambda: not has_state_open())
+    wait_until(lambda: not has_open(pid, state))
 
     assert b"" == state.read_bytes()
 

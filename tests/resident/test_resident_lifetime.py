@@ -1,5 +1,6 @@
 """The resident process starts on demand, can be killed or upgraded at any time, and is private."""
 
+import fcntl
 import os
 import random
 import re
@@ -17,7 +18,7 @@ from pathlib import Path
 import pytest
 from tests.resident import scripted_resident
 from tests.resident.conftest import FACT
-from tests.resident.machines import Machine, is_gone, wait_until
+from tests.resident.machines import Machine, has_open, is_gone, wait_until
 
 import cortex
 from cortex import settings
@@ -25,8 +26,11 @@ from cortex.base import resident
 from cortex.base.system.daemon.server import CLOSE_SECONDS
 from cortex.cli.commands.stop import stop_background
 from cortex.cli.resident.server import IDLE_SECONDS
+from patient import PATIENT_HOOKS
 from suites import skip_for_privilege
 
+# The client records a start, and the test plays the new process.
+NO_SPAWN = "from cortex.base import resident; resident._spawn = lambda *_: None"
 NO_SOCKETS = """
 import _socket
 def refuse(*_):
@@ -86,7 +90,7 @@ def test_stop_and_uninstall_end_the_code_worker_too(machine: Machine) -> None:
 
 
 def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
-    outcome = machine.hook("SessionStart")
+    outcome = machine.hook("SessionStart", env={"BEFORE": PATIENT_HOOKS})
 
     assert (False, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
     wait_until(machine.find_pid)
@@ -170,7 +174,8 @@ def test_a_store_that_cannot_be_repeated_says_so_after_a_kill(machine: Machine) 
 
 
 def test_a_read_and_a_briefing_survive_a_kill(machine: Machine) -> None:
-    for run in (lambda: machine.run("list"), lambda: machine.hook("SessionStart", source="startup")):
+    patient = {"BEFORE": PATIENT_HOOKS}
+    for run in (lambda: machine.run("list"), lambda: machine.hook("SessionStart", env=patient, source="startup")):
         with run_scripted(machine, "before answering"):
             outcome = run()
 
@@ -200,7 +205,7 @@ def test_stop_waits_for_a_store_that_is_under_way(machine: Machine) -> None:
     with machine.open() as memory, closing(memory.sql()) as writer:
         writer.execute("BEGIN IMMEDIATE")
         with machine.start("store", "Frozen", "--key", "freeze") as store, ThreadPoolExecutor(1) as threads:
-            wait_until(lambda: str(machine.db) in map(os.path.realpath, Path(f"/proc/{pid}/fd").glob("*")))
+            wait_until(lambda: has_open(pid, machine.db))
             stopping = threads.submit(resident.stop, machine.home)
             wait_until(lambda: not files.address.exists())
             assert not wait([stopping], 2 * CLOSE_SECONDS).done
@@ -214,6 +219,30 @@ def test_stop_ends_a_process_that_is_still_starting(machine: Machine) -> None:
     machine.run("list")
 
     assert 1 == len(stop_background(settings.load(environ=machine.environ)).resident)
+
+
+def test_a_process_that_has_not_locked_its_file_yet_counts_as_starting(machine: Machine) -> None:
+    files = resident.locate_files(machine.home)
+    machine.run("list", env={"BEFORE": NO_SPAWN})
+    started = files.starting_lock.read_bytes()
+    files.listening_lock.open("ab").close()  # as the new process does just before it takes the lock
+
+    machine.run("list", env={"BEFORE": f"{NO_SPAWN}; resident.STARTING_SECONDS = 200"})
+
+    assert (1, started) == (len(started.split()), files.starting_lock.read_bytes())
+    files.starting_lock.unlink()  # so that the teardown does not wait for a start
+
+
+def test_a_successor_is_never_mistaken_for_the_killed_process(machine: Machine) -> None:
+    files = resident.locate_files(machine.home)
+    os.kill(pid := machine.start_resident(), signal.SIGKILL)
+    wait_until(lambda: is_gone(pid))
+    machine.run("list", env={"BEFORE": NO_SPAWN})
+
+    with files.listening_lock.open("ab") as lock:  # as the new process does first
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert machine.find_pid() is None
+    files.starting_lock.unlink()  # so that the teardown does not wait for a start
 
 
 def test_a_process_that_cannot_start_is_not_started_for_every_command(machine: Machine, tmp_path: Path) -> None:

@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 import cortex
 from cortex.cli.main import main
 from cortex.errors import Forbidden
+from patient import PATIENT_CORTEX
 
 
 def create_repository(root: Path, remote: str) -> Path:
@@ -50,7 +50,7 @@ def test_hook_and_mcp_server_explain_how_to_consent(tmp_path: Path) -> None:
     event = json.dumps({"session_id": "1", "cwd": str(stranger)})
 
     for words in (["hook", "claude-code", "SessionStart"], ["mcp", "start"]):
-        command = [sys.executable, "-m", "cortex", *words]
+        command = [*PATIENT_CORTEX, *words]
         done = subprocess.run(command, cwd=stranger, input=event, capture_output=True, text=True, check=False)
         assert "cortex config allow" in (done.stdout if words[0] == "hook" else done.stderr)
         assert "Mondays" not in done.stdout

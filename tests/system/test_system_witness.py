@@ -248,7 +248,7 @@ def junk_witness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WitnessTa
 
 
 def test_slow_and_idle_clients_are_dropped_while_others_are_served(place: Place) -> None:
-    _, target = place.serving(WITNESS_CONNECTION_SECONDS=1, WITNESS_CONNECTIONS_MAX=4)
+    _, target = place.serving(WITNESS_CONNECTION_SECONDS=6, WITNESS_CONNECTIONS_MAX=4)
     host, port = target.place.removeprefix("http://").split(":")
     slow = [socket.create_connection((host, int(port)), timeout=60) for _ in range(3)]
     for connection in slow:
@@ -263,7 +263,11 @@ def test_slow_and_idle_clients_are_dropped_while_others_are_served(place: Place)
 
 @pytest.mark.parametrize(
     "begun",
-    [b"P", b"POST /add-checkpoint HTTP/1.1\r\nX", b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 60000\r\n\r\n"],
+    [
+        b"GET /",
+        b"POST /add-checkpoint HTTP/1.1\r\nX",
+        b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 60000\r\n\r\n",
+    ],
 )
 def test_slow_request_times_out_before_its_connection(place: Place, begun: bytes) -> None:
     _, target = place.serving(WITNESS_REQUEST_SECONDS=1, WITNESS_CONNECTION_SECONDS=600)

@@ -61,9 +61,11 @@ def start(settings: "Settings", *, may_spawn: bool = True) -> bool:
         if os.name == "posix" and (status := stat_or_none(settings.home)) and status.st_uid != os.geteuid():
             return False  # Under sudo, the new files would be unusable for the owner of the Cortex home.
         with files.open_file(files.starting_lock) as handle, file_lock.try_lock(handle) as is_ours:
-            if not is_ours or files.is_running() or _is_starting(files, starts := _list_starts(files)):
+            # A process stops counting as starting only after it has the lock, so check in this order.
+            if not is_ours or _is_starting(files, starts := _list_starts(files)) or files.is_running():
                 return True
             if may_spawn and len(starts) < STARTS_MAX and not _is_limited():
+                _reset_listening_lock(files)
                 os.ftruncate(handle, 0)
                 os.write(handle, b" ".join(b"%d" % (at * 1000) for at in (*starts, time.time())))
                 _spawn(settings, files)
@@ -134,7 +136,16 @@ def _list_starts(files: DaemonFiles) -> list[float]:
     return [at for at in listed if abs(time.time() - at) < STARTS_WINDOW_SECONDS]
 
 
+def _reset_listening_lock(files: DaemonFiles) -> None:
+    """Remove the previous process's pid, and date the file back, so that only a write by the new process renews it."""
+    with files.open_file(files.listening_lock) as handle:
+        os.ftruncate(handle, 0)
+    long_ago = time.time() - STARTS_WINDOW_SECONDS
+    os.utime(files.listening_lock, (long_ago, long_ago))
+
+
 def _is_starting(files: DaemonFiles, starts: list[float]) -> bool:
+    """Check whether the latest start is recent and its process has not yet written to the listening lock file."""
     if not starts or time.time() - starts[-1] > STARTING_SECONDS:
         return False
     lock = stat_or_none(files.listening_lock)
