@@ -127,7 +127,7 @@ def test_empty_first_node_does_not_bootstrap_while_others_are_down(cluster: Loca
     first, second, third = cluster.nodes
     for node in (third, second):
         node.start()
-        wait_for_log(node, "node1: 127.84.")
+        wait_for_log(node, "node1: cannot reach 127.84.")
     assert_one_cluster_forms(cluster)
     before = read_cluster_ids(cluster.nodes)
 

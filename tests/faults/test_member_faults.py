@@ -5,6 +5,7 @@ import shutil
 import pytest
 from scenario import list_others, needs_etcd, under_load
 
+from cortex.bench.cluster import invariants
 from cortex.bench.cluster.local_cluster import LocalCluster
 from cortex.bench.cluster.local_node import LocalNode, wait_for
 from cortex.bench.cluster.workload import Workload, read_content
@@ -68,8 +69,14 @@ def test_a_member_restored_from_a_backup_or_a_plain_copy_catches_up(cluster: Loc
         path.unlink()
     copy.replace(victim.db)
     victim.start()
-    with under_load(cluster, workload):
-        pass
+    with workload.run_clients():
+        cluster.wait_until_healthy()
+        workload.wait_for_progress()
+
+    # Facts and votes come back from the other members. API key records exist only locally, so their loss is reported.
+    (violation,) = invariants.find_violations(cluster.nodes, workload)
+    assert violation.startswith(f"invalid: the ledger of {victim.name}:")
+    assert ["KEY_RECORD"] == [each["code"] for each in victim.call("GET", "/v1/ledger/verify")["findings"]]
 
 
 def test_all_etcd_data_is_lost_and_the_files_form_a_new_cluster(cluster: LocalCluster) -> None:
