@@ -9,6 +9,7 @@ from homes import Home
 
 from cortex.base import limits, token_count
 from cortex.integrations.hooks import error_log
+from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
 
 FACT = "Deploys go out on Tuesdays"
 
@@ -161,6 +162,7 @@ def test_locked_database_is_logged_silently(home: Home) -> None:
 
     assert "" == answer
     assert "locked" in home.trouble()
+    assert HOOK_BUSY_MS < limits.HOOK_SECONDS * 1000 / 2  # the wait must also end within the real time limit
 
 
 def test_invalid_settings_file_is_logged_silently(home: Home) -> None:

@@ -137,7 +137,7 @@ def _list_starts(files: DaemonFiles) -> list[float]:
 
 
 def _reset_listening_lock(files: DaemonFiles) -> None:
-    """Remove the previous process's pid, and date the file back, so that only a write by the new process renews it."""
+    """Clear the old pid and backdate the file's mtime, so that `_is_starting` can detect the new process's write."""
     with files.open_file(files.listening_lock) as handle:
         os.ftruncate(handle, 0)
     long_ago = time.time() - STARTS_WINDOW_SECONDS
