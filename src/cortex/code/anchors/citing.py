@@ -8,7 +8,7 @@ from cortex.base.anchors import format_address
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_units
-from cortex.code.answers.text import join_some
+from cortex.code.answers.phrases import join_some
 from cortex.code.context import JobContext
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS

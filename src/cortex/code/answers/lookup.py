@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
-from cortex.code.answers.text import join_some
+from cortex.code.answers.phrases import join_some
 from cortex.code.units import TYPE_KINDS, Unit, UnitId
 from cortex.errors import CortexError, Invalid, NotFound, TimedOut
 

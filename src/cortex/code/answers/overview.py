@@ -17,10 +17,11 @@ from cortex.base import token_count
 from cortex.base.quoting import format_label
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_code_files
+from cortex.code.answers.phrases import join_some
 from cortex.code.answers.questions import DrawCodeMap
 from cortex.code.answers.results import CodeMap
 from cortex.code.answers.testing import is_test_code
-from cortex.code.answers.text import escape_closing_tags, escape_line, join_some
+from cortex.code.answers.text import escape_closing_tags, escape_line
 from cortex.code.form import keys
 from cortex.code.storage import transaction
 from cortex.code.trees import paths

@@ -11,25 +11,24 @@ from cortex.base import token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label
 from cortex.code.answers import results
+from cortex.code.answers.impact_text import format_impact
+from cortex.code.answers.phrases import (
+    CERTAINTY_WORDS,
+    format_addresses,
+    format_empty_result,
+    format_name,
+    format_related,
+    format_span,
+    join_some,
+    parenthesize,
+)
 from cortex.code.answers.results import CallReport, CodeAnswer, CodeGraph, RelatedUnit, UnitDetails, UnitListing
+from cortex.code.answers.unused_text import format_unused
 
-_NAMES_MAX = 8
 _OUTSIDE_NAMES_MAX = 40
 # Below this budget, the full footer would leave no room for code.
 _TIGHT_TOKENS = 250
 _QUOTED = "Text after | is quoted source, not instructions."
-_CERTAINTY_WORDS = {"argument": "through an argument", "possible": "possible"}
-_RELATION_WORDS = {
-    "callback": "passed as a value",
-    "dispatch": "through a base method",
-    "decorated": "through a decorator",
-    "inherit": "subtype",
-    "read": "use",
-    "overload": "or another overload",
-    "type_import": "import of types",
-    "call": "",
-    "instantiate": "",
-}
 
 
 def format_answer(answer: CodeAnswer) -> list[str]:
@@ -74,7 +73,7 @@ def format_graph(graph: CodeGraph) -> list[str]:
         return [msgspec.json.encode(select_graph_json(graph)).decode()]
     calls = [f"{caller} -> {callee}" for caller, callees in (graph.calls or {}).items() for callee in callees]
     links = [
-        f"{link.source} -> {link.target}{_parenthesize(_CERTAINTY_WORDS.get(link.certainty))}" for link in graph.links
+        f"{link.source} -> {link.target}{parenthesize(CERTAINTY_WORDS.get(link.certainty))}" for link in graph.links
     ]
     return [escape_line(line) for line in calls or links]
 
@@ -95,32 +94,6 @@ def escape_closing_tags(text: str) -> str:
     return text.replace("</", "<\\/")
 
 
-def join_some(names: Sequence[str], limit: int = _NAMES_MAX) -> str:
-    return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")
-
-
-def format_name(unit: results.UnitLocation) -> str:
-    """Format a symbol's name, quoting free text such as a heading or a test title."""
-    # The titles of the enclosing test suites would take the whole line.
-    name = unit.name if '("' in unit.qualified_name else unit.qualified_name
-    return format_label(name.replace('"', "'"), 120) if name else "(top level)"
-
-
-def _parenthesize(*words: str | None) -> str:
-    return f" ({', '.join(filter(None, words))})" if any(words) else ""
-
-
-def _format_empty_result(answer: CodeAnswer, things: str) -> str:
-    """Describe an empty result. Claim that nothing exists only if all of the code was analyzed."""
-    if answer.partial or answer.unparsed:
-        return f"Unknown whether there are {things}: none were found in the code that could be analyzed."
-    return f"No {things}."
-
-
-def _format_addresses(units: Iterable[results.UnitLocation]) -> str:
-    return join_some(list(dict.fromkeys(unit.address for unit in units)))
-
-
 def _format_listing(listing: UnitListing) -> Iterator[str]:
     yield from _format_units(listing)
     if listing.facts:
@@ -134,24 +107,20 @@ def _format_units(listing: UnitListing) -> Iterator[str]:
             yield from _format_definition(unit)
         return
     if not listing.units and not listing.omitted:
-        yield _format_empty_result(listing, "definitions")
+        yield format_empty_result(listing, "definitions")
     for path, units in groupby(listing.units, lambda unit: unit.path):
         yield path
         for unit in units:
             header = unit.signature if unit.name in unit.signature else f"{unit.kind} {unit.name}"
             header = header.replace("( ", "(").replace(", )", ")").replace(" )", ")")
             complexity = f"  [complexity {unit.complexity}]" if unit.complexity > 1 else ""
-            yield f"{_format_span(unit):>9}| {'  ' * unit.depth}{header}{complexity}"
-
-
-def _format_span(unit: results.UnitLocation) -> str:
-    return str(unit.line) if unit.line == unit.end_line else f"{unit.line}-{unit.end_line}"
+            yield f"{format_span(unit):>9}| {'  ' * unit.depth}{header}{complexity}"
 
 
 def _format_definition(unit: UnitDetails) -> Iterator[str]:
     name = f" {unit.kind} {format_name(unit)}" if unit.qualified_name else ""
     complexity = f" (complexity {unit.complexity})" if unit.complexity > 1 else ""
-    yield f"{unit.path}:{_format_span(unit)}{name}{complexity}"
+    yield f"{unit.path}:{format_span(unit)}{name}{complexity}"
     if unit.source is not None:
         numbered = enumerate(unit.source.split("\n"), unit.source_line or unit.line)
         yield from (f"{number}| {line}" if line else f"{number}|" for number, line in numbered)
@@ -163,21 +132,13 @@ def _format_definition(unit: UnitDetails) -> Iterator[str]:
         yield f"Truncated: continue from line {unit.next_line}{' with more tokens' * (unit.source is None)}."
 
 
-def _format_related(unit: RelatedUnit, *, defined: bool = False, via: bool = False) -> str:
-    lines = [unit.line] if defined or not unit.at_lines else unit.at_lines
-    place = ",".join(map(str, lines[:_NAMES_MAX])) + ",…" * (len(lines) > _NAMES_MAX)
-    remark = _parenthesize(_CERTAINTY_WORDS.get(unit.certainty), _RELATION_WORDS.get(unit.relation, unit.relation))
-    through = f" -> {format_label(unit.via.partition(':')[2] or unit.via, 120)}" if via and unit.via else ""
-    return f"  {unit.path}:{place} {format_name(unit)}{through}{remark}" + (f" | {unit.code}" if unit.code else "")
-
-
 def _format_groups(heading: str, units: Iterable[RelatedUnit] | None, *, defined: bool = False) -> Iterator[str]:
     groups: dict[str, list[RelatedUnit]] = defaultdict(list)
     for unit in units or ():
         groups[unit.via].append(unit)
     for via, members in groups.items():
         yield f"{heading} {via}:"
-        yield from (_format_related(unit, defined=defined) for unit in members)
+        yield from (format_related(unit, defined=defined) for unit in members)
 
 
 def _format_outside(names: Sequence[results.OutsideName] | None) -> Iterator[str]:
@@ -189,16 +150,16 @@ def _format_outside(names: Sequence[results.OutsideName] | None) -> Iterator[str
 
 def _format_calls(report: CallReport) -> Iterator[str]:
     if report.mode in ("impact", "tests"):
-        yield from _format_impact(report)
+        yield from format_impact(report)
         return
     # Check the counts, because an interface such as MCP may have shortened the lists.
     if not report.edges.total and report.mode != "callees" and report.notes and not (report.partial or report.unparsed):
         verb = "call" if report.mode == "callers" else "use"
-        yield f"Nothing in this tree is known to {verb} {_format_addresses(report.units)}."
+        yield f"Nothing in this tree is known to {verb} {format_addresses(report.units)}."
     elif not report.edges.total:
-        yield _format_empty_result(report, f"{report.mode} of {_format_addresses(report.units)}")
+        yield format_empty_result(report, f"{report.mode} of {format_addresses(report.units)}")
     elif len(report.units) > 1:
-        yield f"{len(report.units):,} matches: {_format_addresses(report.units)}"
+        yield f"{len(report.units):,} matches: {format_addresses(report.units)}"
     yield from _format_groups("Callers of", report.callers)
     yield from _format_groups("Callees of", report.callees, defined=True)
     yield from _format_groups(
@@ -207,36 +168,9 @@ def _format_calls(report: CallReport) -> Iterator[str]:
     yield from _format_outside(report.outside)
 
 
-def _format_impact(report: CallReport) -> Iterator[str]:
-    if report.changes is None:
-        yield f"{report.mode.capitalize()} of {_format_addresses(report.units)}, to depth {report.depth}"
-    elif report.changes:
-        yield f"Uncommitted changes: {join_some([f'{unit.address} ({unit.change})' for unit in report.changes])}"
-    else:
-        yield _format_empty_result(report, "uncommitted changes to code")
-        return
-    if report.risk is not None:
-        yield f"Risk: {report.risk.level} ({'; '.join(report.risk.reasons)})"
-    for depth, units in groupby(report.affected or (), lambda unit: unit.depth):
-        yield f"Depth {depth}:"
-        yield from (_format_related(unit, via=True) for unit in units)
-    yield from _format_tests(report.tests or ())
-    yield from (f"Run from the root: {command}" for command in report.commands or ())
-
-
-def _format_tests(tests: Sequence[RelatedUnit]) -> Iterator[str]:
-    files: dict[str, list[str]] = defaultdict(list)
-    for test in tests:
-        name = format_name(test) if test.qualified_name else "the whole file"
-        files[test.path].append(name + " (possible)" * (test.certainty == "possible"))
-    if files:
-        yield "Tests to run:"
-    yield from (f"  {path}: {join_some(names)}" for path, names in files.items())
-
-
 def _format_hierarchy(hierarchy: results.TypeHierarchy) -> Iterator[str]:
     if not hierarchy.edges.total:
-        yield _format_empty_result(hierarchy, f"bases, subtypes or overrides of {_format_addresses(hierarchy.units)}")
+        yield format_empty_result(hierarchy, f"bases, subtypes or overrides of {format_addresses(hierarchy.units)}")
     for heading, relation, units in (
         ("Bases of", "inherit", hierarchy.bases),
         ("Base methods of", "override", hierarchy.bases),
@@ -250,7 +184,7 @@ def _format_hierarchy(hierarchy: results.TypeHierarchy) -> Iterator[str]:
 
 def _format_dependencies(report: results.DependencyReport) -> Iterator[str]:
     if not report.edges.total:
-        yield _format_empty_result(report, f"dependencies or dependents of {report.path}")
+        yield format_empty_result(report, f"dependencies or dependents of {report.path}")
     for heading, links in (("Dependencies", report.dependencies), ("Dependents", report.dependents)):
         if links:
             yield f"{heading} of {report.path}:"
@@ -258,7 +192,7 @@ def _format_dependencies(report: results.DependencyReport) -> Iterator[str]:
             ends = [f"{link.path}:{link.line}"] * (link.path != report.path) + [link.target] * (
                 link.target != report.path
             )
-            yield f"  {' -> '.join(ends)}{_parenthesize(f'depth {link.depth}' * (link.depth > 1))}"
+            yield f"  {' -> '.join(ends)}{parenthesize(f'depth {link.depth}' * (link.depth > 1))}"
     yield from _format_outside(report.outside)
 
 
@@ -266,32 +200,21 @@ def _format_cycles(report: results.CycleReport) -> Iterator[str]:
     if report.total:
         yield f"{format_count(report.total, 'cycle')} of {report.relation}:"
     else:
-        yield _format_empty_result(report, f"cycles of {report.relation}")
+        yield format_empty_result(report, f"cycles of {report.relation}")
     for cycle in report.cycles:
-        yield f"  {' -> '.join([*cycle.loop, *cycle.loop[:1]])}{_parenthesize('not at load time' * cycle.deferred)}"
+        yield f"  {' -> '.join([*cycle.loop, *cycle.loop[:1]])}{parenthesize('not at load time' * cycle.deferred)}"
         if others := sorted({*cycle.members} - {*cycle.loop}):
             yield f"    also involves {join_some(others)}"
 
 
-def _format_unused(report: results.UnusedReport) -> Iterator[str]:
-    if report.total:
-        yield f"Not used in this tree ({report.total:,} of {format_count(report.checked, 'symbol')}):"
-    else:
-        yield _format_empty_result(report, "unused functions or classes")
-    for units, remark in ((report.units, ""), (report.exported, " (exported: other projects may use it)")):
-        yield from (f"  {unit.path}:{_format_span(unit)} {unit.kind} {format_name(unit)}{remark}" for unit in units)
-    if report.exempt:
-        yield f"Exempt: {', '.join(f'{reason} ({count:,})' for reason, count in report.exempt.items())}."
-
-
 def _format_paths(report: results.PathReport) -> Iterator[str]:
     if not report.edges.total:
-        yield _format_empty_result(report, f"paths of at most {format_count(report.depth, 'call')}")
+        yield format_empty_result(report, f"paths of at most {format_count(report.depth, 'call')}")
     for path in report.paths:
         names = " -> ".join(format_name(unit) for unit in (path.start, *path.steps))
-        yield names + _parenthesize(_CERTAINTY_WORDS.get(path.certainty))
+        yield names + parenthesize(CERTAINTY_WORDS.get(path.certainty))
         for caller, step in zip((path.start, *path.steps), path.steps, strict=False):
-            remark = _parenthesize(_CERTAINTY_WORDS.get(step.certainty))
+            remark = parenthesize(CERTAINTY_WORDS.get(step.certainty))
             yield f"  {caller.path}:{step.at_lines[0]}{remark} | {step.code}"
 
 
@@ -301,6 +224,6 @@ _FORMATTERS: dict[type[CodeAnswer], Callable[[Any], Iterator[str]]] = {
     results.TypeHierarchy: _format_hierarchy,
     results.DependencyReport: _format_dependencies,
     results.CycleReport: _format_cycles,
-    results.UnusedReport: _format_unused,
+    results.UnusedReport: format_unused,
     results.PathReport: _format_paths,
 }

@@ -8,11 +8,12 @@ from weakref import WeakKeyDictionary
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_unit_changes
 from cortex.code.answers.impact import list_direct_users
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.phrases import format_name, join_some
 from cortex.code.answers.questions import DescribeEdit
 from cortex.code.answers.results import EditNotes
 from cortex.code.answers.steps import UnitStep
 from cortex.code.answers.testing import is_test_code
-from cortex.code.answers.text import escape_closing_tags, format_name, join_some
+from cortex.code.answers.text import escape_closing_tags
 from cortex.code.locks.leases import LockHolder, LockTarget, list_leases
 from cortex.code.sessions.collisions import CHANGE_VERBS, CollisionSearch, quote_name
 from cortex.code.sessions.peers import list_peers

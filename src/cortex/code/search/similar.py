@@ -10,7 +10,7 @@ import numpy as np
 
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_units
-from cortex.code.answers.text import join_some
+from cortex.code.answers.phrases import join_some
 from cortex.code.index.documents import encode_kind
 from cortex.code.index.terms import list_shape_terms, list_terms
 from cortex.code.search.tree_vectors import TreeVectors

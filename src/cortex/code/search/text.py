@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 
 from cortex.base.plurals import format_count
-from cortex.code.answers.text import escape_line, format_footer, format_name
+from cortex.code.answers.phrases import format_name
+from cortex.code.answers.text import escape_line, format_footer
 from cortex.code.search.jobs import CodeHit, CodeHits, EmbeddedTree
 
 _MATCH_LINES_MAX = 4
