@@ -1964,6 +1964,7 @@ class Methods:
         conflict: str | None = None,
         take: Literal["ours", "theirs", "base", "proposal", "text", "accept"] | None = None,
         text: str | None = None,
+        clean: bool | None = None,
     ) -> "SessionStep":
         """Work in isolation from other agents, then merge.
 
@@ -1988,6 +1989,7 @@ class Methods:
         read: list[str] | None = None,
         ttl_seconds: int | None = None,
         link_environments: bool | None = None,
+        clean: bool | None = None,
     ) -> "SessionDetails":
         """Start a session: an isolated copy of a tree, with its uncommitted files, to merge later.
 

@@ -33,6 +33,7 @@ SessionField = Annotated[_Line, Meta(description="Session (default: this folder'
 PurposeField = Annotated[str, Meta(max_length=1_000, description="Purpose of the session.")]
 AdoptField = Annotated[bool, Meta(description="Use the current worktree as the session.")]
 VirtualField = Annotated[bool, Meta(description="Create no folder; write with vfs, passing the session as tree.")]
+CleanField = Annotated[bool, Meta(description="Start from the last commit, without uncommitted files.")]
 StrategyField = Annotated[
     MergeStrategy,
     Meta(description="In a conflict, ours keeps the target and theirs the session. force overwrites files."),
@@ -74,10 +75,13 @@ class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
     link_environments: Annotated[
         bool, Meta(description="Link node_modules and Python environments. An install then changes the originals.")
     ] = False
+    clean: CleanField = False
 
     def check(self) -> None:
         if self.virtual + self.adopt + (self.folder is not None) > 1:
             raise Invalid("virtual, adopt and folder cannot be combined", "specify only one of them")
+        if self.clean and self.adopt:
+            raise Invalid("clean and adopt cannot be combined", "an adopted worktree keeps its files")
 
 
 class ListSessions(WorkspaceJob[results.SessionList], frozen=True, kw_only=True):

@@ -53,6 +53,7 @@ class UseSession(TreeJob[results.SessionStep], frozen=True, kw_only=True, omit_d
     conflict: jobs.ConflictField | None = None
     take: jobs.ChoiceField | None = None
     text: jobs.TextField | None = None
+    clean: jobs.CleanField = False
 
 
 async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
