@@ -140,6 +140,11 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     tests: list[RelatedUnit] | None = None
     # Shell commands that run the tests from the root of the tree.
     commands: list[str] | None = None
+    # How many tests and affected symbols were found, including those that the lists omit.
+    tests_total: int | None = None
+    affected_total: int | None = None
+    # The token budget of the report's text. It does not shorten the lists.
+    max_tokens: int | None = None
 
 
 class TypeHierarchy(CodeAnswer, frozen=True, kw_only=True):
