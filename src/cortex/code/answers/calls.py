@@ -1,13 +1,14 @@
 """Callers, callees, references and the class hierarchy."""
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 
 from cortex.code.answers import questions
 from cortex.code.answers.impact import assess_impact, find_tests
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
-from cortex.code.answers.results import CallReport, OutsideName, TypeHierarchy, UnitLocation
+from cortex.code.answers.results import CallList, CallReport, GuessSummary, OutsideName, TypeHierarchy, UnitLocation
 from cortex.code.answers.steps import (
     UnitStep,
     expand_containers,
@@ -16,6 +17,7 @@ from cortex.code.answers.steps import (
     list_outgoing_steps,
     report_outside,
     report_steps,
+    split_by_certainty,
     walk_steps,
 )
 from cortex.code.answers.unused import find_exemption
@@ -26,6 +28,8 @@ from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
 _SEPARATE_MATCHES_MAX = 5
 # If a matched symbol has more possible callers than this, the search is not repeated for similar matches.
 _REPEATED_GUESSES_MAX = 100
+# The text replaces more guesses than this with their number and a few examples.
+_LISTED_GUESSES_MAX = 10
 _SHARED_GUESSES_NOTE = (
     "A use that could refer to several matches is listed only under the first. Name one match to see all its uses."
 )
@@ -59,20 +63,16 @@ def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallRepor
     steps = walk_steps(
         inquiry, first, lambda unit: list_outgoing_steps(inquiry, unit, list_calls_from(inquiry, unit)), question.depth
     )
-    return inquiry.answer(
-        CallReport,
-        mode="callees",
-        units=_locate_all(inquiry, units),
-        callees=report_steps(inquiry, steps, question.limit),
-        outside=inquiry.cut(outside, question.limit),
-    )
+    lists = _report_lists(inquiry, question.limit, {"callees": steps})
+    outside = inquiry.cut(outside, question.limit)
+    return inquiry.answer(CallReport, mode="callees", units=_locate_all(inquiry, units), outside=outside, **lists)
 
 
 def find_references(inquiry: Inquiry, question: questions.FindReferences) -> CallReport:
     units = find_code_units(inquiry, question.name)
     calls, uses = _list_uses(inquiry, units)
-    references = report_steps(inquiry, calls + uses, question.limit, code=True)
-    return inquiry.answer(CallReport, mode="references", units=_locate_all(inquiry, units), references=references)
+    lists = _report_lists(inquiry, question.limit, {"references": calls + uses})
+    return inquiry.answer(CallReport, mode="references", units=_locate_all(inquiry, units), **lists)
 
 
 def show_hierarchy(inquiry: Inquiry, question: questions.ShowHierarchy) -> TypeHierarchy:
@@ -123,13 +123,31 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: in
         lambda unit: list_incoming_steps(inquiry, unit, inquiry.ask(inquiry.resolver.callers, unit)),
         depth,
     )
-    return inquiry.answer(
-        CallReport,
-        mode="callers",
-        units=_locate_all(inquiry, units),
-        callers=report_steps(inquiry, steps, limit, code=True),
-        references=report_steps(inquiry, uses, limit, code=True),
-    )
+    lists = _report_lists(inquiry, limit, {"callers": steps, "references": uses})
+    return inquiry.answer(CallReport, mode="callers", units=_locate_all(inquiry, units), **lists)
+
+
+def _report_lists(inquiry: Inquiry, limit: int, lists: Mapping[CallList, list[UnitStep]]) -> dict[str, object]:
+    """Return the report's fields for these lists. A limit above the default asks for every guess in the text too."""
+    fields: dict[str, object] = {}
+    summaries: list[GuessSummary] = []
+    for name, merged in lists.items():
+        steps = split_by_certainty(merged)
+        fields[name] = report_steps(inquiry, steps, limit, code=name != "callees")
+        summaries += _summarize_guesses(name, steps) if limit <= questions.ITEMS_DEFAULT else []
+    return fields | {"guesses": summaries}
+
+
+def _summarize_guesses(name: CallList, steps: Sequence[UnitStep]) -> list[GuessSummary]:
+    paths: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for step in steps:
+        if step.is_guess:
+            paths[step.via, step.via_overload].append(step.unit.path)
+    return [
+        GuessSummary(listed_in=name, via=via, via_overload=overload, count=len(guessed), files=len(set(guessed)))
+        for (via, overload), guessed in paths.items()
+        if len(guessed) > _LISTED_GUESSES_MAX
+    ]
 
 
 def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep], list[UnitStep]]:

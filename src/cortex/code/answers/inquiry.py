@@ -9,7 +9,9 @@ from functools import lru_cache, partial
 from itertools import islice
 from typing import Any, TypeVar
 
+from cortex.code.answers.overloads import OVERLOADED_KINDS, format_overload, list_overloaded_names
 from cortex.code.answers.results import CodeAnswer, EdgeCounts, UnitLocation, UnparsedFile
+from cortex.code.answers.unindexed import warn_of_unindexed_languages
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.resolve.edges import CodeEdge, EdgeList
@@ -49,6 +51,7 @@ class Inquiry:
         self.check_cancelled = check_cancelled
         # A graph walk visits more files than the view caches, and keeps returning to a few symbols in each.
         self._units: dict[UnitId, Unit] = {}
+        self._list_overloaded = lru_cache(_CACHED_UNITS_MAX)(partial(list_overloaded_names, opened.view))
 
     def answer(self, kind: type[A], **fields: Any) -> A:
         """Build a result from these fields and the notes, counts and caveats recorded during the query."""
@@ -63,7 +66,7 @@ class Inquiry:
             partial=self.partial or tree.pending > 0,
             omitted=self.omitted,
             unparsed=unparsed[:UNPARSED_FILES_MAX],
-            notes=list(dict.fromkeys(self.notes)),
+            notes=list(dict.fromkeys([*self.notes, *warn_of_unindexed_languages(self.view)])),
             **fields,
         )
 
@@ -106,7 +109,9 @@ class Inquiry:
         return cached
 
     def locate(self, unit: UnitId) -> UnitLocation:
-        return locate_unit(unit.path, self.get_unit(unit))
+        symbol = self.get_unit(unit)
+        is_overloaded = symbol.kind in OVERLOADED_KINDS and symbol.qualified_name in self._list_overloaded(unit.path)
+        return locate_unit(unit.path, symbol, format_overload(symbol) if is_overloaded else "")
 
     def find_named(self, name: str, limit: int | None = None) -> list[UnitId]:
         files = ((path, self.view.units(path)) for path in self.view.find_files_defining(name))
@@ -183,7 +188,7 @@ def is_anonymous(unit: Unit) -> bool:
     return unit.name.startswith("<") and unit.name[1:2].isalpha() and unit.name.endswith(">")
 
 
-def locate_unit(path: str, unit: Unit) -> UnitLocation:
+def locate_unit(path: str, unit: Unit, overload: str = "") -> UnitLocation:
     return UnitLocation(
         name=unit.name or posixpath.basename(path),
         qualified_name=unit.qualified_name,
@@ -191,6 +196,7 @@ def locate_unit(path: str, unit: Unit) -> UnitLocation:
         path=path,
         line=unit.line,
         end_line=unit.end_line,
+        overload=overload,
     )
 
 

@@ -8,7 +8,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
+from cortex.code.answers.overloads import format_overload, has_parameter_types, split_overload
 from cortex.code.answers.phrases import join_some
+from cortex.code.answers.unindexed import warn_of_unindexed_languages
 from cortex.code.units import TYPE_KINDS, Unit, UnitId
 from cortex.errors import CortexError, Invalid, NotFound, TimedOut
 
@@ -26,9 +28,7 @@ def find_units(inquiry: Inquiry, name: str) -> list[UnitId]:
     """Find the symbols that match `name`, or raise NotFound. A file or folder matches as module symbols."""
     name = name.strip().removesuffix("()")
     _refuse_other_worktree(inquiry, name)
-    units = _find_in_files(inquiry, name)
-    if units is None:
-        units = _find_anywhere(inquiry, name) if name else []
+    units = _find_named(inquiry, name) or _find_overload(inquiry, name)
     if not units:
         raise _make_not_found_error(inquiry, name)
     return [unit for unit in units if not unit.ordinal or not _repeats_other_name(inquiry.get_unit(unit))] or units
@@ -66,6 +66,22 @@ def _repeats_other_name(unit: Unit) -> bool:
     """Check whether a symbol only repeats another's name, as a prototype or the constructor `Cart.Cart` does."""
     is_named_after_class = unit.qualified_name.split(".")[-2:] == [unit.name, unit.name]
     return unit.kind == "declaration" or (unit.kind == "constructor" and is_named_after_class)
+
+
+def _find_named(inquiry: Inquiry, name: str) -> list[UnitId]:
+    units = _find_in_files(inquiry, name)
+    return _find_anywhere(inquiry, name) if units is None and name else units or []
+
+
+def _find_overload(inquiry: Inquiry, name: str) -> list[UnitId]:
+    """Find the functions for a name with parameter types, such as `Cart.add(Item, int)`."""
+    function, types = split_overload(name)
+    units = _find_named(inquiry, function) if types else []
+    matches = [unit for unit in units if has_parameter_types(inquiry.get_unit(unit), types)]
+    if units and not matches:
+        known = [inquiry.locate(unit).address + format_overload(inquiry.get_unit(unit)) for unit in units]
+        raise NotFound(f"{function[:200]} has no overload {types[:200]}", f"did you mean {join_some(known)}?")
+    return matches
 
 
 def _find_anywhere(inquiry: Inquiry, name: str) -> list[UnitId]:
@@ -113,7 +129,9 @@ def _find_at_line(inquiry: Inquiry, paths: Sequence[str], line: int) -> list[Uni
     for path in paths:
         units = inquiry.list_units(path)
         if around := [ordinal for ordinal, unit in enumerate(units) if unit.line <= line <= unit.end_line]:
-            matches.append(inquiry.find_owner(UnitId(path, around[-1]), line))
+            # A symbol can be listed after those inside it, as an enum constant is after its methods.
+            innermost = min(reversed(around), key=lambda ordinal: units[ordinal].end_line - units[ordinal].line)
+            matches.append(inquiry.find_owner(UnitId(path, innermost), line))
     if not matches:
         raise NotFound(f"{paths[0]} has no line {line}", f"its last line is {inquiry.list_units(paths[0])[0].end_line}")
     return matches
@@ -195,6 +213,7 @@ def _make_not_found_error(inquiry: Inquiry, name: str) -> CortexError:
     inquiry.check_words({word})
     if inquiry.unparsed:
         hints.insert(0, f"it may be in {join_some(list(inquiry.unparsed))}, which could not be parsed")
+    hints += warn_of_unindexed_languages(inquiry.view)
     return NotFound(f"no symbol or file is named {name[:200]!r} in {tree.describe()}", "; ".join(hints))
 
 

@@ -22,6 +22,7 @@ from cortex.code.answers.questions import DrawCodeMap
 from cortex.code.answers.results import CodeMap
 from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text import escape_closing_tags, escape_line
+from cortex.code.answers.unindexed import warn_of_unindexed_languages
 from cortex.code.form import keys
 from cortex.code.storage import transaction
 from cortex.code.trees import paths
@@ -57,6 +58,7 @@ def draw_map(inquiry: Inquiry, question: DrawCodeMap) -> CodeMap:
     lines = [
         escape_line(f"Code map of {inquiry.view.info.describe()}{'; partial' * inquiry.partial}"),
         f"Files: {', '.join(f'{count:,} {language}' for language, count in languages)}",
+        *warn_of_unindexed_languages(inquiry.view),
     ]
     room = question.max_tokens // 3
     for line in _describe_folders(files, primary or files):

@@ -29,7 +29,7 @@ def format_name(unit: results.UnitLocation) -> str:
     """Format a symbol's name, quoting free text such as a heading or a test title."""
     # The titles of the enclosing test suites would take the whole line.
     name = unit.name if '("' in unit.qualified_name else unit.qualified_name
-    return format_label(name.replace('"', "'"), 120) if name else "(top level)"
+    return format_label(name.replace('"', "'"), 120) + unit.overload if name else "(top level)"
 
 
 def parenthesize(*words: str | None) -> str:
@@ -44,7 +44,7 @@ def format_empty_result(answer: CodeAnswer, things: str) -> str:
 
 
 def format_addresses(units: Iterable[results.UnitLocation]) -> str:
-    return join_some(list(dict.fromkeys(unit.address for unit in units)))
+    return join_some(list(dict.fromkeys(unit.address + unit.overload for unit in units)))
 
 
 def format_span(unit: results.UnitLocation) -> str:
@@ -55,5 +55,6 @@ def format_related(unit: RelatedUnit, *, defined: bool = False, via: bool = Fals
     lines = [unit.line] if defined or not unit.at_lines else unit.at_lines
     place = ",".join(map(str, lines[:_NAMES_MAX])) + ",…" * (len(lines) > _NAMES_MAX)
     remark = parenthesize(CERTAINTY_WORDS.get(unit.certainty), _RELATION_WORDS.get(unit.relation, unit.relation))
-    through = f" -> {format_label(unit.via.partition(':')[2] or unit.via, 120)}" if via and unit.via else ""
+    target = format_label(unit.via.partition(":")[2] or unit.via, 120) + unit.via_overload
+    through = f" -> {target}" if via and unit.via else ""
     return f"  {unit.path}:{place} {format_name(unit)}{through}{remark}" + (f" | {unit.code}" if unit.code else "")

@@ -10,10 +10,19 @@ from cortex.code.trees.model import TreeInfo
 # The certainty of an edge to a symbol in the tree, from most to least certain.
 Sureness: TypeAlias = Literal["certain", "argument", "possible"]
 CallMode: TypeAlias = Literal["callers", "callees", "references", "impact", "tests"]
+CallList: TypeAlias = Literal["callers", "callees", "references"]
 ShowMode: TypeAlias = Literal["source", "definition", "outline"]
 GraphFormat: TypeAlias = Literal["text", "dot", "json", "mermaid"]
 RiskLevel: TypeAlias = Literal["low", "medium", "high"]
 ChangeKind: TypeAlias = Literal["added", "removed", "signature", "body"]
+
+# A `possible` edge of one of these kinds is based on more evidence than a matching name.
+_REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload")
+
+
+def is_guess(certainty: str, relation: str) -> bool:
+    """Check whether only a matching name connects the two ends of an edge."""
+    return certainty == "possible" and relation not in _REASONED_RELATIONS
 
 
 class EdgeCounts(Struct, frozen=True, kw_only=True):
@@ -56,6 +65,8 @@ class UnitLocation(Struct, frozen=True, kw_only=True):
     path: str
     line: int
     end_line: int
+    # The parameter types, such as `(String, int)`, if the file has other functions of the same qualified name.
+    overload: str = ""
 
     @property
     def address(self) -> str:
@@ -93,14 +104,20 @@ class RelatedUnit(UnitLocation, frozen=True, kw_only=True):
     """A symbol `depth` edges away from the queried one. `via` is the address at the other end of the edge.
 
     `at_lines` are the line numbers of the calls or uses in the calling file. `code` is the text of the first such line.
+    All of them have the same certainty, so a list of calls can have several items for one symbol.
     """
 
     certainty: Sureness
     relation: str
     via: str
+    via_overload: str = ""
     depth: int = 1
     at_lines: list[int] = []
     code: str = ""
+
+    @property
+    def is_guess(self) -> bool:
+        return is_guess(self.certainty, self.relation)
 
 
 class OutsideName(Struct, frozen=True, kw_only=True):
@@ -124,6 +141,16 @@ class ChangeRisk(Struct, frozen=True):
     reasons: list[str]
 
 
+class GuessSummary(Struct, frozen=True, kw_only=True):
+    """The number of items of a list that only a matching name connects to `via`, including those over the limit."""
+
+    listed_in: CallList
+    via: str
+    via_overload: str = ""
+    count: int
+    files: int
+
+
 class CallReport(CodeAnswer, frozen=True, kw_only=True):
     """The calls and uses related to `units`. Fields that do not apply to `mode` are None."""
 
@@ -133,6 +160,8 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     callees: list[RelatedUnit] | None = None
     outside: list[OutsideName] | None = None
     references: list[RelatedUnit] | None = None
+    # Where a list has many guesses. The text shows their number and a few examples.
+    guesses: list[GuessSummary] = []
     changes: list[ChangedUnit] | None = None
     affected: list[RelatedUnit] | None = None
     depth: int | None = None

@@ -2,13 +2,14 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from itertools import takewhile
 from typing import NamedTuple, cast
 
 from msgspec.structs import asdict
 
 from cortex.base.quoting import abridge
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
-from cortex.code.answers.results import OutsideName, RelatedUnit, Sureness
+from cortex.code.answers.results import OutsideName, RelatedUnit, Sureness, is_guess
 from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, UnitId
 
@@ -16,13 +17,14 @@ WALKED_UNITS_MAX = 2_000
 # A name such as `get` has hundreds of possible callers. Following them all would reach the whole tree.
 GUESSES_FOLLOWED_MAX = 10
 _CODE_CHARS_MAX = 100
-# A `possible` edge of one of these kinds is based on more evidence than a matching name.
-_REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload")
 _GUESSES_NOTE = "Possible edges of very common names were not followed further."
 
 
 class UnitStep(NamedTuple):
-    """An edge between two symbols. `via` is the source and `unit` the target. `site` and `lines` locate it."""
+    """An edge between two symbols. `via` is the source and `unit` the target. `site` and `lines` locate it.
+
+    `weaker` has the less certain edges between the same two symbols, which are on other lines.
+    """
 
     unit: UnitId
     via: str
@@ -31,6 +33,12 @@ class UnitStep(NamedTuple):
     site: str
     lines: list[int]
     depth: int = 1
+    via_overload: str = ""
+    weaker: tuple["UnitStep", ...] = ()
+
+    @property
+    def ends(self) -> tuple[UnitId, str, str]:
+        return self.unit, self.via, self.via_overload
 
     @property
     def doubt(self) -> int:
@@ -40,29 +48,50 @@ class UnitStep(NamedTuple):
     @property
     def is_guess(self) -> bool:
         """True if only a matching name connects the two symbols."""
-        return self.certainty == "possible" and self.relation not in _REASONED_RELATIONS
+        return is_guess(self.certainty, self.relation)
 
 
 def list_incoming_steps(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
-    return merge_edges(inquiry.locate(origin).address, ((_find_source(inquiry, edge), edge) for edge in edges))
+    via = inquiry.locate(origin)
+    return merge_edges(via.address, ((_find_source(inquiry, edge), edge) for edge in edges), via.overload)
 
 
 def list_outgoing_steps(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
     """List the steps from `origin` to the targets of the edges, except targets outside the tree."""
-    return merge_edges(inquiry.locate(origin).address, ((edge.target, edge) for edge in edges if edge.target))
+    via = inquiry.locate(origin)
+    return merge_edges(via.address, ((edge.target, edge) for edge in edges if edge.target), via.overload)
 
 
-def merge_edges(via: str, ends: Iterable[tuple[UnitId, CodeEdge]]) -> list[UnitStep]:
-    """Merge the edges into one step per symbol. The most certain edge sets the step's certainty and first line."""
+def merge_edges(via: str, ends: Iterable[tuple[UnitId, CodeEdge]], via_overload: str = "") -> list[UnitStep]:
+    """Merge the edges into one step per symbol, which has the lines of the most certain edges."""
     groups: dict[UnitId, list[CodeEdge]] = defaultdict(list)
     for unit, edge in ends:
         groups[unit].append(edge)
     steps = []
     for unit, edges in sorted(groups.items()):
-        edges.sort(key=lambda edge: (CERTAINTIES.index(edge.certainty), edge.kind == "import", edge.line))
-        best, lines = edges[0], list(dict.fromkeys(edge.line for edge in edges))
-        steps.append(UnitStep(unit, via, cast("Sureness", best.certainty), best.kind, best.source.path, lines))
+        by_evidence: dict[tuple[int, bool], UnitStep] = {}
+        seen_lines: set[int] = set()
+        for edge in sorted(edges, key=lambda edge: (_rank_evidence(edge), edge.kind == "import", edge.line)):
+            if edge.line not in seen_lines:
+                seen_lines.add(edge.line)
+                certainty = cast("Sureness", edge.certainty)
+                step = UnitStep(unit, via, certainty, edge.kind, edge.source.path, [], via_overload=via_overload)
+                by_evidence.setdefault(_rank_evidence(edge), step).lines.append(edge.line)
+        best, *weaker = by_evidence.values()
+        steps.append(best._replace(weaker=tuple(weaker)) if weaker else best)
     return steps
+
+
+def split_by_certainty(steps: Iterable[UnitStep]) -> list[UnitStep]:
+    """Give the less certain lines of each step a step of their own."""
+    split = []
+    for step in steps:
+        # A walk may have lowered the step's certainty to that of its weaker lines.
+        level = [weaker for weaker in step.weaker if step.depth > 1 and weaker.doubt <= step.doubt]
+        lines = [line for part in (step, *level) for line in part.lines]
+        split.append(step._replace(lines=lines, weaker=()) if step.weaker else step)
+        split += [weaker._replace(depth=step.depth) for weaker in step.weaker if weaker not in level]
+    return split
 
 
 def list_calls_from(inquiry: Inquiry, origin: UnitId, *, whole: bool = False) -> list[CodeEdge]:
@@ -94,7 +123,7 @@ def walk_steps(
     inquiry: Inquiry, first: list[UnitStep], follow: Callable[[UnitId], list[UnitStep]], depth: int
 ) -> list[UnitStep]:
     """Walk breadth-first from `first`. A step is only as certain as the least certain step on the way to it."""
-    steps = {(step.unit, step.via): step for step in first}
+    steps = {step.ends: step for step in first}
     doubts: dict[UnitId, int] = {}
     frontier = _drop_many_guesses(inquiry, first) if depth > 1 else []
     for level in range(2, depth + 1):
@@ -109,15 +138,15 @@ def walk_steps(
             for step in _drop_many_guesses(inquiry, follow(origin.unit)):
                 weakest = step if step.doubt > origin.doubt else origin
                 reached.append(step._replace(depth=level, certainty=weakest.certainty))
-                if steps.setdefault((step.unit, step.via), reached[-1]).doubt > weakest.doubt:
-                    steps[step.unit, step.via] = reached[-1]
+                if steps.setdefault(step.ends, reached[-1]).doubt > weakest.doubt:
+                    steps[step.ends] = reached[-1]
         frontier = reached
     return list(steps.values())
 
 
 def select_followed(inquiry: Inquiry, edges: Sequence[CodeEdge]) -> Sequence[CodeEdge]:
     """Drop edges based only on a matching name if a walk would skip them. This avoids building hundreds of steps."""
-    reasoned = [edge for edge in edges if edge.certainty != "possible" or edge.kind in _REASONED_RELATIONS]
+    reasoned = [edge for edge in edges if not is_guess(edge.certainty, edge.kind)]
     if len(edges) - len(reasoned) <= GUESSES_FOLLOWED_MAX:
         return edges
     inquiry.notes.append(_GUESSES_NOTE)
@@ -126,8 +155,7 @@ def select_followed(inquiry: Inquiry, edges: Sequence[CodeEdge]) -> Sequence[Cod
 
 def report_steps(inquiry: Inquiry, steps: Sequence[UnitStep], limit: int, *, code: bool = False) -> list[RelatedUnit]:
     inquiry.edges.update(step.certainty for step in steps)
-    ordered = sorted(steps, key=lambda step: (step.depth, step.doubt, step.relation == "import", step.unit))
-    return [describe_step(inquiry, step, code=code) for step in inquiry.cut(ordered, limit)]
+    return [describe_step(inquiry, step, code=code) for step in inquiry.cut(sorted(steps, key=_rank_step), limit)]
 
 
 def describe_step(inquiry: Inquiry, step: UnitStep, *, code: bool = False) -> RelatedUnit:
@@ -138,6 +166,7 @@ def describe_step(inquiry: Inquiry, step: UnitStep, *, code: bool = False) -> Re
         certainty=step.certainty,
         relation=step.relation,
         via=step.via,
+        via_overload=step.via_overload,
         depth=step.depth,
         at_lines=step.lines,
         code=abridge(line.strip(), _CODE_CHARS_MAX),
@@ -148,6 +177,22 @@ def report_outside(inquiry: Inquiry, via: str, edges: Iterable[CodeEdge]) -> lis
     names = sorted({(edge.name, edge.certainty) for edge in edges if edge.target is None})
     inquiry.edges.update(certainty for _, certainty in names)
     return [OutsideName(name=name or "(computed)", via=via, resolved=sure == "outside") for name, sure in names]
+
+
+def _rank_evidence(edge: CodeEdge) -> tuple[int, bool]:
+    return CERTAINTIES.index(edge.certainty), is_guess(edge.certainty, edge.kind)
+
+
+def _rank_step(step: UnitStep) -> tuple[object, ...]:
+    """Order steps by depth and certainty. Guesses come last, starting with those in the nearest files."""
+    nearness = _count_shared_folders(step.unit.path, step.via) if step.is_guess else 0
+    return step.depth, step.doubt, step.is_guess, -nearness, step.relation == "import", step.unit
+
+
+def _count_shared_folders(path: str, address: str) -> int:
+    """Count the leading parts that a path shares with an address. The same file counts as one more."""
+    pairs = zip(path.split("/"), address.partition(":")[0].split("/"), strict=False)
+    return sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
 
 
 def _is_lambda_of(inquiry: Inquiry, unit: UnitId, outer: UnitId) -> bool:
