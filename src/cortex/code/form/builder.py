@@ -108,6 +108,12 @@ class FormBuilder:
         self._lists[name].append(index)
         return index
 
+    def mark_owner(self, index: int, kind: ex.OwnerKind) -> int:
+        """Record the kind of owner that a member access has. This excludes some matches by name."""
+        if isinstance(member := self.expressions[index], ex.AttributeExpr):
+            member.owner_kind = kind
+        return index
+
     def import_module(self, specifier: str, node: Node, name: str = "", *, types_only: bool = False) -> int:
         """Add an import of a module, or of its member `name`. `LanguageRules.find_module` resolves the specifier.
 

@@ -20,6 +20,9 @@ TRAILING_ARGUMENT = "<last>"
 FORWARD = "<forward>"
 
 CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator", "result", "type_of"]
+# What the syntax says about the owner of a member. A `value` has only members that take a receiver. A `path` is a type
+# or module, so a call through it passes any receiver as its first argument.
+OwnerKind = Literal["", "value", "path"]
 
 
 class Expression(Struct, tag_field="op", array_like=True, omit_defaults=True, gc=False):
@@ -50,6 +53,7 @@ class AttributeExpr(Expression, tag=3):
     line: int
     owner: int
     is_called: bool = False
+    owner_kind: OwnerKind = ""
 
 
 class ImportExpr(Expression, tag=4):

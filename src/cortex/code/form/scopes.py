@@ -19,6 +19,8 @@ ParameterKind = Literal["positional", "keyword", "rest", "keyword_rest", "receiv
 # extension:    a function that is called like a method of the type of its first parameter.
 # override:     declared to replace a method of a base, which may be outside the tree.
 # transparent:  a wrapper that is treated as the function that it wraps.
+# private:      declared with the language's narrowest visibility. `LanguageRules.can_access` says where that ends.
+# internal:     like `private`, but for the visibility of a package or crate.
 ScopeFlag = Literal[
     "static",
     "class_method",
@@ -30,6 +32,8 @@ ScopeFlag = Literal[
     "extension",
     "override",
     "transparent",
+    "private",
+    "internal",
 ]
 
 # A name is visible to its whole scope and other files (scope), only in its file (file), or only in its block (block).

@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import ClassVar, Literal
 
 from cortex.code.form import keys
+from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.tree_view import TreeView
 
 # The result of a library function. "Subject" means a method's receiver, or a function's first argument.
@@ -64,6 +65,8 @@ class LanguageRules:
     implicit_extensions: ClassVar[bool] = False
     # Functions can share a name, and a call selects one by the number and types of its arguments.
     overloads: ClassVar[bool] = False
+    # A call with the wrong number of arguments does not compile.
+    checks_argument_count: ClassVar[bool] = False
     # If several bases have a member, the nearest in the hierarchy wins, regardless of declaration order.
     nearest_base_wins: ClassVar[bool] = False
     # The lowering may use `extension`. If False, the resolver skips searching for extensions of each class.
@@ -163,6 +166,10 @@ class LanguageRules:
     def is_called_implicitly(self, name: str) -> bool:
         """Check whether the language may run methods of this name without an explicit call."""
         return False
+
+    def can_access(self, user: str, path: str, name: str, flags: Collection[ScopeFlag]) -> bool:
+        """Check whether the file `user` may use a definition in the file `path`. This only limits matches by name."""
+        return True
 
     def accepts_type(self, declared: str, passed: str) -> bool:
         """Check whether a parameter of one external type accepts an argument of another, to choose an overload."""

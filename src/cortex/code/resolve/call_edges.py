@@ -9,15 +9,14 @@ from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import (
     Definition,
-    is_local,
-    list_declaring_classes,
     select_definition,
 )
 from cortex.code.resolve.evaluate.classes import find_scopes_by_key
-from cortex.code.resolve.evaluate.overloads import is_overload_ambiguous, may_take_arguments
+from cortex.code.resolve.evaluate.overloads import is_overload_ambiguous
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
+from cortex.code.resolve.guesses import Use, may_refer_to
 from cortex.code.resolve.hierarchy import list_overriders, may_dispatch
 
 # If more files than this define a name, a call on an unknown receiver gets one edge without a target.
@@ -72,20 +71,13 @@ class SiteLinker:
         return is_spelled and not targets.isdisjoint(UNKNOWNS)
 
     def may_match_by_name(self, definition: Definition) -> bool:
-        solver, scope = self.solver, self.solver.scope(definition)
-        if self.name != scope.name or not _is_access_compatible(scope.flags, self.access):
-            return False
-        if (
-            solver.rules(self.path).overloads
-            and isinstance(self.access, ex.CallExpr)
-            and isinstance(definition, v.FunctionValue)
-            and not may_take_arguments(solver, self.access, definition)
-        ):
-            return False
-        if is_local(solver, definition):
-            return self.path == definition.path and isinstance(self.callee, ex.NameExpr)
-        needs_receiver = list_declaring_classes(solver, definition) and not solver.rules(self.path).implicit_receiver
-        return not (needs_receiver and isinstance(self.callee, ex.NameExpr))
+        scope, call = self.solver.scope(definition), self.access if isinstance(self.access, ex.CallExpr) else None
+        return (
+            self.name == scope.name
+            and isinstance(self.callee, Use)
+            and _is_access_compatible(scope.flags, self.access)
+            and may_refer_to(self.solver, self.path, self.callee, call, definition)
+        )
 
 
 def _is_access_compatible(flags: tuple[str, ...], access: _Access) -> bool:

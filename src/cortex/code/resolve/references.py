@@ -20,6 +20,7 @@ from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.names import NamedExpression, look_up
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
+from cortex.code.resolve.guesses import may_refer_to
 from cortex.code.resolve.hierarchy import may_dispatch, may_replace_member
 from cortex.code.units import UnitId
 
@@ -37,7 +38,7 @@ def find_reference_edges(
 
 def find_variable_calls(solver: Solver, unit: UnitId) -> Iterator[CodeEdge]:
     with solver.without_parameters():
-        calls = (site for site in _find_variable_uses(solver, unit) if _is_called(solver, *site))
+        calls = (site for site in _find_variable_uses(solver, unit) if _find_call(solver, *site))
         yield from (edge for edge in _link_uses(solver, unit, None, calls) if edge.kind == "call")
 
 
@@ -70,7 +71,11 @@ def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses
         ):
             yield from (replace(edge, target=unit) for edge in chosen)
             continue
-        if certainty is None and use.name == declared.name and _is_doubtful(solver, path, use, bindings, definition):
+        if (
+            certainty is None
+            and use.name == declared.name
+            and _is_doubtful(solver, (path, index), use, bindings, definition)
+        ):
             certainty = "possible"
         if certainty is not None:
             yield CodeEdge(
@@ -96,10 +101,11 @@ def _link_overload(solver: Solver, use: Site, definition: Definition) -> list[Co
 
 
 def _is_doubtful(
-    solver: Solver, path: str, use: NamedExpression, bindings: v.Values, definition: Definition | None
+    solver: Solver, site: Site, use: NamedExpression, bindings: v.Values, definition: Definition | None
 ) -> bool:
+    path = site[0]
     if not bindings.isdisjoint(v.UNKNOWNS):
-        return True
+        return definition is None or may_refer_to(solver, path, use, _find_call(solver, *site), definition)
     return (
         definition is not None
         and isinstance(use, ex.AttributeExpr)
@@ -142,12 +148,12 @@ def _follow_import(solver: Solver, path: str, binding: int) -> v.Values:
     return look_up(solver, path, binding, value) if isinstance(value, ex.ImportExpr) else v.NOTHING
 
 
-def _is_called(solver: Solver, path: str, index: int) -> bool:
+def _find_call(solver: Solver, path: str, callee: int) -> ex.CallExpr | None:
     form = solver.form(path)
-    return any(
-        isinstance(call, ex.CallExpr) and call.callee == index and call.kind in ("call", "decorate")
-        for call in map(form.expression, form.list_consumers(index))
-    )
+    for call in map(form.expression, form.list_consumers(callee)):
+        if isinstance(call, ex.CallExpr) and call.callee == callee and call.kind in ("call", "decorate"):
+            return call
+    return None
 
 
 def _classify(solver: Solver, path: str, index: int, use: NamedExpression) -> EdgeKind:
@@ -155,7 +161,7 @@ def _classify(solver: Solver, path: str, index: int, use: NamedExpression) -> Ed
         return "import"
     if isinstance(use, ex.StoreExpr):
         return "write"
-    if _is_called(solver, path, index):
+    if _find_call(solver, path, index):
         return "call"
     form = solver.form(path)
     bases = [(base, form.expression(base)) for base in form.scope(use.scope).bases]

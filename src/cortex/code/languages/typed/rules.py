@@ -41,6 +41,7 @@ class TypedRules(LanguageRules):
     constructors: ClassVar[tuple[str, ...]] = (CONSTRUCTOR,)
     implicit_receiver = True
     overloads = True
+    checks_argument_count = True
     static_types = True
     shared_namespaces = True
     exports_wildcards = False

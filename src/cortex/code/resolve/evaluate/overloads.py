@@ -45,12 +45,22 @@ def list_parameter_types(solver: Solver, function: v.FunctionValue) -> list[Valu
     return [solver.evaluate(function.path, parameter.declared) for parameter in solver.scope(function).parameters]
 
 
-def may_take_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionValue) -> bool:
-    """Check whether a function accepts this number of arguments, which may or may not include its receiver."""
-    parameters, count = solver.scope(function).parameters, len(call.arguments) + len(call.keywords)
-    required = sum(one.kind == "positional" and one.default is None for one in parameters)
-    is_enough = count >= required or solver.rules(function.path).has_prototypes
-    return is_enough and (count <= len(parameters) or any(one.kind == "rest" for one in parameters))
+def may_take_arguments(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> bool:
+    """Check whether a function accepts this number of arguments, if its receiver is unknown."""
+    read, scope = solver.form(path).expression, solver.scope(function)
+    parameters, count = scope.parameters, len(call.arguments) + len(call.keywords)
+    # The number of arguments that the callee's owner supplies.
+    supplied = [0]
+    if parameters and (parameters[0].kind == "receiver" or "extension" in scope.flags):
+        owner_kind = callee.owner_kind if isinstance(callee := read(call.callee), ex.AttributeExpr) else ""
+        supplied = {"value": [1], "path": [0], "": [0, 1]}[owner_kind]
+    required = sum(one.kind in ("positional", "receiver") and one.default is None for one in parameters)
+    if solver.rules(function.path).has_prototypes or any(
+        isinstance(read(one), ex.SpreadExpr) for one in call.arguments
+    ):
+        required = 0
+    has_rest = any(one.kind == "rest" for one in parameters)
+    return any(required <= count + extra and (has_rest or count + extra <= len(parameters)) for extra in supplied)
 
 
 def is_overload_ambiguous(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool:
