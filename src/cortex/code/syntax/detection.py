@@ -44,7 +44,9 @@ _INTERPRETERS = {
     "shell": "sh bash dash ksh zsh",
 }
 
-LANGUAGES = tuple(_SUFFIXES)
+# These files hold scripts and a template. They are indexed, but no single grammar reads them.
+COMPONENT_LANGUAGES = ("vue", "svelte", "astro")
+LANGUAGES = (*_SUFFIXES, *COMPONENT_LANGUAGES)
 
 
 def _invert(table: dict[str, str]) -> dict[str, str]:
@@ -56,8 +58,18 @@ _BY_FILE_NAME = _invert(_FILE_NAMES)
 _BY_INTERPRETER = _invert(_INTERPRETERS)
 
 
-def detect_language(path: str, head: bytes = b"") -> str | None:
+def detect_indexed_language(path: str, head: bytes = b"") -> str | None:
     """Return one of `LANGUAGES`, or None. `head`, the start of the file, is used only if `needs_head(path)`."""
+    return detect_language(path, head) or detect_component_language(path)
+
+
+def detect_component_language(path: str) -> str | None:
+    _, dot, suffix = path.rpartition(".")
+    return suffix.lower() if dot and suffix.lower() in COMPONENT_LANGUAGES else None
+
+
+def detect_language(path: str, head: bytes = b"") -> str | None:
+    """Like `detect_indexed_language`, but only for files that are in one language throughout."""
     if needs_head(path):
         return _detect_interpreter(head[:HEAD_BYTES])
     name = path.rpartition("/")[2]

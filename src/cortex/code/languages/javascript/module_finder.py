@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from posixpath import dirname, splitext
 
+from cortex.code.languages.components.names import TAG_SPECIFIER
+from cortex.code.languages.javascript.bundlers import BundlerProjects
 from cortex.code.languages.javascript.configuration import (
     JsonObject,
     as_object,
@@ -13,14 +15,16 @@ from cortex.code.languages.javascript.configuration import (
     match_patterns,
     parse_configuration,
 )
+from cortex.code.languages.javascript.nuxt import NuxtProjects
 from cortex.code.languages.paths import count_shared_folders, join_path, list_ancestors
 from cortex.code.languages.tree_view import TreeView
 
 _CONFIGURATIONS_MAX = 16
 _PROJECT_FILES = ("tsconfig.json", "jsconfig.json")
-_SUFFIXES = (".ts", ".tsx", ".js", ".jsx", ".mts", ".mjs", ".cts", ".cjs", ".d.ts")
+_SUFFIXES = (".ts", ".tsx", ".js", ".jsx", ".mts", ".mjs", ".cts", ".cjs", ".d.ts", ".vue")
 _SOURCE_SUFFIXES = {".js": (".ts", ".tsx"), ".jsx": (".tsx",), ".mjs": (".mts",), ".cjs": (".cts",)}
 _ENTRY_FIELDS = ("source", "module", "main", "types")
+_TAG = re.compile(TAG_SPECIFIER.format("(.*)"))
 _PACKAGE = re.compile(r"((?:@[^/]+/)?[^/]+)(.*)")
 _BUILT_FILE = re.compile(r"(?:\./)?(?:(?:dist|build|lib|out|esm?|cjs|types|src)/)+(.*?)(?:\.d)?(?:\.[cm]?[jt]sx?)?")
 
@@ -31,13 +35,17 @@ class ModuleFinder:
     def __init__(self, tree: TreeView) -> None:
         self._tree = tree
         self._configurations: dict[str, JsonObject] = {}
+        self._bundlers = BundlerProjects(tree)
+        self.nuxt = NuxtProjects(tree, self._bundlers)
 
     def find_file(self, path: str, specifier: str) -> str | None:
+        if tag := _TAG.fullmatch(specifier):
+            return self.nuxt.find_component(path, tag[1])
         return self._find_first(self._list_targets(path, specifier.partition("?")[0]))
 
     def list_aliases(self, path: str) -> list[str]:
         """List the specifiers that resolve to a file but do not contain its name, such as the name of its package."""
-        return self._aliases.get(path, [])
+        return [*self._aliases.get(path, ()), *map(TAG_SPECIFIER.format, self.nuxt.list_component_names(path))]
 
     def _list_targets(self, path: str, specifier: str) -> Iterator[str]:
         if specifier.partition("/")[0] in (".", ".."):
@@ -52,6 +60,7 @@ class ModuleFinder:
             yield from _list_sources(dirname(manifest), targets)
         elif package := self._find_package(path, specifier):
             yield from self._list_entries(*package)
+        yield from self._bundlers.list_targets(path, specifier)
 
     def _list_project_targets(self, path: str, specifier: str) -> Iterator[str]:
         project = self._find_nearest(path, *_PROJECT_FILES)
@@ -153,6 +162,7 @@ class ModuleFinder:
         for name in _PROJECT_FILES:
             for path in sorted(self._tree.files_named(name)):
                 yield from ((path, specifier) for specifier in as_object(self._find_option(path, "paths")[1]))
+        yield from self._bundlers.list_aliases()
 
 
 def _list_sources(folder: str, targets: Iterable[str]) -> Iterator[str]:
