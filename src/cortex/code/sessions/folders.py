@@ -42,8 +42,12 @@ def delete_spare_branch(git: Git, branch: str) -> bool:
     """Delete a branch if other references contain all its commits. Return whether the branch is gone."""
     reference = f"refs/heads/{branch}"
     if (commit := git.find_commit(reference)) and _list_references(git, commit) - {reference}:
-        git.run(*_GIT_OPTIONS, "branch", "--quiet", "-D", branch)
+        delete_branch(git, branch)
     return git.find_commit(reference) is None
+
+
+def delete_branch(git: Git, branch: str) -> None:
+    git.run(*_GIT_OPTIONS, "branch", "--quiet", "-D", branch)
 
 
 def copy_uncommitted(origin: Tree, committed: Tree, folder: Path, submodules: set[str]) -> None:

@@ -56,6 +56,7 @@ def update_following_folders(ctx: JobContext, workspace: Workspace, target: str)
 def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSession) -> list[str]:
     """Write the files that merge cleanly into the session, and advance its base for exactly those files."""
     opened = sides.open_sides(workspace, session)
+    opened = opened._replace(base=sides.open_target_base(workspace, session, opened))
     base, tree = flush_marks.advance_base(workspace, session, opened), opened.tree
     sides.require_current(session, tree, "update")
     target, changes = planning.require_target(session, opened.target), sides.list_changes(workspace, base, tree)

@@ -10,6 +10,8 @@ from msgspec.structs import replace
 from cortex.code.answers.changes import UnitChange, compare_units
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
+from cortex.code.sessions.bases import skip_pulled_commits
+from cortex.code.sessions.history import find_shared_commit
 from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_rows
@@ -37,13 +39,13 @@ def list_peers(
     db, wanted = workspace.work_db, None if whole else paths
     own, target = session_rows.find_by_tree(db, tree), None
     if own:
-        base, _, target = sides.open_sides(workspace, own)
-        if target:
-            yield make_peer(workspace, base, target, wanted)
+        trees = sides.open_sides(workspace, own)
+        if target := trees.target:
+            yield make_target_peer(workspace, trees, wanted)
     for sibling in islice(workspace.siblings(tree), limit):
         differs = whole or any(sibling.files.get(path) != tree.files.get(path) for path in paths)
         if differs and sibling is not target and (parted := _find_base(workspace, tree, sibling)):
-            yield make_peer(workspace, parted, sibling, wanted)
+            yield _make_peer(workspace, parted, sibling, wanted)
     writers = session_rows.list_virtual_writers(db, paths, limit) + (
         session_rows.list_virtual_writers(db, None, limit) if whole else []
     )
@@ -52,7 +54,14 @@ def list_peers(
             yield _make_virtual_peer(workspace, session, tree)
 
 
-def make_peer(workspace: Workspace, base: Tree, tree: Tree, paths: Collection[str] | None = None) -> PeerTree:
+def make_target_peer(workspace: Workspace, trees: sides.SessionSides, paths: Collection[str] | None = None) -> PeerTree:
+    """Return a session's target as a peer. The commits that either side pulled are not its changes."""
+    assert trees.target is not None
+    base = sides.open_target_base(workspace, session_rows.find_by_tree(workspace.work_db, trees.tree), trees)
+    return _make_peer(workspace, skip_pulled_commits(workspace, base, trees.target), trees.target, paths)
+
+
+def _make_peer(workspace: Workspace, base: Tree, tree: Tree, paths: Collection[str] | None) -> PeerTree:
     if paths is None:
         changes = sides.list_changes(workspace, base, tree)
     else:
@@ -74,8 +83,8 @@ def _find_base(workspace: Workspace, tree: Tree, sibling: Tree) -> Tree | None:
     if session := session_rows.find_by_tree(workspace.work_db, sibling):
         return None if session.ended_at else sides.open_sides(workspace, session).base
     git, ours, theirs = workspace.trees.git, tree.head.commit, sibling.head.commit
-    shared = sides.find_shared_commit(git, ours, theirs) if git and ours and theirs else None
-    return workspace.trees.open_commit(shared) if shared else None
+    shared = find_shared_commit(git, ours, theirs) if git and ours and theirs else None
+    return skip_pulled_commits(workspace, workspace.trees.open_commit(shared), sibling) if shared else None
 
 
 def _make_virtual_peer(workspace: Workspace, session: CodeSession, reader: Tree) -> PeerTree:

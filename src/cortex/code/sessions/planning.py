@@ -19,7 +19,7 @@ from cortex.code.sessions.selection import SelectedChanges, select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
 from cortex.code.sessions.unfinished import check_markers, require_finished
-from cortex.code.trees.model import PathChange, compare_files
+from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
@@ -68,7 +68,7 @@ def plan_merge(
     incoming = sides.list_changes(workspace, base, target)
     ours, theirs = sides.build_side(base, target, incoming), sides.build_side(base, tree, changes)
     if session.isolation == "serializable":
-        _check_reads(workspace, session, Three(base, ours, theirs), decisions)
+        _check_reads(workspace, session, Three(base, _add_pulled(workspace, session, opened, ours), theirs), decisions)
     if session.folder:
         base = _protect_uncommitted(workspace, Three(base, ours, theirs), changes, decisions)
     trees = Three(base, ours, theirs)
@@ -76,6 +76,7 @@ def plan_merge(
         merged, overwritten = overwrite_tree(trees)
     else:
         merged, overwritten = _merge_and_check(ctx, workspace, trees, decisions, notes), []
+    notes += _check_pulled_commits(workspace, session, opened, decisions, overwritten)
     changes = compare_files(ours.files, merged.files)
     result = sides.build_side(target, merged, changes)
     added = [path for path in selected.added_to_git if session_guards.may_write(session, path)]
@@ -118,6 +119,43 @@ def _merge_and_check(
     if not any(file.is_conflicted for file in merged.files):
         check_merged_tree(ctx, workspace, trees, merged, decisions)
     return merged.tree
+
+
+def _list_only_pulled(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> list[PathChange]:
+    """Return the changes of the commits that the session pulled and its target lacks."""
+    lacking = sides.open_target_base(workspace, session, trees)
+    return [] if lacking is trees.base else compare_files(lacking.files, trees.base.files)
+
+
+def _add_pulled(workspace: Workspace, session: CodeSession, trees: sides.SessionSides, target: Tree) -> Tree:
+    """Return the target with the pulled files that it has not changed, so that they do not count as its changes."""
+    pulled = _list_only_pulled(workspace, session, trees)
+    return sides.build_side(target, trees.base, [one for one in pulled if one.old == target.files.get(one.path)])
+
+
+def _check_pulled_commits(
+    workspace: Workspace,
+    session: CodeSession,
+    trees: sides.SessionSides,
+    decisions: MergeDecisions,
+    overwritten: list[str],
+) -> list[str]:
+    """Return a note if the target lacks pulled commits. Raises Conflict if a decision would copy their changes."""
+    pulled = {change.path for change in _list_only_pulled(workspace, session, trees)}
+    if not pulled or trees.target is None:
+        return []
+    place = trees.target.root or trees.target.name
+    taken = {one.path for one in decisions.applied if one.choice in {"theirs", "base", "proposal"}}.union(overwritten)
+    if copied := sorted(pulled & taken):
+        raise Conflict(
+            f"cannot merge: the changes to {name_some(copied)} depend on pulled commits that the target lacks",
+            f"run `git pull` in {place}, then merge again",
+        )
+    if any(conflict.path in pulled or conflict.kind == "reference" for conflict in decisions.open):
+        return [
+            f"Its work depends on pulled commits that the target lacks. Run `git pull` in {place} first."
+        ]
+    return [f"Commits that are already on the remote are left out. To get them, run `git pull` in {place}."]
 
 
 def _decide_changes(

@@ -79,7 +79,7 @@ def find_collisions(
     others = peers.list_peers(workspace, tree, paths | search.concerns.keys(), PEERS_MAX, whole=True)
     compared = 0
     for peer in inquiry.iterate_until_deadline(
-        [peers.make_peer(workspace, base, target)] if only_target and target else others
+        [peers.make_target_peer(workspace, trees)] if only_target and target else others
     ):
         by_units = search.compare(peer, [unit for unit in units if unit.kind != "added"])
         collisions += by_units + _find_shared_files(peer, tree, paths, by_units)

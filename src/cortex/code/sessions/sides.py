@@ -3,34 +3,30 @@
 import os
 from collections import Counter
 from contextlib import suppress
-from functools import lru_cache
 from pathlib import Path
 from typing import Literal, NamedTuple
 
 from cortex.code.locks import leases
-from cortex.code.merge.deadline import limit_time
-from cortex.code.merge.diff import merge_lines
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
 from cortex.code.model import CodeSession
+from cortex.code.sessions.bases import merge_file_lines, move_base
+from cortex.code.sessions.history import SessionHistory, WorkLine, divide_history
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
 from cortex.code.storage import transaction
-from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import find_git_folders
 from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.versions.listings import store_listing
 from cortex.code.versions.model import StoredTree
-from cortex.code.versions.store import MAIN_TREE_NAME
+from cortex.code.versions.store import MAIN_TREE_NAME, VirtualTree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import Conflict, NotFound, TooLarge, Unavailable
+from cortex.errors import Conflict, NotFound, TooLarge
 
 UNCONFIRMED_REASON = "this uncommitted change may be outdated, since Cortex did not see the removed folder's last state"
-
-_LINE_MERGE_SECONDS_MAX = 2
 
 
 class SessionSides(NamedTuple):
@@ -195,7 +191,11 @@ def _lacks_edits(trees: Three[Tree], path: str) -> bool:
     """Check whether `theirs` lacks all the edits in `ours`, and did not rewrite those lines either."""
     base, ours, theirs = (Counter((read_available(tree, path) or b"").splitlines()) for tree in trees)
     edited = [line for line in (ours - base) + (base - ours) if line.strip()]
-    return bool(edited) and all(theirs[line] == base[line] for line in edited) and _merge_lines(trees, path) is not None
+    return (
+        bool(edited)
+        and all(theirs[line] == base[line] for line in edited)
+        and merge_file_lines(trees, path) is not None
+    )
 
 
 def is_listed_file(file: Path) -> bool:
@@ -264,38 +264,34 @@ def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> 
         leases.transfer_leases(workspace.work_db, tree_id, tree.id)
 
 
-def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:
-    """Advance the base to include commits that both sides now share after a pull, merge or rebase."""
-    git, started, own, aimed = workspace.trees.git, base.head.commit, tree.head.commit, target.head.commit
-    if not (git and started and own and aimed) or own == started:
-        return base
-    before, now = find_shared_commit(git, started, aimed), find_shared_commit(git, own, aimed)
-    if now is None or now == before:
-        return base
-    trees = Three(workspace.trees.open_commit(before), base, workspace.trees.open_commit(now))
-    moved = DraftTree(base)
-    moved.head = GitHead(None, now)
-    for change in compare_files(trees.base.files, trees.theirs.files):
-        moved.take_files(trees.theirs, [change.path])
-        if base.files.get(change.path) not in {change.old, change.new} and (both := _merge_lines(trees, change.path)):
-            moved.replace_content(change.path, both, workspace.trees.algorithm)
-    return moved
-
-
-@lru_cache(256)
-def find_shared_commit(git: Git, one: str, other: str) -> str | None:
-    """Return the best common ancestor of two commits, or None if there is none or git has pruned a commit."""
-    try:
-        return one if one == other else git.find_merge_base(one, other)
-    except Unavailable:
-        if git.find_commit(one) and git.find_commit(other):
-            raise
+def read_history(workspace: Workspace, tree: Tree, target: Tree, commit: str | None = None) -> SessionHistory | None:
+    """Divide the history of a session's tree, or of its earlier `commit`. Return None if a side has no commit."""
+    git, commit = workspace.trees.git, commit or tree.head.commit
+    if not (git and commit and target.head.commit):
         return None
+    branch = tree.row.branch if isinstance(tree, VirtualTree) else tree.head.branch
+    return divide_history(git, commit, make_work_line(tree.root, branch), target.head)
 
 
-def _merge_lines(trees: Three[Tree], path: str) -> bytes | None:
-    base, ours, theirs = (read_available(tree, path) for tree in trees)
-    if base is not None and ours is not None and theirs is not None:
-        with suppress(TimeoutError), limit_time(_LINE_MERGE_SECONDS_MAX):
-            return merge_lines(Three(base, ours, theirs))
-    return None
+def make_work_line(root: Path | None, branch: str | None) -> WorkLine:
+    git_folders = find_git_folders(root) if root else None
+    reflogs = (git_folders and f"{git_folders.tree_id}/HEAD", branch and f"refs/heads/{branch}")
+    return WorkLine(branch, tuple(filter(None, reflogs)))
+
+
+def open_target_base(workspace: Workspace, session: CodeSession | None, trees: SessionSides) -> Tree:
+    """Return the base to compare the target with. It lacks the commits that only the session has pulled."""
+    base, tree, target = trees
+    divided = read_history(workspace, tree, target) if session and session.folder and target else None
+    if not (target and divided and divided.shared and divided.is_target_behind):
+        return base
+    return move_base(workspace, base, divided.settled, [divided.shared], [target])
+
+
+def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:
+    """Advance the base over the commits that the session pulled, shares with its target, or had merged elsewhere."""
+    started = base.head.commit
+    if not started or tree.head.commit in {None, started}:
+        return base
+    before, now = read_history(workspace, tree, target, started), read_history(workspace, tree, target)
+    return move_base(workspace, base, before.settled, now.settled, [tree, target]) if before and now else base

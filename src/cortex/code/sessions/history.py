@@ -1,0 +1,150 @@
+"""The division of a worktree's commits into its own work, and commits that were pulled or are already merged."""
+
+import re
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from typing import NamedTuple
+
+from cortex.code.sessions.landing import find_landed_commit
+from cortex.code.trees.git import Git, GitHead
+from cortex.code.trees.remotes import RemoteBranch, read_remotes
+from cortex.errors import Unavailable
+
+_CACHED_ANSWERS = 512
+_REFLOG_ENTRIES_MAX = 1_000
+# The reflog messages of commands that write a new change, and of those that copy one during a rebase.
+_AUTHORED = re.compile(r"commit(?! \(merge\))|cherry-pick|revert|am:")
+_REWRITTEN = re.compile(r"[^:]*\((pick|reword|edit|squash|fixup|continue)\):")
+
+
+class SessionHistory(NamedTuple):
+    """The commits of a session that are not its remaining work.
+
+    `settled` are the newest commits that it shares with the target, pulled from a remote, or had merged elsewhere.
+    `shared` is the newest one whose changes the target has too. `was_landed` is true if the first settled commit was
+    recognised by its content, after a squash or rebase.
+    """
+
+    settled: tuple[str, ...]
+    shared: str | None
+    was_landed: bool = False
+
+    @property
+    def is_target_behind(self) -> bool:
+        return any(commit != self.shared for commit in self.settled)
+
+
+class LocalCommit(NamedTuple):
+    """A commit that was created in a worktree. `is_authored` is false for a copy that a rebase made."""
+
+    commit: str
+    is_authored: bool
+
+
+class WorkLine(NamedTuple):
+    """The branch of a worktree, and the references whose reflogs show the commits that were created there."""
+
+    branch: str | None
+    reflogs: tuple[str, ...]
+
+
+def divide_history(git: Git, commit: str, line: WorkLine, target: GitHead) -> SessionHistory:
+    """Divide the history of one of a session's commits. The target must have a commit."""
+    aimed = str(target.commit)
+    common = find_shared_commit(git, commit, aimed)
+    if common in {None, commit}:
+        return SessionHistory((common,) if common else (), common)
+    remotes = read_remotes(git)
+    others = tuple(one for one in remotes.branches if one.fetched and one.name != line.branch)
+    return _divide(git, commit, line, aimed, remotes.find_upstream(target.branch), others)
+
+
+def find_pulled_commits(git: Git, commit: str) -> tuple[str, ...]:
+    """Return the newest ancestors of a commit, itself included, that were fetched from a remote."""
+    return _find_frontier(git, commit, tuple(one.fetched for one in read_remotes(git).branches if one.fetched))
+
+
+@lru_cache(_CACHED_ANSWERS)
+def find_shared_commit(git: Git, one: str, *others: str) -> str | None:
+    """Return the newest ancestor of `one` that any of `others` has, or None if there is none or git pruned a commit."""
+    try:
+        return one if one in others else git.run("merge-base", one, *others).strip() or None
+    except Unavailable:
+        if all(map(git.find_commit, (one, *others))):
+            raise
+        return None
+
+
+@lru_cache(_CACHED_ANSWERS)
+def list_local_commits(git: Git, line: WorkLine, _head: str) -> tuple[LocalCommit, ...] | None:
+    """Return the commits that were created in a worktree, newest first, or None if git keeps no reflog for it."""
+    options = ("--walk-reflogs", "--ignore-missing", f"--max-count={_REFLOG_ENTRIES_MAX}", "--format=%H %gs")
+    entries = [
+        entry.partition(" ")
+        for reflog in line.reflogs
+        for entry in git.run("log", "--no-show-signature", *options, reflog, "--").split("\n")[:-1]
+    ]
+    created = (
+        LocalCommit(commit, _AUTHORED.match(message) is not None)
+        for commit, _, message in entries
+        if _AUTHORED.match(message) or _REWRITTEN.match(message)
+    )
+    return tuple(created) if entries else None
+
+
+def list_commits(git: Git, commit: str, excluded: Iterable[str], *options: str) -> list[str]:
+    """Return the lines that `git rev-list` prints for the ancestors of `commit` that none of `excluded` has."""
+    revisions = "".join([f"{commit}\n", *(f"^{other}\n" for other in excluded)])
+    return git.run("rev-list", "--ignore-missing", *options, "--stdin", stdin=revisions.encode()).splitlines()
+
+
+@lru_cache(_CACHED_ANSWERS)
+def _divide(
+    git: Git, commit: str, line: WorkLine, aimed: str, upstream: str | None, others: tuple[RemoteBranch, ...]
+) -> SessionHistory:
+    common = find_shared_commit(git, commit, aimed)
+    assert common is not None
+    tips = tuple(dict.fromkeys(filter(None, (aimed, upstream))))
+    frontier = _find_frontier(git, commit, tips) if len(tips) > 1 else (common,)
+    if others := tuple(one for one in others if one.fetched not in tips):
+        frontier = _add_pulled_branches(git, commit, line, frontier, others)
+    start, *rest = sorted(frontier, key=lambda one: one == common)
+    in_target = find_landed_commit(git, start, commit, aimed)
+    landed = (upstream not in {None, aimed} and find_landed_commit(git, start, commit, str(upstream))) or in_target
+    if landed and in_target and find_shared_commit(git, landed, in_target) == landed:
+        landed = in_target
+    settled = _drop_ancestors(git, (landed, *rest)) if landed else (start, *rest)
+    return SessionHistory(settled, (start == common and in_target) or common, landed is not None)
+
+
+def _add_pulled_branches(
+    git: Git, commit: str, line: WorkLine, frontier: tuple[str, ...], others: Sequence[RemoteBranch]
+) -> tuple[str, ...]:
+    """Extend a frontier over commits of other remote branches, but never over a commit that the worktree created."""
+
+    def extend(branches: Iterable[RemoteBranch]) -> tuple[str, ...]:
+        return _find_frontier(git, commit, (*frontier, *(str(one.fetched) for one in branches)))
+
+    extended = extend(others)
+    if set(extended) == set(frontier) or (local := list_local_commits(git, line, commit)) is None:
+        return frontier
+    gained = {one for tip in extended for one in list_commits(git, tip, frontier)}
+    own = [f"--contains={one.commit}" for one in local if one.commit in gained]
+    if not own:
+        return extended
+    stacked = git.run("for-each-ref", "--format=%(refname)", *own, "refs/remotes").split("\n")
+    return extend(one for one in others if one.reference not in stacked)
+
+
+@lru_cache(_CACHED_ANSWERS)
+def _find_frontier(git: Git, commit: str, tips: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the newest ancestors of a commit, itself included, that one of `tips` has too."""
+    if not tips:
+        return ()
+    lines = [] if commit in tips else list_commits(git, commit, tips, "--boundary")
+    return _drop_ancestors(git, [line[1:] for line in lines if line.startswith("-")]) if lines else (commit,)
+
+
+def _drop_ancestors(git: Git, commits: Sequence[str]) -> tuple[str, ...]:
+    independent = git.run("merge-base", "--independent", *commits).split() if len(commits) > 1 else commits
+    return tuple(commit for commit in commits if commit in independent)

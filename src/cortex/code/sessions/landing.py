@@ -1,0 +1,127 @@
+"""Recognition of commits that were squashed or rebased onto another branch, by their content."""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from typing import NamedTuple, TypeAlias
+
+from cortex.code.merge.deadline import limit_time
+from cortex.code.merge.diff import merge_lines
+from cortex.code.merge.versions import Three
+from cortex.code.trees.git import Git
+from cortex.code.trees.model import EXECUTABLE, REGULAR, FileEntry, PathChange
+from cortex.errors import TooLarge
+
+# Beyond these limits a commit is not recognised, so it still counts as the session's work.
+OWN_COMMITS_MAX = 200
+LANDED_COMMITS_MAX = 1_000
+_LINE_MERGES_MAX = 500
+_LINE_MERGE_SECONDS_MAX = 2
+
+_Files: TypeAlias = Mapping[str, FileEntry | None]
+
+
+class _Commit(NamedTuple):
+    id: str
+    second: int
+    parents: list[str]
+
+
+def find_landed_commit(git: Git, start: str, commit: str, tip: str) -> str | None:
+    """Return the newest commit in `start..commit` whose changes since `start` all arrived in the history of `tip`.
+
+    One commit of `tip` must contain all those changes. What later commits did to the lines does not matter.
+    """
+    if start in {tip, commit}:
+        return None
+    own = _list_commits(git, "%at", ["--ancestry-path", f"--max-count={OWN_COMMITS_MAX}", commit, f"^{start}"])
+    changes = read_commit_changes(git, [(one.id, start) for one in own])
+    original = {change.path: change.old for each in changes.values() for change in each}
+    search, landed, before = _LandingSearch(git, commit, tip, original), None, original
+    # Parts of a branch can land separately. Each round compares with the part that was found last.
+    while own:
+        for place, one in enumerate(own):
+            after = original | {change.path: change.new for change in changes.get(one.id, ())}
+            needed = [PathChange(path, before[path], entry) for path, entry in after.items() if entry != before[path]]
+            # A merge that changes nothing joins a branch with its own squashed copy.
+            if search.has_landed(needed, one.second) if needed else len(one.parents) > 1:
+                own, landed, before = own[:place], one.id, after
+                break
+        else:
+            break
+    return landed
+
+
+def read_commit_changes(git: Git, pairs: Iterable[tuple[str, str]]) -> dict[str, list[PathChange]]:
+    """Compare each commit with an older one. Unlike a tree, the changes include submodules and any file name."""
+    request = "".join(f"{commit} {older}\n" for commit, older in pairs).encode()
+    options = ("--stdin", "-r", "-z", "--raw", "--no-renames", "--no-abbrev", "--ignore-submodules=none")
+    fields = iter(git.run("diff-tree", *options, stdin=request).split("\0")[:-1] if request else ())
+    changes: dict[str, list[PathChange]] = {}
+    current: list[PathChange] = []
+    for field in fields:
+        if field.startswith(":"):
+            old_mode, new_mode, old, new, _ = field[1:].split()
+            current.append(PathChange(next(fields), _make_entry(old, old_mode), _make_entry(new, new_mode)))
+        else:
+            current = changes.setdefault(field, [])
+    return changes
+
+
+class _LandingSearch:
+    """The versions that some paths had in the commits of `tip` that `commit` lacks."""
+
+    def __init__(self, git: Git, commit: str, tip: str, paths: _Files) -> None:
+        self._git = git
+        self._merges_left = _LINE_MERGES_MAX
+        self._contains = lru_cache(None)(self._check_containment)
+        # Git reads one path from each line, and stops at the first empty one.
+        names = [path for path in paths if "\n" not in path and "\r" not in path]
+        options = ["--first-parent", "--full-history", f"--max-count={LANDED_COMMITS_MAX}", tip, f"^{commit}"]
+        commits = [one for one in _list_commits(git, "%ct", options, names) if one.parents] if names else []
+        changes = read_commit_changes(git, [(one.id, one.parents[0]) for one in commits])
+        self._states: list[tuple[int, _Files]] = []
+        files: _Files = {}
+        for one in reversed(commits):
+            files = {**files, **{each.path: each.new for each in changes.get(one.id, ()) if each.path in paths}}
+            self._states.append((one.second, files))
+
+    def has_landed(self, changes: list[PathChange], written_second: int) -> bool:
+        """Check whether a commit has all the changes. One that is older than they are counts only if it is the last."""
+        return any(
+            all(change.path in files for change in changes)
+            and all(self._contains(change, files[change.path]) for change in changes)
+            for place, (second, files) in enumerate(self._states, 1)
+            if second >= written_second or place == len(self._states)
+        )
+
+    def _check_containment(self, change: PathChange, entry: FileEntry | None) -> bool:
+        """Check whether merging a change into a version of its file would leave that version as it is."""
+        if entry == change.new:
+            return True
+        if not (entry and change.old and change.new and entry != change.old and self._merges_left):
+            return False
+        entries = Three(change.old, entry, change.new)
+        modes = entries.map(lambda one: one.mode)
+        if not set(modes) <= {REGULAR, EXECUTABLE} or modes.merge_trivially() != entry.mode:
+            return False
+        self._merges_left -= 1
+        with suppress(TimeoutError, TooLarge):
+            base, ours, theirs = (self._git.read_blob(one.blob) for one in entries)
+            if base is not None and ours is not None and theirs is not None:
+                with limit_time(_LINE_MERGE_SECONDS_MAX):
+                    return merge_lines(Three(base, ours, theirs)) == ours
+        return False
+
+
+def _list_commits(git: Git, time_field: str, options: list[str], paths: Iterable[str] = ()) -> list[_Commit]:
+    """List commits, newest first. With `paths`, list only those that changed one of them."""
+    names = "".join(f"{path}\n" for path in paths)
+    command = ("--literal-pathspecs", "rev-list", "--topo-order", f"--format=%H {time_field} %P", *options, "--stdin")
+    listing = git.run(*command, stdin=f"--\n{names}".encode(errors="surrogateescape") if names else b"")
+    rows = (line.split() for line in listing.splitlines() if not line.startswith("commit "))
+    return [_Commit(commit, int(second), parents) for commit, second, *parents in rows]
+
+
+def _make_entry(blob: str, mode: str) -> FileEntry | None:
+    return FileEntry(blob, int(mode, 8)) if int(mode, 8) else None
