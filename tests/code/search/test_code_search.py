@@ -116,6 +116,21 @@ def test_words_match_split_stemmed_and_abbreviated_identifiers(shop: Repository)
     assert [[]] * 5 == [find(shop, junk) for junk in ("zebra", '"', "\0", "NEAR(* ^", "é" * 4096)]
 
 
+def test_a_named_function_ranks_above_fields_and_tests(shop: Repository) -> None:
+    body = "".join(f"  step{number}(canvas, layer{number})\n" for number in range(80))
+    shop.write(
+        {
+            "crop.ts": f"export function cropImage(canvas) {{\n{body}}}",
+            "state.ts": "export class State { cropImage = true; imageCrop = 1 }",
+            "crop.test.ts": "it('crops an image', () => cropImage())",
+        }
+    )
+
+    for query in ("cropImage", "crop an image"):
+        assert "crop.ts" == shop.ask(SearchCode(query=query)).results[0].path
+    assert ["state.ts"] == [hit.path for hit in shop.ask(SearchCode(query="cropImage", kind="field", limit=1)).results]
+
+
 def test_filters_apply_before_the_limit(shop: Repository) -> None:
     assert ["test_thumbnail"] == find(shop, "shrink", path="tests", limit=1) == find(shop, "shrink", path="test_*.py")
     assert ["shrink"] == find(shop, "shrink", path="shop/**/*.py")

@@ -22,13 +22,15 @@ CLOSE_WORDS = 0.6
 # The semantic score assumed for a symbol without a vector, relative to its full-text score.
 ASSUMED_MEANING = 0.6
 # A symbol's score is multiplied by this if it is a test, a document or a variable, once for each that applies.
-SIDE_FACTOR = 0.8
+SIDE_FACTOR = 0.7
+_SPELLED_WORDS_MAX = 8
 # Exact cosine similarity is computed for this many symbols, in addition to the search's limit.
 NEAREST_CANDIDATES = 1_000
 WORD_CANDIDATES = 500
 
 _PROGRAMMING_LANGUAGES = {*WITH_EDGES, "shell", "sql"}
 _SIDE_KINDS = [encode_kind(kind) for kind in (*VARIABLE_KINDS, "module")]
+_ARTICLES = ("a", "an", "the")
 _NAME_SEPARATOR = re.compile(r"::|[.#/]")
 
 
@@ -61,7 +63,32 @@ def score_meaning(vectors: TreeVectors, vector: bytes, words: Scores, allowed: M
     return scores
 
 
-def mark_exact_names(inquiry: Inquiry, table: UnitTable, query: str) -> Mask:
+def promote_names(inquiry: Inquiry, table: UnitTable, text: str, scores: Scores, weights: Scores) -> Scores:
+    """Apply the weights to the scores, and raise the symbols that the query names.
+
+    These score above 1, functions and types before tests and variables. Without this, a short field would
+    outrank a long function of the same name, because full-text scores favor short texts.
+    """
+    weighted: Scores = scores * weights
+    is_primary = weights == 1
+    named = _mark_exact_names(inquiry, table, text) & (weights > 0)
+    named |= _mark_spelled_names(inquiry, table, text) & is_primary
+    weighted[named] = 1 + (weighted[named] + is_primary[named]) / 2
+    return weighted
+
+
+def _mark_spelled_names(inquiry: Inquiry, table: UnitTable, query: str) -> Mask:
+    """Mark the symbols whose names are the query's words, as `resizeImage` is for "resize an image"."""
+    words = [word for word in query.lower().split() if word not in _ARTICLES]
+    named = np.zeros(table.size, np.bool_)
+    if 1 < len(words) <= _SPELLED_WORDS_MAX:
+        snake, pascal = "_".join(words), "".join(word.capitalize() for word in words)
+        for name in (snake, f"_{snake}", pascal, pascal[0].lower() + pascal[1:]):
+            named[[table.find_position(inquiry.view, unit) for unit in inquiry.find_named(name)]] = True
+    return named
+
+
+def _mark_exact_names(inquiry: Inquiry, table: UnitTable, query: str) -> Mask:
     """Mark the symbols that the query names exactly, as in `total`, `Cart.total` or `shop.cart.total`."""
     *qualifiers, name = _NAME_SEPARATOR.split(query.strip().strip("`").removesuffix("()"))
     named = np.zeros(table.size, np.bool_)

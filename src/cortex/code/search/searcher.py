@@ -108,9 +108,7 @@ def _score_query(
         among = words > 0 if job.needs_words else allowed
         meaning = ranking.score_meaning(vectors, job.query_vector, words, among, search.limit)
         scores = ranking.WORDS_SHARE * words + ranking.MEANING_SHARE * meaning
-    scores *= ranking.weigh_units(table, query)
-    scores += ranking.mark_exact_names(inquiry, table, search.query) & allowed
-    return scores
+    return ranking.promote_names(inquiry, table, search.query, scores, ranking.weigh_units(table, query) * allowed)
 
 
 def _list_ranked(table: UnitTable, scores: Scores, count: int) -> Iterator[tuple[UnitId, float]]:
