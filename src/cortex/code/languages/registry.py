@@ -16,9 +16,9 @@ from cortex.code.languages.outlines.sql import read_sql
 from cortex.code.languages.outlines.syntax_trees import read_css, read_html, read_keys, read_shell
 from cortex.code.languages.rules import LanguageRules
 from cortex.code.languages.typed.reparsing import has_unmatched_brackets, parse_c, parse_csharp, parse_kotlin
+from cortex.code.languages.workarounds import parse_with_workarounds
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.syntax.detection import detect_language
-from cortex.code.syntax.parsing import parse_source
 from cortex.code.syntax.recovery import has_broken_nesting, recover_tree
 from cortex.code.units import ParsedFile
 from cortex.errors import ParseError
@@ -40,7 +40,7 @@ class LanguageSupport(NamedTuple):
 
     lowering_name: str
     rules_name: str
-    parse: Callable[[bytes, str], Tree] = parse_source
+    parse: Callable[[bytes, str], Tree] = parse_with_workarounds
 
     @property
     def lowering(self) -> type[Lowering]:

@@ -1,26 +1,30 @@
 """Lowering of C, and of the parts of C++ that work the same way."""
 
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import ClassVar
 
+from msgspec.structs import replace
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import list_code_children
+from cortex.code.form.lowering import ERROR_LINES_MAX, list_code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.c_declarators import Declarator, read_declarator, split_qualifiers
+from cortex.code.languages.typed.conditionals import ConditionalLowering
 from cortex.code.languages.typed.lowering import TypedLowering, extend_unit, lower_literal
 from cortex.code.languages.typed.nodes import find_child, first_child, get_field, last_child
 from cortex.code.languages.typed.reparsing import FragmentParser
-from cortex.code.units import Unit
+from cortex.code.units import ParsedFile, Unit
 
+_MACRO_CALL = re.compile(rb"_*[A-Z][A-Z0-9_]*\s*\(.*\)", re.DOTALL)
 _FACTORIES = ("make_unique", "make_shared")
 _TYPE_KINDS = {"class_specifier": "class", "enum_specifier": "enum"}
 
 
-class CLowering(TypedLowering):
+class CLowering(ConditionalLowering):
     """Lowering for C. Global names are shared by all files, and a macro with parameters is treated as a function."""
 
     branches = frozenset(
@@ -29,6 +33,8 @@ class CLowering(TypedLowering):
     )
     qualified_names: ClassVar = {"qualified_identifier": ("scope", "name")}
     generic_names = frozenset({"template_type", "template_function", "template_method"})
+    grammar = "c"
+    uses = frozenset({"call_expression", "new_expression"})
     # Whether the language has constructors and overloaded operators.
     has_classes: ClassVar[bool] = False
     comment_gaps = frozenset({"template", "template_parameter_list", "typedef"})
@@ -36,12 +42,19 @@ class CLowering(TypedLowering):
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
         self.builder.share_scope()
-        self._fragments = FragmentParser(source, "cpp" if self.has_classes else "c")
+        self._fragments = FragmentParser(source, self.grammar)
         self._template: Node | None = None
         self._template_parameters: list[str] = []
         self._in_unnamed_namespace = False
         self._field_types: dict[tuple[int | None, str], Node | None] = {}
         self._private_scopes: set[int] = set()
+
+    def run(self, root: Node) -> ParsedFile:
+        parsed = super().run(root)
+        if not root.has_error:
+            return parsed
+        lines = {*_find_real_errors(root, self.source), *self._skipped_lines}
+        return replace(parsed, error_lines=sorted(lines)[:ERROR_LINES_MAX])
 
     # Expressions and types. A pointer is treated as the value that it points to.
 
@@ -382,6 +395,7 @@ class CLowering(TypedLowering):
                     unit.kind = "declaration"
                 self.lower(find_child(node, "field_initializer_list"))
                 self.lower_children(body)
+                self.lower_omitted_branches(node)
 
     @contextmanager
     def enter_qualifiers(self, name: Node | None) -> Iterator[None]:
@@ -469,3 +483,15 @@ class CLowering(TypedLowering):
 
 def make_position_field_name(type_name: str, position: int) -> str:
     return f"{type_name}#{position}"
+
+
+def _find_real_errors(root: Node, source: bytes) -> Iterator[int]:
+    """Yield the lines with syntax errors. A macro call needs no semicolon, because the macro may supply it."""
+    pending = [root]
+    while pending:
+        node = pending.pop()
+        broken = [child for child in node.children if child.has_error]
+        pending += broken
+        before = node.prev_sibling if node.is_missing and node.type == ";" else None
+        if not broken and not (before and _MACRO_CALL.fullmatch(source, *before.byte_range)):
+            yield node.start_point[0] + 1

@@ -15,6 +15,7 @@ _TEST_MACROS = frozenset({"TEST", "TEST_F", "TEST_P", "TYPED_TEST", "TYPED_TEST_
 class CppLowering(CLowering):
     """Lowering for C++, adding namespaces, templates, constructors and operators. All `.h` files use it."""
 
+    grammar = "cpp"
     has_classes = True
     operators: ClassVar = {symbol: f"operator{symbol}" for symbol in ("+", "-", "*", "/", "==", "!=", "<", "<<", ">>")}
 

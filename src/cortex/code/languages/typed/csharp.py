@@ -9,6 +9,7 @@ from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import list_code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag
 from cortex.code.languages.expression_lowering import find_children
+from cortex.code.languages.typed.conditionals import ConditionalLowering
 from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
 from cortex.code.languages.typed.nodes import find_child, find_child_after, first_child, get_field, last_child
 from cortex.code.units import Unit
@@ -18,7 +19,7 @@ INDEXER = "this[]"
 _TYPE_KINDS = {"interface_declaration": "interface", "struct_declaration": "struct", "enum_declaration": "enum"}
 
 
-class CSharpLowering(TypedLowering):
+class CSharpLowering(ConditionalLowering):
     """Lowering for C#. A property with code becomes one function for all accessors. Other properties become fields."""
 
     branches = frozenset(
@@ -27,6 +28,8 @@ class CSharpLowering(TypedLowering):
     )
     qualified_names: ClassVar = {"qualified_name": ("qualifier", "name"), "alias_qualified_name": ("qualifier", "name")}
     generic_names = frozenset({"generic_name"})
+    grammar = "csharp"
+    uses = frozenset({"invocation_expression", "object_creation_expression", "member_access_expression", "argument"})
     operators: ClassVar = {symbol: f"operator{symbol}" for symbol in ("+", "-", "*", "/", "%", "==", "!=", "<", ">")}
 
     def __init__(self, source: bytes) -> None:
@@ -81,6 +84,7 @@ class CSharpLowering(TypedLowering):
             if parameters := find_child(node, "parameter_list"):
                 self._define_primary_constructor(parameters, bases)
             self.lower_children(body)
+            self.lower_omitted_branches(node)
 
     def _define_primary_constructor(self, parameters: Node, bases: Node | None) -> None:
         owner = self.builder.unit
@@ -121,6 +125,7 @@ class CSharpLowering(TypedLowering):
             elif kind == "constructor" and "static" not in modifiers:
                 self.builder.call_base_constructor(node)
             self.lower(body)
+            self.lower_omitted_branches(node)
 
     def _get_special_name(self, node: Node) -> str:
         match node.type:
@@ -147,6 +152,7 @@ class CSharpLowering(TypedLowering):
                 self.builder.bind("value", self.builder.scope.declared_result)
             for body in [*bodies, value]:
                 self.lower(body)
+            self.lower_omitted_branches(node)
 
     def on_lambda_expression(self, node: Node) -> int:
         parameters, body = get_field(node, "parameters"), last_child(node)

@@ -5,26 +5,34 @@ Every rewrite preserves offsets and line breaks, so the syntax tree still matche
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from tree_sitter import Node, Parser, Range, Tree
 
+from cortex.code.languages.typed.conditionals import flatten_conditionals, is_balanced
+from cortex.code.languages.workarounds import blank_text, change_groups, list_error_ranges, parse_with_workarounds
 from cortex.code.syntax.parsing import count_broken_bytes, load_grammar, parse_source
 
 FRAGMENT_BYTES_MAX = 64 * 1024
 # Nested macros are parsed once per level. The parsed fragments may total this many times the file's size.
 FRAGMENT_PASSES_MAX = 4
 
-_SPACES = bytes(byte if byte in b"\r\n" else ord(" ") for byte in range(256))
-_CONDITIONAL = re.compile(rb"^[ \t]*#[ \t]*(if|el|endif)\w*((?:\\\r?\n|/(?!\*)|[^/\n])*)", re.MULTILINE)
 _MACRO = rb"\b(?:_?[A-Z][A-Z0-9]*_[A-Z0-9_]+|[A-Z]*(?:API|EXPORT|EXTERN|INLINE|CALL)|__[a-z]\w+)\b"
 _ARGUMENTS = rb"\((?:[^()\n]|\([^()\n]{0,80}\)){0,120}\)"
+_CALLING_CONVENTION = rb"[A-Z]*(?:API|CALL|CALLTYPE)|CALLBACK|PASCAL|APIENTRY|CDECL"
 _DIRECTIVE = rb"^[ \t]*#(?:\\\r?\n|.)*"
+# MAYBE(static int peek(int fd)) {
+_WRAPPED_SIGNATURE = (
+    rb"^[ \t]*(_*[A-Z][A-Z0-9_]+ ?\()\s*(?:\w+[ *\n]+){1,8}\w+ ?"
+    rb"\((?:[^()]|\([^()]*\)){0,400}\)\s*(\))(?=\s*[{;])"
+)
 _CLASS_MACRO = re.compile(rb"\b(?:class|struct) +([A-Z][A-Z0-9_]+(?:%s)?) +(?!final)\w+(?: final)?\s*[:{]" % _ARGUMENTS)
 _ATTRIBUTE_MACROS = re.compile(
     b"|".join(
         [
             _DIRECTIVE,
+            _WRAPPED_SIGNATURE,
+            rb"\b(%s)(?=\s+\w+\s*\(|\s*\* ?\w+\))" % _CALLING_CONVENTION,
+            rb"(?<=[(,])\s*(_In_|_Out_|_Inout_|_In_opt_|_Out_opt_|_Inout_opt_)(?= )",
             rb"(%s\()[\w *]{1,80}(\))(?= +\w+ ?\()" % _MACRO,  # PUBLIC(int) name(
             rb"(%s)(?=\s+(?!const\s+\w+\s*[,;=)])[\w:<>]+[ *&\n]+\(?[\w~])" % _MACRO,  # EXPORT int name
             rb"(?:\*|\b(?:int|void|long|char) ) ?(%s)(?=\s+\w+ ?\()" % _MACRO,  # int CALL name(
@@ -49,6 +57,19 @@ _TRAILING_MACRO = re.compile(
     ),
     re.MULTILINE,
 )
+# A type as a macro's argument, as in `container_of(item, struct node, link)` and `READ_ONCE(const char*, name)`.
+_TYPE_ARGUMENT = re.compile(
+    rb",\s*(struct|union|enum) \w+(?=[,)])|\w\((struct|union|enum) \w+(?=,)"
+    rb"|(?<=[A-Z]{2})\((?:[\w>.&-]+, ){0,4}((?:const |unsigned |struct ){0,3})\w+ ?(\*+)(?=,|\)[;,)])"
+)
+# Consecutive lines that each hold a macro call without a semicolon.
+_MACRO_SERIES = re.compile(
+    rb"""(?:^[ \t]*[A-Z][A-Z0-9_]* *\((?:[\w, ]|"[^"()\n]*"){1,200}\)[ \t\r]*\n+){2,}(?!\s*[{:;,.)])""", re.MULTILINE
+)
+_BETWEEN_CALLS = re.compile(rb"(\))\s+\w+ *(\()")
+# The grammar ends a macro's definition at a comment.
+_LONG_DEFINITION = re.compile(rb"^[ \t]*#[ \t]*define(?:/\*(?s:.{0,2000}?)\*/|\\\r?\n|.)*", re.MULTILINE)
+_BLOCK_COMMENT = re.compile(rb"/\*.*?\*/", re.DOTALL)
 _KEYWORD_MACRO = re.compile(
     rb"#[ \t]*define[ \t]+(\w+)[ \t]+(?:static|extern|_*(?:force)?inline|__attribute__|__declspec)"
 )
@@ -88,10 +109,15 @@ class FragmentParser:
 
 def parse_c(source: bytes, language: str) -> Tree:
     """Parse C or C++ without a preprocessor."""
-    source = _CLASS_MACRO.sub(_blank_groups, _flatten_conditionals(source))
-    tree = _parse_best(source, language, _blank_attribute_macros)
-    if tree.root_node.has_error and has_unmatched_brackets(source):
-        return _parse_best(_INDENTED_BODY.sub(_blank_unfinished_body, source), language, _blank_attribute_macros)
+    flat = _CLASS_MACRO.sub(change_groups, flatten_conditionals(source))
+    tree = parse_source(flat, language)
+    if not tree.root_node.has_error:
+        return tree
+    chosen = _CLASS_MACRO.sub(change_groups, flatten_conditionals(source, choice=0))
+    if (rewritten := _blank_attribute_macros(chosen)) != flat:
+        tree = min(tree, parse_source(rewritten, language), key=count_broken_bytes)
+    if tree.root_node.has_error and has_unmatched_brackets(chosen):
+        return _parse_best(_INDENTED_BODY.sub(_blank_unfinished_body, chosen), language, _blank_attribute_macros)
     return tree
 
 
@@ -100,18 +126,26 @@ def _blank_unfinished_body(body: re.Match[bytes]) -> bytes:
     is_member = _MEMBER_HEADER.match(body.string, body.string.rfind(b"\n", 0, body.start()) + 1)
     if not body[1] or is_member or not has_unmatched_brackets(body[0]):
         return body[0]
-    return b"{" + body[0][1:-1].translate(_SPACES).replace(b" ", b"@", 1) + b"}"
+    return b"{" + blank_text(body[0][1:-1]).replace(b" ", b"@", 1) + b"}"
 
 
 def has_unmatched_brackets(source: bytes) -> bool:
     """Check whether C or C++ code is really incomplete. Most other syntax errors only come from macros."""
-    code = _NOT_CODE.sub(b"", _flatten_conditionals(source))
-    return not _is_balanced(code) or code.count(b"(") != code.count(b")")
+    code = _NOT_CODE.sub(b"", flatten_conditionals(source))
+    return not is_balanced(code)
 
 
 def parse_csharp(source: bytes, language: str) -> Tree:
-    """Parse C# with all branches of `#if`."""
-    return parse_source(_flatten_conditionals(source), language)
+    """Parse C# with all branches of `#if`, except those that cannot follow each other."""
+    flat = flatten_conditionals(source)
+    tree = parse_with_workarounds(flat, language)
+    if not tree.root_node.has_error or flat == source:
+        return tree
+    tree = min(tree, parse_with_workarounds(flatten_conditionals(source, choice=0), language), key=count_broken_bytes)
+    if not tree.root_node.has_error:
+        return tree
+    chosen = flatten_conditionals(source, choice=0, errors=list_error_ranges(tree))
+    return min(tree, parse_with_workarounds(chosen, language), key=count_broken_bytes)
 
 
 def parse_kotlin(source: bytes, language: str) -> Tree:
@@ -132,47 +166,19 @@ def _parse_best(source: bytes, language: str, rewrite: Callable[[bytes], bytes])
 
 
 def _blank_attribute_macros(source: bytes) -> bytes:
-    source = _EMPTY_DEFAULT.sub(b"= 00", source)
+    source = _TYPE_ARGUMENT.sub(change_groups, _EMPTY_DEFAULT.sub(b"= 00", source))
+    source = _LONG_DEFINITION.sub(lambda macro: _BLOCK_COMMENT.sub(_blank_comment, macro[0]), source)
     if keywords := set(_KEYWORD_MACRO.findall(source)):
-        source = _DIRECTIVE_OR_WORD.sub(lambda word: _blank_groups(word) if word[1] in keywords else word[0], source)
-    return _TRAILING_MACRO.sub(_blank_groups, _ATTRIBUTE_MACROS.sub(_blank_groups, source))
+        source = _DIRECTIVE_OR_WORD.sub(lambda word: change_groups(word) if word[1] in keywords else word[0], source)
+    source = _TRAILING_MACRO.sub(change_groups, _ATTRIBUTE_MACROS.sub(change_groups, source))
+    return _MACRO_SERIES.sub(_join_calls, source)
 
 
-def _blank_groups(match: re.Match[bytes]) -> bytes:
-    text = bytearray(match[0])
-    for number, group in enumerate(match.groups(), 1):
-        if group:
-            text[match.start(number) - match.start() : match.end(number) - match.start()] = group.translate(_SPACES)
-    return bytes(text)
+def _join_calls(series: re.Match[bytes]) -> bytes:
+    """Turn `A(a) B(b)` into the single call `A(a, B,b)`, which keeps all the names."""
+    return _BETWEEN_CALLS.sub(lambda gap: change_groups(gap, lambda _: b","), series[0])
 
 
-@dataclass
-class _Branch:
-    start: int
-    disabled: bool
-    follows_code: bool
-
-
-def _flatten_conditionals(source: bytes) -> bytes:
-    """Blank out `#if` lines, so that all branches are parsed as code.
-
-    Also blank out `#if 0` branches, and later branches whose unbalanced braces would repeat those of the first branch.
-    """
-    text = bytearray(source)
-    branches: list[_Branch] = []
-    for directive in _CONDITIONAL.finditer(source):
-        start, end = directive.span()
-        follows_code = False
-        if directive[1] != b"if" and branches:
-            branch = branches.pop()
-            follows_code = branch.follows_code or not branch.disabled
-            if branch.disabled or (branch.follows_code and not _is_balanced(text[branch.start : start])):
-                start = branch.start
-        text[start:end] = text[start:end].translate(_SPACES)
-        if directive[1] != b"endif":
-            branches.append(_Branch(end, directive[2].partition(b"//")[0].strip() in (b"0", b"false"), follows_code))
-    return bytes(text)
-
-
-def _is_balanced(text: bytes | bytearray) -> bool:
-    return text.count(b"{") == text.count(b"}")
+def _blank_comment(comment: re.Match[bytes]) -> bytes:
+    """Blank out a comment in a macro's definition, and continue the definition over each of its line breaks."""
+    return blank_text(comment[0]).replace(b" \n", b"\\\n")
