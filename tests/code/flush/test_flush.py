@@ -140,7 +140,8 @@ def test_commit_matches_git_add_in_a_sparse_converted_checkout(repository: Repos
         report = repository.ask(COMMIT)
 
     repository.write({"a.txt": "second\r\n"}).commit()
-    assert (["a.txt"], "") == ([file.path for file in report.files], repository.git("diff", "main", "topic"))
+    assert (["a.txt"], ["link", "run"]) == ([file.path for file in report.files], report.left_out)
+    assert "link\nrun" == repository.git("diff", "--name-only", "main", "topic")
     repository.git("config", "filter.vault.clean", "cat")
     edit(repository, {"x.bin": "plain"})
     with pytest.raises(Invalid, match="filter vault"):

@@ -31,10 +31,10 @@ def test_a_session_flushes_its_own_work_within_its_globs(shop: Repository) -> No
         folder.write({"stray.py": None}).ask(RunFlush())
     folder.ask(ResolveFlush(use="target"))
     report = folder.ask(RunFlush())
-    assert ["old.txt"] == shop.ask(RunFlush(tree="task", branch="topic")).uncommitted
+    assert ["old.txt"] == shop.ask(RunFlush(tree="task", branch="topic")).left_out
 
     assert (["notes.txt"], [".env"]) == ([file.path for file in report.files], report.secrets)
-    assert ("ada", "") == (shop.git("log", "-1", "--format=%an", "topic"), shop.git("diff", "topic"))
+    assert ("ada", "") == (shop.git("log", "-1", "--format=%an", "topic"), shop.git("diff", "topic", "notes.txt"))
 
 
 @pytest.mark.parametrize("virtual", [True, False])

@@ -5,6 +5,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
+from cortex.base.system import machine
 from cortex.code.commands.scratch import make_scratch_folder
 from cortex.code.journal import targets
 from cortex.code.journal.staging import read_new_content
@@ -67,9 +68,11 @@ def create_commit(
     *,
     authors: Sequence[str],
     message: str,
+    as_user: bool = False,
 ) -> str:
-    """Commit `changes` on top of the first parent, without moving any branch. Extra authors become co-authors.
+    """Commit `changes` on top of the first parent, without moving any branch.
 
+    The author is git's configured user if `as_user` is set, or else the first of `authors`. The others are co-authors.
     If there is only one parent and nothing changes, return that parent.
     """
     targets.check_paths(changes)
@@ -78,7 +81,11 @@ def create_commit(
         tree = _write_tree(git, scratch, parents[0] if parents else "--empty", changes, read_blob, config)
     if len(parents) == 1 and git.run("rev-parse", f"{parents[0]}^{{tree}}").strip() == tree:
         return parents[0]
-    (name, address), *others = dict.fromkeys(map(_make_identity, authors))
+    identities = list(map(_make_identity, authors))
+    if as_user and (user := _read_user(config)):
+        # Work that no named agent did is recorded under the account name, which is the same person.
+        identities = [user, *(one for one in identities if one != _make_identity(machine.get_user_name()))]
+    (name, address), *others = dict.fromkeys(identities)
     trailers = "".join(f"\nCo-authored-by: {other} <{email}>" for other, email in others)
     variables = {
         "GIT_AUTHOR_NAME": name,
@@ -159,6 +166,11 @@ def _refuse_overlaps(entries: Sequence[str], changes: Sequence[PathChange]) -> N
     after = (modes.keys() - {change.path for change in changes}) | {change.path for change in changes if change.new}
     if both := after.intersection(folder for path in after for folder in paths.ancestors(path)):
         raise SyncConflict(f"{name_some(sorted(both))} would be both a file and a folder", "move or delete one")
+
+
+def _read_user(config: dict[str, str]) -> tuple[str, str] | None:
+    name, email = (config.get(f"author.{field}") or config.get(f"user.{field}") for field in ("name", "email"))
+    return (name or machine.get_user_name(), email) if email else None
 
 
 def _make_identity(agent: str) -> tuple[str, str]:

@@ -61,6 +61,10 @@ class Destination(ABC):
         """Return the paths that were in the source's base but may be missing from the target."""
         return set()
 
+    def list_uncommitted(self) -> set[str]:
+        """Return the paths at which the source's base has uncommitted work that this target does not receive."""
+        return set()
+
     def read(self, path: str) -> bytes:
         return self.tree.read(path)
 
@@ -197,16 +201,17 @@ class BranchDestination(Destination):
 
     branch: str
 
-    def __init__(self, workspace: Workspace, source: FlushSource, branch: str) -> None:
+    def __init__(self, workspace: Workspace, source: FlushSource, branch: str, *, as_user: bool) -> None:
         if workspace.trees.git is None:
             raise Invalid(f"{workspace.record.root} is not a git repository", "flush to a folder")
         self.branch, self._git = branch, workspace.trees.git
+        self._as_user = as_user
         self._tip = branches.read_branch(self._git, branch)
         self._start = workspace.trees.open_commit(source.base.head.commit)
         tree = workspace.trees.open_commit(self._tip) if self._tip else self._start
         super().__init__(workspace, source, f"refs/heads/{branch}", tree)
 
-    def list_inherited(self) -> set[str]:
+    def list_uncommitted(self) -> set[str]:
         """Return the paths that were uncommitted at the fork. Ignore effects of a sparse or converted checkout."""
         base = self.source.base.files
         differing = {change.path for change in compare_files(self._start.files, base)}
@@ -237,7 +242,7 @@ class BranchDestination(Destination):
     def write(self, order: FlushOrder) -> str:
         parents, read = [self.tree.head.commit] if self.tree.head.commit else [], self._make_reader(order)
         commit = branches.create_commit(
-            self._git, parents, order.changes, read, authors=order.authors, message=order.message
+            self._git, parents, order.changes, read, authors=order.authors, as_user=self._as_user, message=order.message
         )
         result, batch = self.workspace.trees.open_commit(commit), self._make_batch(order)
         with transaction(self.workspace.work_db) as tx:
@@ -255,7 +260,7 @@ def open_destination(ctx: JobContext, workspace: Workspace, source: FlushSource,
     if job.branch and job.to:
         raise Invalid("cannot flush to both a folder and a branch", "specify only one of them")
     if job.branch:
-        return BranchDestination(workspace, source, job.branch)
+        return BranchDestination(workspace, source, job.branch, as_user=ctx.caller.folder is not None)
     root = _find_folder(ctx, workspace, job.to) if job.to else _find_origin(workspace, source)
     if root is None:
         raise NotFound(

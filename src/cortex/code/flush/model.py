@@ -28,7 +28,8 @@ class FlushReport(Struct, frozen=True, kw_only=True):
 
     `plan` is a digest of the changes. `blocked` is any reason other than conflicts that prevents the flush, such as a
     lock. `secrets` lists changed, untracked secrets files, which are skipped. `uncommitted` lists the files in the
-    commit that include work that was uncommitted when the tree was created.
+    commit that include work that was uncommitted when the tree was created. `left_out` lists the other files
+    that were uncommitted then. A flush to a branch does not commit them.
     """
 
     tree: str
@@ -44,6 +45,7 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     # Files that the session removed from git but not from disk. Such a removal is not flushed.
     untracked: list[str] = []
     uncommitted: list[str] = []
+    left_out: list[str] = []
     blocked: str | None = None
     checks: list[CommandRun] = []
     flushed: bool = False

@@ -32,8 +32,9 @@ class FlushPlan:
         self._marks = target.marks.read(self.workspace.work_db)
         edited = {change.path for change in compare_files(self.source.base.files, self.source.content.files)}
         edited.update(self._marks)
-        self._inherited = target.list_inherited()
-        for path in sorted(edited | self._inherited):
+        self._uncommitted = target.list_uncommitted() - self._marks.keys()
+        self._left_out = sorted(self._uncommitted - edited)
+        for path in sorted(edited | target.list_inherited()):
             targets.check_path(path)
             self._decide(PathChange(path, target.find_entry(path), self.source.content.files.get(path)), edited)
         self._doubts = {**self._hold_rival_migrations(), **self.source.doubts}
@@ -54,7 +55,6 @@ class FlushPlan:
         return FlushOrder(self.changes, [*changed, *self._agreed], actor, job.lock_tokens, authors)
 
     def make_report(self, order: FlushOrder) -> FlushReport:
-        uncommitted = self._inherited - self._marks.keys() if self.target.branch else set()
         return FlushReport(
             tree=self.source.name,
             folder=None if self.target.branch else self.target.name,
@@ -66,7 +66,8 @@ class FlushPlan:
             secrets=list(self.source.secrets),
             submodules=list(self.source.submodules),
             untracked=list(self.source.untracked),
-            uncommitted=[change.path for change in self.changes if change.path in uncommitted],
+            uncommitted=[change.path for change in self.changes if change.path in self._uncommitted],
+            left_out=self._left_out,
         )
 
     def _decide(self, change: PathChange, edited: set[str]) -> None:

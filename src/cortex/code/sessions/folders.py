@@ -35,7 +35,7 @@ def add_worktree(git: Git, folder: Path, branch: str, commit: str) -> None:
 
 
 def remove_worktree(git: Git, folder: Path) -> None:
-    git.run(*_GIT_OPTIONS, "worktree", "remove", "--force", str(folder))
+    git.run(*_GIT_OPTIONS, "worktree", "remove", "--force", str(folder), writing={})
 
 
 def delete_spare_branch(git: Git, branch: str) -> bool:
@@ -47,7 +47,7 @@ def delete_spare_branch(git: Git, branch: str) -> bool:
 
 
 def delete_branch(git: Git, branch: str) -> None:
-    git.run(*_GIT_OPTIONS, "branch", "--quiet", "-D", branch)
+    git.run(*_GIT_OPTIONS, "branch", "--quiet", "-D", branch, writing={})
 
 
 def copy_uncommitted(origin: Tree, committed: Tree, folder: Path, submodules: set[str]) -> None:
@@ -76,7 +76,9 @@ def have_same_content(one: Path, other: Path) -> bool:
         return False
 
 
-def find_reason_to_keep(workspace: Workspace, session: CodeSession, tree: DiskTree) -> str | None:
+def find_reason_to_keep(
+    workspace: Workspace, session: CodeSession, tree: DiskTree, merged_commit: str | None = None
+) -> str | None:
     """Return the reason why an ended session's folder must not be removed, or None if all its content has a copy."""
     git = tree.git
     if git is None:
@@ -85,8 +87,9 @@ def find_reason_to_keep(workspace: Workspace, session: CodeSession, tree: DiskTr
         return "a git merge or rebase is unfinished there"
     if (git.folders.private / "modules").exists():
         return "its submodules may have commits of their own"
-    if tree.head.commit and not tree.head.branch and not _list_references(git, tree.head.commit):
-        return f"its commit {tree.head.commit[:8]} is on no branch"
+    branch, commit = tree.head
+    if commit and commit != merged_commit and not branch and not _list_references(git, commit):
+        return f"its commit {commit[:8]} is on no branch"
     if staged := _list_only_staged(git, tree):
         return f"git's index has the only copy of a version of {name_some(staged)}"
     last = sides.open_own_tree(workspace, session)

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from functools import partial
+from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from cortex.base.plurals import format_count
@@ -10,24 +11,40 @@ from cortex.code.context import JobContext
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.contents import ContentMerger
 from cortex.code.merge.worktree.decisions import MergeDecisions
-from cortex.code.merge.worktree.drafts import read_available, read_shareable
+from cortex.code.merge.worktree.drafts import DraftTree, read_available, read_shareable
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_trees
 from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, planning, sides
-from cortex.code.sessions.tracking import is_tracked
-from cortex.code.trees.model import compare_files, name_some
+from cortex.code.sessions.branch_moves import BranchMove, plan_move
+from cortex.code.sessions.tracking import find_ignored_clashes, is_tracked
+from cortex.code.storage import transaction
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.filtered_files import select_checked_out
+from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FOLLOW_CAUSE, WriteBatch
 from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
-from cortex.errors import CortexError
+from cortex.errors import Conflict, CortexError
 
 # For each open tree that follows a target: the revisions of the tree and the target after the last update.
 _followed: WeakKeyDictionary[Tree, tuple[str, str]] = WeakKeyDictionary()
+
+
+class _Update(NamedTuple):
+    """A planned update: the session's next base and files. It is not written if there are `obstacles`."""
+
+    base: Tree
+    has_advanced: bool
+    result: Tree
+    incoming: list[PathChange]
+    skipped: set[str]
+    obstacles: list[str]
+    notes: list[str]
 
 
 def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
@@ -54,40 +71,119 @@ def update_following_folders(ctx: JobContext, workspace: Workspace, target: str)
 
 
 def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSession) -> list[str]:
-    """Write the files that merge cleanly into the session, and advance its base for exactly those files."""
+    """Bring the target's changes into a session, and return notes. Raises Conflict if its commits do not merge.
+
+    The files that merge cleanly are written, and the base advances for exactly those. The session's branch moves last,
+    so after a crash it has the target's commits as uncommitted edits, until the next update.
+    """
     opened = sides.open_sides(workspace, session)
+    sides.require_current(session, opened.tree, "update")
+    target = planning.require_target(session, opened.target)
     opened = opened._replace(base=sides.open_target_base(workspace, session, opened))
-    base, tree = flush_marks.advance_base(workspace, session, opened), opened.tree
-    sides.require_current(session, tree, "update")
-    target, changes = planning.require_target(session, opened.target), sides.list_changes(workspace, base, tree)
-    ours = sides.build_side(base, target, sides.list_changes(workspace, base, target))
+    try:
+        move = plan_move(ctx, workspace, session, opened)
+        update = _plan_update(ctx, workspace, session, opened, move)
+        blocking = sorted(update.skipped.intersection(change.path for change in move.changes)) if move else []
+        if move and blocking:
+            move, update = None, _plan_update(ctx, workspace, session, opened, None)
+        if move:
+            move.check()
+    except Conflict as error:
+        revision = target.head.branch or target.head.commit
+        raise Conflict(
+            f"cannot update {session.name}: {error.message}",
+            f"nothing was changed; fix that in the session's folder, for example with `git rebase {revision}`",
+        ) from None
+    if update.obstacles:
+        return ["Nothing was updated.", *update.obstacles]
+    _write_update(ctx, workspace, session, opened, update)
+    notes = [f"Updated {format_count(len(update.incoming), 'file')}.", *update.notes]
+    if move and isinstance(target, DiskTree):
+        move.apply(target)
+        update.base.head = target.head._replace(branch=None)
+        with transaction(workspace.work_db):
+            sides.save_snapshot(workspace, session, "base", update.base)
+        notes.append(move.note)
+    if blocking:
+        notes.append(f"Its branch was not moved, since the target's commits change {name_some(blocking)}.")
+    return notes
+
+
+def _plan_update(
+    ctx: JobContext, workspace: Workspace, session: CodeSession, opened: sides.SessionSides, move: BranchMove | None
+) -> _Update:
+    base, tree, target = flush_marks.advance_base(workspace, session, opened), opened.tree, opened.target
+    assert target is not None
+    changes, offered, notes = sides.list_changes(workspace, base, tree), sides.list_changes(workspace, base, target), []
+    ours = sides.build_side(base, target, offered)
+    if sides.started_clean(workspace, session) and (left_out := _drop_uncommitted(workspace, base, target, ours)):
+        notes.append(f"Uncommitted work is left out, since the session started clean: {name_some(left_out)}.")
     trees, gates = Three(base, ours, sides.build_side(base, tree, changes)), MergeDecisions()
     with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
         merged = merge_trees(ContentMerger(workspace, trees, files, MergeDecisions()))
     discarded = sides.list_discarded(workspace, base, tree, changes) if session.folder else []
     skipped = _list_skipped_paths(merged, trees.theirs, discarded, partial(_can_copy, workspace, opened))
+    if move:
+        skipped -= _take_committed_files(workspace, move, trees, target, merged.tree)
+    skipped.update(find_ignored_clashes(tree, compare_files(trees.theirs.files, merged.tree.files)))
     merged.tree.take_files(trees.theirs, skipped)
+    if waiting := sorted(path for path in skipped if base.files.get(path) != ours.files.get(path)):
+        notes.append(f"Not updated: {name_some(waiting)}.")
     ours.take_files(base, skipped)
     # Check references now. Once the base has advanced, a later merge cannot tell that a new use and a removal came from
     # different sides.
     applied = [file for file in merged.files if skipped.isdisjoint(file.list_paths())]
     check_merged_tree(ctx, workspace, trees, MergedTree(merged.tree, applied + _keep_theirs(merged, skipped)), gates)
-    if gates.open:
-        return ["Nothing was updated.", *(f"{conflict.path}: {conflict.reason}." for conflict in gates.open)]
+    obstacles = [f"{conflict.path}: {conflict.reason}." for conflict in gates.open]
     incoming = compare_files(trees.theirs.files, merged.tree.files)
+    return _Update(ours, ours.revision != base.revision, merged.tree, incoming, skipped, obstacles, notes)
 
+
+def _write_update(
+    ctx: JobContext, workspace: Workspace, session: CodeSession, opened: sides.SessionSides, update: _Update
+) -> None:
     def record(tx: Tx) -> None:
-        sides.save_snapshot(workspace, session, "base", ours)
+        sides.save_snapshot(workspace, session, "base", update.base)
         flush_marks.clear_marks(workspace, session, opened)
-        read = session_rows.list_reads(tx, session).keys() & {change.path for change in incoming}
+        read = session_rows.list_reads(tx, session).keys() & {change.path for change in update.incoming}
         session_rows.save_reads(tx, session, read, outdated=True)
 
-    if ours.revision != base.revision:
-        writes = planning.list_writes(merged.tree, incoming)
-        batch = WriteBatch(writes, ctx.caller.actor, FOLLOW_CAUSE, tree.revision, record=record)
-        write_files(workspace, tree, batch)
-    waiting = sorted(path for path in skipped if base.files.get(path) != target.files.get(path))
-    return [f"Updated {format_count(len(incoming), 'file')}."] + [f"Not updated: {name_some(waiting)}."] * bool(waiting)
+    if update.has_advanced or update.incoming:
+        writes = planning.list_writes(update.result, update.incoming)
+        batch = WriteBatch(writes, ctx.caller.actor, FOLLOW_CAUSE, opened.tree.revision, record=record)
+        write_files(workspace, opened.tree, batch)
+
+
+def _drop_uncommitted(workspace: Workspace, base: Tree, target: Tree, side: DraftTree) -> list[str]:
+    """Undo the target's uncommitted changes in its side of a merge, and return their paths."""
+    committed, known = (workspace.trees.open_commit(tree.head.commit) for tree in (target, base))
+    changed = {change.path for change in workspace.changes(target, committed)}
+    changed -= select_checked_out(target, committed, changed)
+    dropped = sorted(path for path in changed if base.files.get(path) != target.files.get(path))
+    # The base has the checked-out form of a file, so it is preferred unless a commit changed that file.
+    unchanged = {path for path in dropped if committed.files.get(path) == known.files.get(path)}
+    side.take_files(committed, dropped)
+    side.take_files(base, unchanged)
+    return dropped
+
+
+def _take_committed_files(
+    workspace: Workspace, move: BranchMove, trees: Three[Tree], target: Tree, result: DraftTree
+) -> set[str]:
+    """Take the files that are committed on both sides from the new commit, and return their paths.
+
+    Merging commit by commit can order lines differently than one merge, which git would report as an edit.
+    """
+    own, aimed, new = map(workspace.trees.open_commit, (move.old, target.head.commit, move.new))
+    taken = {
+        change.path
+        for change in compare_files(result.files, new.files) + move.changes
+        if trees.theirs.files.get(change.path) == own.files.get(change.path)
+        and trees.ours.files.get(change.path) == aimed.files.get(change.path)
+        and (change.path not in new.files or read_available(new, change.path) is not None)
+    }
+    result.take_files(new, taken)
+    return taken
 
 
 def _list_skipped_paths(

@@ -52,6 +52,8 @@ class LocalFiles(NamedTuple):
     source: Path
     settings: list[str]
     environments: list[str]
+    # The files in `core.hooksPath`. Tools such as husky generate them, and git looks for them in each worktree.
+    hooks: list[str]
 
 
 def find_local_files(git: Git) -> LocalFiles:
@@ -64,7 +66,28 @@ def find_local_files(git: Git) -> LocalFiles:
         inside = tuple(f"{path}/" for path in environment_paths)
         included = _list_ignored(git, f"--exclude-from={INCLUDE_FILE_NAME}")
         settings.update(git.select_ignored(path for path in included if not path.startswith(inside)))
-    return LocalFiles(source, sorted(path for path in settings if (source / path).is_file()), environment_paths)
+    files = sorted(path for path in settings if (source / path).is_file())
+    return LocalFiles(source, files, environment_paths, _list_hooks(git))
+
+
+def select_still_ignored(local: LocalFiles, folder: Path) -> LocalFiles:
+    """Drop the files that only uncommitted rules ignore. In the worktree `folder`, an agent would commit them."""
+    git_folders = find_git_folders(folder)
+    assert git_folders is not None
+    ignored = Git(folder, git_folders).select_ignored([*local.settings, *(f"{one}/" for one in local.environments)])
+    return local._replace(
+        settings=[path for path in local.settings if path in ignored],
+        environments=[path for path in local.environments if f"{path}/" in ignored],
+    )
+
+
+def _list_hooks(git: Git) -> list[str]:
+    configured = git.run("config", "--type=path", "core.hooksPath").removesuffix("\n")
+    folder = Path(os.path.normpath(configured))
+    if not configured or folder.is_absolute() or not folder.parts or folder.parts[0] in {"..", ".git"}:
+        return []
+    ignored = _list_ignored(git, "--exclude-standard", "--", f":(literal){folder.as_posix()}")
+    return [path for path in ignored if (git.root / path).is_file()]
 
 
 def bring_local_files(local: LocalFiles, folder: Path, *, link: bool = False) -> list[str]:
@@ -81,6 +104,8 @@ def bring_local_files(local: LocalFiles, folder: Path, *, link: bool = False) ->
                 cloned.append(path)
         except (OSError, Unavailable):
             missing.append(path)
+    # Hooks come after environments, since they may be inside one.
+    notes += _copy_files(local.source, local.hooks, folder, "Copied git's hooks")
     if cloned:
         notes.append(f"Cloned, so installing packages there does not affect the original: {name_some(cloned)}.")
     if missing:
@@ -143,15 +168,19 @@ def warn_of_links(session: CodeSession) -> list[str]:
 
 
 def _copy_settings(local: LocalFiles, folder: Path) -> list[str]:
+    return _copy_files(local.source, local.settings, folder, "Copied, and never merged back")
+
+
+def _copy_files(source: Path, paths: list[str], folder: Path, heading: str) -> list[str]:
     copied, notes = [], []
-    for path in _list_free(local.settings, folder):
+    for path in _list_free(paths, folder):
         try:
             (folder / path).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(local.source / path, folder / path)
+            shutil.copy2(source / path, folder / path)
             copied.append(path)
         except OSError as error:
             notes.append(f"{path} could not be copied ({error.strerror}).")
-    return notes + [f"Copied, and never merged back: {name_some(copied)}."] * bool(copied)
+    return notes + [f"{heading}: {name_some(copied)}."] * bool(copied)
 
 
 def _list_ignored(git: Git, *options: str) -> list[str]:

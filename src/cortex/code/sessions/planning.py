@@ -17,7 +17,7 @@ from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, sides
 from cortex.code.sessions.selection import SelectedChanges, select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
-from cortex.code.sessions.tracking import list_untracked
+from cortex.code.sessions.tracking import find_ignored_clashes, list_untracked
 from cortex.code.sessions.unfinished import check_markers, require_finished
 from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
@@ -61,12 +61,13 @@ def plan_merge(
     selected = select_changes(workspace, opened, sides.list_changes(workspace, base, tree))
     if not any(selected):
         sides.require_known_work(workspace, session, tree)
-    changes = _decide_changes(workspace, session, opened, selected, decisions)
+    changes = _drop_ignored_clashes(target, _decide_changes(workspace, session, opened, selected, decisions), decisions)
     notes = sides.describe_removal(workspace, session, tree)
     check_markers(opened._replace(base=base), changes, decisions)
     _check_git_index(workspace, opened, decisions)
     incoming = sides.list_changes(workspace, base, target)
     ours, theirs = sides.build_side(base, target, incoming), sides.build_side(base, tree, changes)
+    _add_sparse_files(workspace, target, ours, changes)
     if session.isolation == "serializable":
         _check_reads(workspace, session, Three(base, _add_pulled(workspace, session, opened, ours), theirs), decisions)
     if session.folder:
@@ -121,6 +122,22 @@ def _merge_and_check(
     return merged.tree
 
 
+def _drop_ignored_clashes(target: Tree, changes: list[PathChange], decisions: MergeDecisions) -> list[PathChange]:
+    """Leave out new files whose path holds an ignored file in the target. One with other content is a conflict."""
+    clashes = find_ignored_clashes(target, changes)
+    for change in changes:
+        if clashes.get(change.path, change.new) != change.new:
+            reason = "the target has an ignored file at this path; move that file away, or keep it with ours"
+            decisions.decide(change.path, "ignored", reason, change, choices=("ours",))
+    return [change for change in changes if change.path not in clashes]
+
+
+def _add_sparse_files(workspace: Workspace, target: Tree, ours: DraftTree, changes: list[PathChange]) -> None:
+    """Give the target's side its committed version of each changed file that is outside its sparse checkout."""
+    if sparse := sides.list_sparse_files(target).intersection(change.path for change in changes if change.new):
+        ours.take_files(workspace.trees.open_commit(target.head.commit), sparse)
+
+
 def _list_only_pulled(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> list[PathChange]:
     """Return the changes of the commits that the session pulled and its target lacks."""
     lacking = sides.open_target_base(workspace, session, trees)
@@ -152,9 +169,7 @@ def _check_pulled_commits(
             f"run `git pull` in {place}, then merge again",
         )
     if any(conflict.path in pulled or conflict.kind == "reference" for conflict in decisions.open):
-        return [
-            f"Its work depends on pulled commits that the target lacks. Run `git pull` in {place} first."
-        ]
+        return [f"Its work depends on pulled commits that the target lacks. Run `git pull` in {place} first."]
     return [f"Commits that are already on the remote are left out. To get them, run `git pull` in {place}."]
 
 

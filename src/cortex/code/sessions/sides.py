@@ -15,6 +15,7 @@ from cortex.code.sessions.history import SessionHistory, WorkLine, divide_histor
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
 from cortex.code.storage import transaction
+from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import find_git_folders
 from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
@@ -27,6 +28,9 @@ from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, NotFound, TooLarge
 
 UNCONFIRMED_REASON = "this uncommitted change may be outdated, since Cortex did not see the removed folder's last state"
+
+# The origin of the base of a session that started clean. No tree can have this name.
+_CLEAN_ORIGIN = "HEAD^{commit}"
 
 
 class SessionSides(NamedTuple):
@@ -42,7 +46,7 @@ def open_sides(workspace: Workspace, session: CodeSession, into: Tree | None = N
     tree, base = open_own_tree(workspace, session), workspace.store.open_base(get_base_row(workspace, session))
     target = into or (None if session.ended_at else open_target(workspace, session.target))
     if target and session.kind != "virtual":
-        base = _follow_history(workspace, base, tree, target)
+        base = _add_sparse_files(workspace, _follow_history(workspace, base, tree, target), tree, target)
     return SessionSides(base, tree, target)
 
 
@@ -52,10 +56,26 @@ def name_snapshot(session: CodeSession, role: Literal["base", "last"]) -> str:
 
 def save_snapshot(workspace: Workspace, session: CodeSession, role: Literal["base", "last"], tree: Tree) -> None:
     """Store or replace a snapshot, in the caller's transaction."""
+    is_clean = role == "base" and started_clean(workspace, session)
     tree_rows.delete_tree(workspace.work_db, name_snapshot(session, role))
     row = workspace.store.fork_tree(tree, name_snapshot(session, role), session.agent, "snapshot")
+    if is_clean:
+        mark_clean(workspace, session)
     if session.folder and row.base != tree.revision:
         _list_secrets_files(workspace, row, tree)
+
+
+def mark_clean(workspace: Workspace, session: CodeSession) -> None:
+    """Record that a session started from a commit, so that updates do not copy uncommitted work either."""
+    row = get_base_row(workspace, session)
+    workspace.work_db.execute("UPDATE tree SET origin = ? WHERE id = ?", (_CLEAN_ORIGIN, row.id))
+
+
+def started_clean(workspace: Workspace, session: CodeSession) -> bool:
+    row = tree_rows.find_tree(workspace.work_db, name_snapshot(session, "base"))
+    if row is None and session.kind == "virtual":
+        row = tree_rows.find_tree(workspace.work_db, session.name)
+    return row is not None and row.origin == _CLEAN_ORIGIN
 
 
 def _list_secrets_files(workspace: Workspace, row: StoredTree, tree: Tree) -> None:
@@ -286,6 +306,22 @@ def open_target_base(workspace: Workspace, session: CodeSession | None, trees: S
     if not (target and divided and divided.shared and divided.is_target_behind):
         return base
     return move_base(workspace, base, divided.settled, [divided.shared], [target])
+
+
+def list_sparse_files(tree: Tree) -> set[str]:
+    """Return the committed files that a worktree's sparse checkout leaves out."""
+    rules = tree.walker.repositories.get("") if isinstance(tree, DiskTree) else None
+    return rules.tracked.skip_worktree - tree.files.keys() if rules else set()
+
+
+def _add_sparse_files(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:
+    """Add the committed files that the session has checked out and the target has not. They are not new files."""
+    widened = [path for path in list_sparse_files(target) if path in tree.files and path not in base.files]
+    if not widened:
+        return base
+    completed = DraftTree(base)
+    completed.take_files(workspace.trees.open_commit(base.head.commit), widened)
+    return completed
 
 
 def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:

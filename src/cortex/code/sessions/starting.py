@@ -6,23 +6,28 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import chain, count
 from pathlib import Path
+from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
 
 from cortex.base import times
 from cortex.code.context import JobContext
+from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import folders, opening, owners, sides
 from cortex.code.sessions.jobs import StartSession
-from cortex.code.sessions.local_files import bring_local_files, find_local_files
+from cortex.code.sessions.local_files import bring_local_files, find_local_files, select_still_ignored
 from cortex.code.sessions.results import SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.filtered_files import select_checked_out
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import real_path
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import expand_folder, find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
@@ -32,6 +37,9 @@ BRANCH_PREFIX = "cortex-"
 # This folder is next to the workspace folders, so that deleting a workspace does not delete any worktree.
 FOLDERS_NAME = "sessions"
 
+# For each open tree: the revision and commit at which its uncommitted paths were listed, and those paths.
+_uncommitted: WeakKeyDictionary[Tree, tuple[tuple[str, str | None], list[str]]] = WeakKeyDictionary()
+
 
 def start_session(ctx: JobContext, job: StartSession) -> SessionDetails:
     session_guards.compile_globs(*job.write, *job.read)
@@ -40,10 +48,12 @@ def start_session(ctx: JobContext, job: StartSession) -> SessionDetails:
     # A virtual session is one transaction, so it need not wait for a merge in another process.
     with (use_workspace if job.virtual else opening.lock_sessions)(ctx, place.record) as workspace:
         origin = workspace.tree(place.tree_name, place.root)
+        if job.clean and not (workspace.trees.git and _read_commit(origin)):
+            raise Invalid("cannot start from the last commit: there is no git commit here", "start without `clean`")
         if job.adopt:
             session = _adopt_worktree(ctx, workspace, job, origin)
         elif job.virtual or not (job.folder or ctx.caller.folder):
-            session = _start_virtual(ctx, workspace, job, origin)
+            session, notes = _start_virtual(ctx, workspace, job, origin)
         elif workspace.trees.git and (commit := _read_commit(origin)):
             session, notes = _start_with_folder(ctx, workspace, job, origin, commit)
         elif job.folder:
@@ -51,8 +61,8 @@ def start_session(ctx: JobContext, job: StartSession) -> SessionDetails:
                 "cannot create a worktree for the session: there is no git commit here", "start a virtual session"
             )
         else:
-            session = _start_virtual(ctx, workspace, job, origin)
-            notes = ["The session is virtual, since a worktree needs a git commit to start from."]
+            session, notes = _start_virtual(ctx, workspace, job, origin)
+            notes.append("The session is virtual, since a worktree needs a git commit to start from.")
     if session.kind == "folder":
         notes += run_folder_script(ctx, place.record, session, "setup")
     return SessionDetails(workspace=place.record.name, session=session, notes=notes)
@@ -113,19 +123,49 @@ def _draft_session(ctx: JobContext, workspace: Workspace, job: StartSession, nam
     )
 
 
-def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree) -> CodeSession:
+def _start_virtual(
+    ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree
+) -> tuple[CodeSession, list[str]]:
     workspace.refresh(origin, ctx.progress)
     if job.name and (job.name in {"HEAD", origin.name} or _has_branch(workspace, job.name)):
         raise Conflict(f"{job.name} names a branch or worktree, which the session would hide", "choose another name")
     target = _choose_target(ctx, workspace, job, origin)
+    start = _drop_uncommitted(workspace, origin) if job.clean else origin
     # There is no work to lose yet. The session's first write does the fsync.
     with unsynced_transaction(workspace.work_db) as tx:
         session = _draft_session(ctx, workspace, job, _choose_name(workspace, job.name), target)
         session = session_rows.insert_session(
-            tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id
+            tx, session, workspace.store.fork_tree(start, session.name, session.agent).id
         )
         owners.save_session_owner(tx, ctx.caller, session)
-    return session
+        if job.clean:
+            sides.mark_clean(workspace, session)
+    return session, [] if job.clean else _describe_copies(workspace, origin, virtual=True)
+
+
+def _list_uncommitted(workspace: Workspace, tree: Tree) -> list[str]:
+    """Return the paths that differ from a tree's commit. The result is cached, since many sessions start at once."""
+    state = tree.revision, tree.head.commit
+    if tree not in _uncommitted or _uncommitted[tree][0] != state:
+        committed = workspace.trees.open_commit(tree.head.commit)
+        changed = {change.path for change in workspace.changes(tree, committed)}
+        _uncommitted[tree] = state, sorted(changed - select_checked_out(tree, committed, changed))
+    return _uncommitted[tree][1]
+
+
+def _drop_uncommitted(workspace: Workspace, origin: Tree) -> Tree:
+    """Return a tree's commit, with its files in the form that git checked out."""
+    committed = DraftTree(origin)
+    committed.take_files(workspace.trees.open_commit(origin.head.commit), _list_uncommitted(workspace, origin))
+    return committed
+
+
+def _describe_copies(workspace: Workspace, origin: Tree, *, virtual: bool = False) -> list[str]:
+    """Return a note on the uncommitted changes that a new session starts with. A virtual one gets no secrets files."""
+    uncommitted = _list_uncommitted(workspace, origin) if origin.root and origin.head.commit else []
+    copied = [path for path in uncommitted if not (virtual and is_secret_file(path))]
+    note = f"Copied your uncommitted changes to {name_some(copied)}. To start from the last commit, use `--clean`."
+    return [note] if copied else []
 
 
 def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tree: Tree) -> CodeSession:
@@ -167,13 +207,19 @@ def _start_with_folder(
             local, committed = source and find_local_files(source), workspace.trees.open_commit(commit)
         checkout.result()
         try:
-            folders.copy_uncommitted(origin, committed, folder, set(git.submodules))
+            folders.copy_uncommitted(committed if job.clean else origin, committed, folder, set(git.submodules))
         except OSError as error:
             raise Unavailable(f"cannot copy uncommitted files to {folder}: {error}", "try again") from None
-        notes = bring_local_files(local, folder, link=job.link_environments) if local else []
+        # The checkout is the base, not the commit, since git may have converted its files.
+        base = sides.open_worktree(workspace, folder) if job.clean else origin
+        assert base is not None
+        if job.clean and local:
+            local = select_still_ignored(local, folder)
+        notes = [] if job.clean else _describe_copies(workspace, origin)
+        notes += bring_local_files(local, folder, link=job.link_environments) if local else []
         draft = _draft_session(ctx, workspace, job, name, target)
         draft = replace(draft, kind="folder", folder=str(folder), branch=branch)
-        session = _insert_with_base(ctx, workspace, draft, origin)
+        session = _insert_with_base(ctx, workspace, draft, base, clean=job.clean)
         on_failure.pop_all()
     return session, notes + ["Its submodules are not checked out."] * bool(git.submodules)
 
@@ -222,7 +268,9 @@ def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
     folders.delete_spare_branch(git, branch)
 
 
-def _insert_with_base(ctx: JobContext, workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
+def _insert_with_base(
+    ctx: JobContext, workspace: Workspace, draft: CodeSession, base: Tree, *, clean: bool = False
+) -> CodeSession:
     """Store a session and its base snapshot.
 
     For a new folder, skip the fsync: it would wait for the whole checkout, which git does not sync either.
@@ -231,4 +279,6 @@ def _insert_with_base(ctx: JobContext, workspace: Workspace, draft: CodeSession,
         session = session_rows.insert_session(tx, draft)
         owners.save_session_owner(tx, ctx.caller, session)
         sides.save_snapshot(workspace, session, "base", base)
+        if clean:
+            sides.mark_clean(workspace, session)
     return session

@@ -3,9 +3,10 @@
 import os
 from collections.abc import Iterable
 
+from cortex.code.journal import targets
 from cortex.code.sessions.sides import SessionSides, is_listed_file
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import name_some
+from cortex.code.trees.model import FileEntry, PathChange, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Unavailable
@@ -31,6 +32,18 @@ def list_untracked(workspace: Workspace, trees: SessionSides) -> list[str]:
         if is_listed_file(tree.root / path) and not is_tracked(workspace, tree, path)
         if is_tracked(workspace, target, path)
     )
+
+
+def find_ignored_clashes(tree: Tree, changes: Iterable[PathChange]) -> dict[str, FileEntry | None]:
+    """Return the ignored files of a worktree that are in the way of the new files among `changes`."""
+    if not isinstance(tree, DiskTree):
+        return {}
+    added = (change.path for change in changes if change.old is None and change.path not in tree.files)
+    return {
+        path: targets.read_file(tree.root, path, tree.algorithm)[0]
+        for path in added
+        if is_listed_file(tree.root / path)
+    }
 
 
 def track_ignored(workspace: Workspace, target: Tree, paths: Iterable[str]) -> list[str]:

@@ -141,12 +141,12 @@ class Git:
     def hash_as_committed(self, files: Sequence[str]) -> list[str]:
         """Return blob ids after git's built-in conversions: line endings, `ident` and `working-tree-encoding`."""
         quoted = "".join('"' + "".join(f"\\{byte:03o}" for byte in os.fsencode(path)) + '"\n' for path in files)
-        return self.run(*self._disable_filters(), "hash-object", "--stdin-paths", stdin=quoted.encode()).split()
+        return self.run(*self.disable_filters(), "hash-object", "--stdin-paths", stdin=quoted.encode()).split()
 
     def list_dirty(self) -> list[tuple[str, bool]]:
         """Return all submodules and the paths that `git status` reports, each with whether it is tracked."""
         options = ("--porcelain", "-z", "--untracked-files=all", "--no-renames", "--ignore-submodules=all")
-        lines = self.run(*self._disable_filters(), "status", *options).split("\0")[:-1]
+        lines = self.run(*self.disable_filters(), "status", *options).split("\0")[:-1]
         submodules = self.list_tracked().submodules if (self.root / ".gitmodules").exists() else ()
         return [(line[3:], not line.startswith("??")) for line in lines] + [(path, True) for path in submodules]
 
@@ -185,7 +185,8 @@ class Git:
             self._packed_head = (reference, stamp) if is_packed else None, commit
         return self._packed_head[1]
 
-    def _disable_filters(self) -> list[str]:
+    def disable_filters(self) -> list[str]:
+        """Return the arguments that keep a git command from running the repository's filters."""
         names = [name for name in self.read_config() if name.startswith("filter.")]
         if any("=" in name for name in names):
             raise Unavailable(f"a git filter in {self.root} has '=' in its name and cannot be turned off", "rename it")

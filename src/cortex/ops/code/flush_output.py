@@ -32,12 +32,13 @@ def format_flush(report: FlushReport) -> Iterator[str]:
         "The commits of submodules are left out": report.submodules,
         "Removals from git's index are left out": report.untracked,
         "Includes uncommitted work that the tree began with": report.uncommitted,
+        "Uncommitted files that the tree did not change are left out": report.left_out,
     }
     yield from (f"{remark}: {name_some(paths)}" for remark, paths in remarks.items() if paths)
     if report.snapshot:
         yield f"To get the replaced files back: cortex vfs restore --source {report.snapshot} --folder NEW_FOLDER"
     if report.commit and report.files:
-        yield f"Commit {report.commit} by {', '.join(map(format_label, report.authors))}"
+        yield f"Commit {report.commit} with work by {', '.join(map(format_label, report.authors))}"
     yield from _format_conflicts(report.conflicts)
     for file in report.files[:_FILES_MAX]:
         yield f"  {file.change:<8}  {quote_path(file.path)}"

@@ -1,0 +1,100 @@
+"""Moving a session's branch onto its target's commits. The caller writes the files."""
+
+import os
+from typing import NamedTuple
+
+from cortex.base.plurals import format_count
+from cortex.code.context import JobContext
+from cortex.code.merge.versions import Three
+from cortex.code.model import CodeSession
+from cortex.code.sessions import history, sides
+from cortex.code.sessions.landing import OWN_COMMITS_MAX, read_commit_changes
+from cortex.code.sessions.replaying import CommitWriter
+from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git import Git
+from cortex.code.trees.model import PathChange
+from cortex.code.trees.remotes import read_remotes
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Conflict, Unavailable
+
+_OPTIONS = ("-c", f"core.hooksPath={os.devnull}")
+
+
+class BranchMove(NamedTuple):
+    """The move of a worktree's HEAD from the commit `old` to `new`, which contains the target's commit."""
+
+    git: Git
+    old: str
+    new: str
+    changes: list[PathChange]
+    note: str
+
+    def check(self) -> None:
+        """Raise Conflict if git's index has staged changes that the move would overwrite."""
+        try:
+            self._move_index("--dry-run")
+        except Unavailable as error:
+            raise Conflict(error.message) from None
+
+    def apply(self, target: DiskTree) -> None:
+        """Move the index, then HEAD. If this is interrupted, the next update finishes it."""
+        self._move_index()
+        added = (change.path for change in self.changes if change.old is None)
+        hidden = [path for path in added if target.is_hidden(path) and not os.path.lexists(self.git.root / path)]
+        if hidden:  # without this mark, files outside a sparse checkout would look deleted
+            names = os.fsencode("".join(f"{path}\0" for path in hidden))
+            self.git.run(*_OPTIONS, "update-index", "--skip-worktree", "-z", "--stdin", stdin=names, writing={})
+        self.git.run(*_OPTIONS, "update-ref", "-m", "cortex session update", "HEAD", self.new, self.old, writing={})
+
+    def _move_index(self, *options: str) -> None:
+        command = ("read-tree", "-i", "-m", *options, self.old, self.new)
+        self.git.run(*_OPTIONS, *self.git.disable_filters(), *command, writing={})
+
+
+def plan_move(
+    ctx: JobContext, workspace: Workspace, session: CodeSession, trees: sides.SessionSides
+) -> BranchMove | None:
+    """Create the commits that bring a session up to date. Return None if it lacks no commit. Raises Conflict."""
+    _, tree, target = trees
+    if not (isinstance(tree, DiskTree) and tree.git and isinstance(target, DiskTree)):
+        return None
+    git, own, aimed, divided = (
+        tree.git,
+        tree.head.commit,
+        target.head.commit,
+        sides.read_history(workspace, tree, target),
+    )
+    if not (own and aimed and divided and divided.shared) or history.find_shared_commit(git, own, aimed) == aimed:
+        return None
+    if (command := find_unfinished_command(tree)) or list_unmerged(tree):
+        raise Conflict(f"a git {command or 'merge'} is unfinished in its folder")
+    name, writer = target.head.branch or aimed[:12], CommitWriter(ctx, workspace, git)
+    rewritten = [] if divided.is_target_behind else _find_rewritten_start(workspace, session, tree, target)
+    known = [aimed, divided.shared, *rewritten]
+    commits = [line.split() for line in history.list_commits(git, own, known, "--topo-order", "--reverse", "--parents")]
+    remote = (branch.commit for branch in read_remotes(git).branches)
+    is_published = len(history.list_commits(git, own, [*known, *remote])) < len(commits)
+    if not commits:
+        new, note = aimed, f"Moved its branch to {name}."
+    elif is_published or len(commits) > OWN_COMMITS_MAX or any(len(parents) != 1 for _, *parents in commits):
+        new = writer.merge(Three(divided.shared, aimed, own), f"Merge {name} into {tree.head.branch or session.name}")
+        note = f"Merged {name} into its branch, since a rebase would rewrite pushed commits or merges."
+    else:
+        new = writer.rebase([(commit, parent) for commit, parent in commits], aimed)
+        note = f"Rebased {format_count(len(commits), 'commit')} onto {name}."
+    return BranchMove(git, own, new, read_commit_changes(git, [(new, own)]).get(new, []), note)
+
+
+def _find_rewritten_start(workspace: Workspace, session: CodeSession, tree: DiskTree, target: DiskTree) -> list[str]:
+    """Return the commit of the session's base if the target has it in another form, which must not be copied again.
+
+    Either the target's branch had it before an amend or rebase, or it is the session's own and was merged as a copy.
+    """
+    git, started, branch = tree.git, sides.get_base_row(workspace, session).commit, target.head.branch
+    if not (git and started and branch) or history.find_shared_commit(git, started, str(target.head.commit)) == started:
+        return []
+    own = str(tree.head.commit)
+    local = history.list_local_commits(git, sides.make_work_line(tree.root, tree.head.branch), own) or ()
+    fork = git.run("merge-base", "--fork-point", f"refs/heads/{branch}", own).strip()
+    return [started] if started in {fork, *(one.commit for one in local)} else []

@@ -1,0 +1,133 @@
+"""Starting a session from a commit, and updating it with git."""
+
+import pytest
+from tests.code.sessions.shop import BILLING, CART, NOTES, merge, read, start, start_virtual
+from tests.code.sessions.team import add_teammate, list_changed, publish
+from tests.repositories import Repository
+
+from cortex.code.sessions import jobs
+from cortex.errors import Conflict
+
+
+def update(shop: Repository, **caller: object) -> str:
+    return " ".join(shop.ask(jobs.UpdateSession(session="task"), **caller).notes)
+
+
+def list_subjects(task: Repository) -> list[str]:
+    return task.git("log", "--topo-order", "--format=%s").split("\n")
+
+
+def test_a_start_names_what_it_copied(shop: Repository) -> None:
+    shop.write({"draft.txt": "draft", ".env": "KEY=1"})
+
+    folder, virtual = (" ".join(shop.ask(jobs.StartSession(virtual=flag)).notes) for flag in (False, True))
+
+    assert all(word in folder for word in ("draft.txt", ".env", "--clean"))
+    assert ("draft.txt" in virtual, ".env" in virtual) == (True, False)
+
+
+def test_a_clean_session_never_gets_uncommitted_work(shop: Repository) -> None:
+    shop.write({"draft.txt": "draft", "notes.txt": f"mine\n{NOTES}", ".env": "KEY=1", "a.local": "private"})
+    shop.write({".gitignore": ".env\n*.local\n"})
+    task = start(shop, clean=True)
+    start_virtual(shop, "light", {}, clean=True)
+    for name in ("one.txt", "two.txt"):
+        shop.write({name: name}).git("add", name)
+        shop.git("commit", "-qm", name)
+        update(shop)
+        shop.ask(jobs.UpdateSession(session="light"))
+    assert ("", "KEY=1", "two.txt") == (task.git("status", "--short"), read(task, ".env"), read(task, "two.txt"))
+    assert (NOTES, "two.txt") == (read(shop, "notes.txt", "light"), read(shop, "two.txt", "light"))
+
+    task.write({"notes.txt": f"{NOTES}theirs\n"})
+
+    assert (True, f"mine\n{NOTES}theirs\n") == (merge(shop).merged, read(shop, "notes.txt"))
+
+
+def test_an_update_rebases_with_the_syntax_aware_merge(shop: Repository) -> None:
+    task = start(shop).write({"billing.py": f"{BILLING}\n\ndef tax():\n    return 1\n"})
+    task.git("commit", "-qam", "Tax", "--author=Ada <ada@example.org>")
+    shop.write({"billing.py": f"{BILLING}\n\ndef tip():\n    return 2\n", "notes.txt": None}).commit("Tip")
+
+    assert "Rebased 1 commit" in update(shop)
+
+    assert ("", "Ada") == (task.git("status", "--short"), task.git("log", "-1", "--format=%an"))
+    task.git("rebase", "-q", "main")
+    assert (["Tax", "Tip", "Change"], ["billing.py"]) == (list_subjects(task), list_changed(shop))
+
+
+def test_an_update_keeps_uncommitted_and_staged_edits(shop: Repository) -> None:
+    task = start(shop).write({"cart.py": CART, "notes.txt": f"{NOTES}theirs\n"})
+    task.git("add", "cart.py")
+    shop.write({"notes.txt": f"ours\n{NOTES}"}).commit()
+
+    update(shop)
+
+    assert (shop.git("rev-parse", "HEAD"), "A  cart.py\n M notes.txt") == (
+        task.git("rev-parse", "HEAD"),
+        task.git("status", "--short"),
+    )
+    assert f"ours\n{NOTES}theirs\n" == read(task, "notes.txt")
+
+
+def test_an_update_rewrites_no_pushed_or_pulled_commit(shop: Repository) -> None:
+    mate, task = add_teammate(shop), start(shop).write({"cart.py": CART}).commit("Cart")
+    publish(mate, {"mate.txt": "mate"})
+    task.git("pull", "-q", "--rebase", "origin", "main")
+    task.git("push", "-q", "origin", "HEAD")
+    shop.write({"local.txt": "local"}).commit("Local")
+
+    assert "Merged main" in update(shop)
+
+    task.git("push", "-q", "origin", "HEAD")
+    assert ("", "mate", ["cart.py"]) == (task.git("status", "--short"), read(task, "mate.txt"), list_changed(shop))
+    assert ["cart.py"] == [file.path for file in merge(shop).files]
+
+
+def test_an_update_follows_an_amended_target(shop: Repository) -> None:
+    task = start(shop.write({"a.txt": "typo"}).commit("A")).write({"cart.py": CART}).commit("Cart")
+    shop.write({"a.txt": "fixed"}).git("commit", "-qa", "--amend", "--no-edit")
+
+    update(shop)
+
+    assert (["Cart", "A", "Change"], "") == (list_subjects(task), task.git("status", "--short"))
+
+
+def test_conflicting_commits_leave_the_session_untouched(shop: Repository) -> None:
+    task = start(shop).write({"notes.txt": "theirs\n"}).commit("Theirs")
+    shop.write({"notes.txt": "ours\n", "other.txt": "other"}).commit()
+
+    with pytest.raises(Conflict, match=r"conflict with the target's in notes\.txt"):
+        update(shop)
+
+    assert (["Theirs", "Change"], "") == (list_subjects(task), task.git("status", "--short"))
+
+
+def test_a_remote_caller_runs_no_hook_and_no_signing_program(shop: Repository) -> None:
+    task = start(shop).write({"cart.py": CART}).commit()
+    shop.write({"a.txt": "a"}).commit()
+    trace, names = shop.root.parent / "ran", ("reference-transaction", "post-index-change", "post-rewrite", "sign")
+    for name in names:
+        shop.write({f".git/hooks/{name}": f"#!/bin/sh\ntouch {trace}\n"})
+        (shop.root / ".git/hooks" / name).chmod(0o755)
+    shop.git("config", "gpg.program", str(shop.root / ".git/hooks/sign"))
+    shop.git("config", "commit.gpgSign", "true")
+    remote = {"folder": None, "may_register": False}
+
+    with pytest.raises(Conflict, match="signed"):
+        update(shop, **remote)
+    shop.git("config", "commit.gpgSign", "false")
+    update(shop, **remote)
+
+    assert (False, "a") == (trace.exists(), read(task, "a.txt"))
+
+
+def test_ignored_hooks_run_in_a_session(shop: Repository) -> None:
+    shop.write({".husky/_/.gitignore": "*\n", ".husky/_/commit-msg": '#!/bin/sh\necho Checked > "$1"\n'})
+    (shop.root / ".husky/_/commit-msg").chmod(0o755)
+    shop.git("config", "core.hooksPath", ".husky/_")
+
+    task = start(shop, clean=True).write({"cart.py": CART}).commit()
+
+    assert ("Checked", ["cart.py"]) == (list_subjects(task)[0], list_changed(shop))
+    assert (True, False) == (merge(shop).merged, task.root.exists())
