@@ -1484,7 +1484,8 @@ class Methods:
     ) -> "CallReport":
         """Show what a change may break, its risk, and the tests to run.
 
-        Without a name, it assesses the tree's uncommitted changes.
+        Without a name, it assesses the tree's uncommitted changes. The text is cut to 1,500 tokens unless you raise the
+        limit.
         """
         return await self.call(_make_request("code.impact", locals()))
 

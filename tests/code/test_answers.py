@@ -199,7 +199,7 @@ def test_response_shortened_for_a_model_stays_accurate(shop: Repository) -> None
     impact = shorten_answer(whole, lambda part: len(part.affected) < 2)
     graph = shorten_answer(shop.ask(ask.DrawCodeGraph(format="dot")), lambda part: len(part.links) < 3)
 
-    assert (1, 3, whole.commands) == (len(impact.tests), impact.omitted, impact.commands)
+    assert (2, 2, whole.commands) == (len(impact.tests), impact.omitted, impact.commands)
     assert (2, "}") == (graph.text.count("->"), graph.text[-1])
 
 

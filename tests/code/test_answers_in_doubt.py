@@ -115,7 +115,7 @@ def test_the_methods_around_a_syntax_error_stay(language: str, owner: str, keywo
     assert {"A.before", "A.edited", "A.after"} <= {unit.qualified_name for unit in parsed.units}
 
 
-def test_truncated_impact_is_reported_and_completed_by_a_higher_limit(tmp_path: Path) -> None:
+def test_impact_finds_the_tests_behind_symbols_over_its_limit(tmp_path: Path) -> None:
     users = "".join(f"def user{number}(): core()\n" for number in range(410))
     files = {"wide.py": f"def core(): pass\n{users}", "far_test.py": "import wide\ndef test_far(): wide.user409()"}
     (tmp_path / "home").mkdir()
@@ -126,7 +126,7 @@ def test_truncated_impact_is_reported_and_completed_by_a_higher_limit(tmp_path: 
         short, whole = (wide.ask(ask.AssessImpact(name="core", limit=limit)) for limit in (100, 500))
         tests = wide.ask(ask.FindTests(name="core"))
 
-    assert "the users of 10 affected symbols were not followed" in " ".join(short.notes)
+    assert (310, 410, whole.tests) == (short.omitted, short.affected_total, short.tests)
     assert ["test_far"] == [test.name for test in whole.tests or ()] == [test.name for test in tests.tests or ()]
 
 

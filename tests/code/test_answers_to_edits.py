@@ -93,6 +93,7 @@ def test_each_project_gets_the_command_of_its_test_runner(shop: Repository) -> N
             "api/pay_test.go": "package api\nfunc TestPay(t *testing.T) { pay() }\n",
             "Cargo.toml": '[package]\nname = "shop"\n',
             "src/lib.rs": "fn pay() {}\n#[cfg(test)]\nmod tests {\nuse super::*;\n#[test]\nfn pays() { pay(); }\n}\n",
+            "pom.xml": "<project/>",
             "Till.java": "class Till { static void pay() {} }\n",
             "TillTest.java": "class TillTest { @Test void pays() { Till.pay(); } }\n",
         }
@@ -100,7 +101,7 @@ def test_each_project_gets_the_command_of_its_test_runner(shop: Repository) -> N
 
     assert [
         "(cd 'web app' && npx vitest run pay.test.ts)",
-        "cargo test -- pays",
+        "cargo test --lib -- pays",
         "go test ./api -run '^(TestPay)$'",
         "mvn test -Dtest=TillTest",
     ] == shop.ask(FindTests(name="pay")).commands

@@ -2,15 +2,17 @@
 
 from bisect import bisect_left
 from collections.abc import Callable
-from typing import TypeVar
+from functools import partial
+from typing import TypeVar, cast
 
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from cortex.base import token_count
+from cortex.base import limits, token_count
+from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge
 from cortex.code.answers.graph_formats import NOTATIONS
-from cortex.code.answers.results import CodeAnswer, CodeGraph, UnitDetails, UnitListing
+from cortex.code.answers.results import CallReport, CodeAnswer, CodeGraph, UnitDetails, UnitListing
 from cortex.code.answers.text import format_uncut
 
 A = TypeVar("A", bound=CodeAnswer)
@@ -19,6 +21,16 @@ A = TypeVar("A", bound=CodeAnswer)
 _ITEMS_MAX = 2**15
 # The assumed maximum number of characters per token.
 _TOKEN_CHARS_MAX = 5
+# The lists of an impact report in the order in which they are cut, each with the length that it keeps.
+_IMPACT_LISTS = (
+    ("affected", 1),
+    ("changes", 1),
+    ("units", 1),
+    ("tests", 1),
+    ("affected", 0),
+    ("tests", 0),
+    ("commands", 0),
+)
 
 
 def fit_listing(listing: UnitListing, max_tokens: int) -> UnitListing:
@@ -37,11 +49,40 @@ def shorten_answer(answer: A, fits: Callable[[A], bool]) -> A:
     """Shorten a result until it fits, keeping at least one item per list. Source is cut before symbols are dropped."""
     if fits(answer):
         return answer
+    if isinstance(answer, CallReport) and answer.mode in ("impact", "tests"):
+        return cast("A", _shorten_impact(answer, cast("Callable[[CallReport], bool]", fits)))
     bare = _shorten_texts(answer, 0)
     answer = _shorten_lists(answer, max(1, _find_largest(_ITEMS_MAX, lambda count: fits(_shorten_lists(bare, count)))))
     units = answer.units if isinstance(answer, UnitListing) else []
     longest = max((len(unit.source or "") + len(unit.docstring) for unit in units), default=0)
     return _shorten_texts(answer, _find_largest(longest, lambda chars: fits(_shorten_texts(answer, chars))))
+
+
+def _shorten_impact(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:
+    """Lower the budget of the report's text. If its data must fit too, cut the lists, and the commands last."""
+    if fits(replace(report, max_tokens=limits.RECALL_TOKENS_MIN)):
+        maximum = report.max_tokens or limits.RECALL_TOKENS_MAX
+        tokens = _find_largest(maximum, lambda count: fits(replace(report, max_tokens=count)))
+        return replace(report, max_tokens=max(tokens, limits.RECALL_TOKENS_MIN))
+    for name, minimum in _IMPACT_LISTS:
+        cut = partial(_cut_list, report, name)
+        report = cut(max(minimum, _find_largest(len(getattr(report, name) or ()), partial(_fits_cut, fits, cut))))
+        if fits(report):
+            break
+    return report
+
+
+def _fits_cut(fits: Callable[[CallReport], bool], cut: Callable[[int], CallReport], count: int) -> bool:
+    return fits(cut(count))
+
+
+def _cut_list(report: CallReport, name: str, count: int) -> CallReport:
+    items = getattr(report, name) or []
+    if len(items) <= count:
+        return report
+    notes = [f"Left out {format_count(len(items) - count, 'command')} to fit the token budget."] * (name == "commands")
+    omitted = report.omitted + len(items) - count
+    return replace(report, omitted=omitted, notes=[*notes, *report.notes], **{name: items[:count]})
 
 
 def _find_largest(maximum: int, fits: Callable[[int], bool]) -> int:

@@ -3,6 +3,7 @@
 import posixpath
 import sys
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -12,9 +13,18 @@ from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_eff
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
-from cortex.code.answers.questions import ITEMS_DEFAULT, ITEMS_MAX, AssessImpact, FindTests
+from cortex.code.answers.questions import (
+    IMPACT_DEPTH,
+    IMPACT_TOKENS,
+    ITEMS_DEFAULT,
+    TESTS_DEPTH,
+    AssessImpact,
+    FindTests,
+)
 from cortex.code.answers.results import CallReport, ChangeRisk, RelatedUnit, RiskLevel
+from cortex.code.answers.runners.commands import build_commands
 from cortex.code.answers.steps import (
+    WALKED_UNITS_MAX,
     UnitStep,
     describe_step,
     expand_containers,
@@ -23,7 +33,7 @@ from cortex.code.answers.steps import (
     select_followed,
     walk_steps,
 )
-from cortex.code.answers.testing import build_commands, is_fixture, is_test_case, is_test_code, is_test_file
+from cortex.code.answers.testing import is_fixture, is_test_case, is_test_code, is_test_file
 from cortex.code.trees import paths
 from cortex.code.trees.model import name_some
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
@@ -34,7 +44,8 @@ _AFFECTED_UNITS = (5, 20, 100)
 _AFFECTED_FILES = (10,)
 _COMPLEXITY = 15
 _HIGH_RISK_POINTS = 3
-_SEARCHED_FILES_PER_ITEM = 4
+_CACHED_STEPS_MAX = 10_000
+_CACHE_KEY = "users of symbols"
 
 
 class _Impact(NamedTuple):
@@ -45,62 +56,55 @@ class _Impact(NamedTuple):
     changes: list[UnitChange] | None
     dangling: list[UnitStep]
     steps: list[UnitStep]
+    # The steps within the depth to which affected symbols are listed.
+    near_steps: list[UnitStep]
+    depth: int = 0
     is_incomplete: bool = False
 
 
-class _BoundedWalk:
-    """A walk over dependent symbols that stops when it becomes too expensive.
+class _UserCache:
+    """The users of the symbols that walks have visited, each with the notes that its search added.
 
-    Five steps from a central symbol reach most of a large tree. That takes seconds and is too much to list. After
-    `limit` symbols, a symbol is followed only if the number of files that mention it fits a budget. The budget counts
-    files instead of time, which keeps the result deterministic.
+    It lasts until the tree changes, so `impact` and `tests` share a walk, and so do symbols with common callers.
     """
 
-    def __init__(self, inquiry: Inquiry, first: Iterable[UnitStep], limit: int) -> None:
-        self.skipped: set[UnitId] = set()
-        self._inquiry, self._limit = inquiry, limit
-        self._reached = {step.unit for step in first}
-        self._files_left = limit * _SEARCHED_FILES_PER_ITEM
+    def __init__(self) -> None:
+        self.size = 0
+        self._users: dict[UnitId, tuple[list[UnitStep], list[str]]] = {}
 
-    def list_users(self, unit_id: UnitId) -> list[UnitStep]:
-        """List the steps from an affected symbol to its users, or nothing if the walk stops here."""
-        if unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, self._inquiry.get_unit(unit_id)):
-            return []
-        files = self._count_files(unit_id) if self._files_left > 0 else 1
-        if len(self._reached) > self._limit and files > self._files_left:
-            self.skipped.add(unit_id)
-            return []
-        self._files_left -= files
-        steps = list_further_users(self._inquiry, unit_id)
-        self._reached.update(step.unit for step in steps)
+    def list_users(self, inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
+        if unit_id in self._users:
+            steps, notes = self._users[unit_id]
+            inquiry.notes += notes
+            return steps
+        start = len(inquiry.notes)
+        is_end = unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, inquiry.get_unit(unit_id))
+        steps = [] if is_end else list_further_users(inquiry, unit_id)
+        if not inquiry.partial:
+            self._users[unit_id] = steps, inquiry.notes[start:]
+            self.size += 1 + len(steps)
         return steps
-
-    def _count_files(self, unit_id: UnitId) -> int:
-        """Count the files to search. Constructors and special methods are searched for by their class name."""
-        unit = self._inquiry.get_unit(unit_id)
-        is_special = unit.kind == "constructor" or unit.name.endswith("__")
-        names = unit.qualified_name.split(".")[-2:] if is_special else [unit.name]
-        return max(1, len(self._inquiry.view.files_mentioning(names[0])))
 
 
 def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
-    spread = _trace_impact(inquiry, question.name, question.depth, max(question.limit, ITEMS_DEFAULT))
+    # Tests are further away than the symbols worth listing. A depth below the default narrows both.
+    test_depth = question.depth if question.depth < IMPACT_DEPTH else max(question.depth, TESTS_DEPTH)
+    spread = _trace_impact(inquiry, question.name, test_depth, question.depth)
     tests = _select_tests(inquiry, spread)
-    origins = set(spread.origins) - {step.unit for step in spread.dangling}
-    affected = _keep_most_certain(
-        step
-        for step in spread.steps
-        if step.unit not in origins and not is_test_case(step.unit.path, inquiry.get_unit(step.unit))
-    )
+    affected = _select_affected(inquiry, spread, spread.near_steps)
+    if beyond := len(_select_affected(inquiry, spread, spread.steps)) - len(affected):
+        inquiry.notes.append(f"Also affected, at a depth above {question.depth}: {format_count(beyond, 'symbol')}.")
     return replace(
         _report_tests(inquiry, question, spread, tests, report_steps(inquiry, affected, question.limit)),
         mode="impact",
         risk=_assess_risk(inquiry, spread, affected, tests),
+        affected_total=len(affected),
+        max_tokens=IMPACT_TOKENS if question.limit <= ITEMS_DEFAULT else None,
     )
 
 
 def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
-    spread = _trace_impact(inquiry, question.name, question.depth, ITEMS_MAX)
+    spread = _trace_impact(inquiry, question.name, question.depth, question.depth)
     return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread), None)
 
 
@@ -120,7 +124,7 @@ def _report_tests(
     affected: list[RelatedUnit] | None,
 ) -> CallReport:
     if not tests and spread.changes != []:
-        inquiry.notes.append(f"Found no test that reaches it within depth {question.depth}.")
+        inquiry.notes.append(f"Found no test that reaches it within depth {spread.depth}.")
     inquiry.edges.update(test.certainty for test in tests if test.depth)
     changes = [change.describe() for change in inquiry.cut(spread.changes or [], question.limit)]
     return inquiry.answer(
@@ -131,20 +135,21 @@ def _report_tests(
         depth=question.depth,
         affected=affected,
         tests=[describe_step(inquiry, test) for test in inquiry.cut(tests, question.limit)],
-        commands=build_commands(inquiry.view, [inquiry.locate(test.unit) for test in tests]),
+        tests_total=len(tests),
+        commands=build_commands(inquiry, [test.unit for test in tests]),
     )
 
 
-def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, limit: int) -> _Impact:
+def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, near_depth: int) -> _Impact:
     if name is None:
         changes, dangling = _list_uncommitted(inquiry)
         # A change outside the members of a class or file, such as a changed import, may affect any member.
         origins = expand_containers(inquiry, (change.id for change in changes if change.kind != "removed"))
         inquiry.check_users(origins)
-        spread = _Impact([], origins, changes, dangling, [])
+        spread = _Impact([], origins, changes, dangling, [], [])
     else:
         units = find_code_units(inquiry, name)
-        spread = _Impact(units, expand_containers(inquiry, units), None, [], [])
+        spread = _Impact(units, expand_containers(inquiry, units), None, [], [], [])
     first = [
         step for unit in inquiry.iterate_until_deadline(spread.origins) for step in list_direct_users(inquiry, unit)
     ]
@@ -153,15 +158,16 @@ def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, limit: int) ->
         if unit.ordinal == MODULE_UNIT:
             importers = list_incoming_steps(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
             first += [step for step in importers if step.site not in seen]
-    walk = _BoundedWalk(inquiry, first, limit)
-    steps = walk_steps(inquiry, spread.dangling + first, walk.list_users, depth)
-    if walk.skipped:
-        inquiry.notes.append(
-            f"The impact may be larger: the users of {format_count(len(walk.skipped), 'affected symbol')} were not "
-            "followed, so tests may be missing. Raise the limit, or ask only for the tests."
-        )
+    users: _UserCache = inquiry.view.memo.pop(_CACHE_KEY, None) or _UserCache()
+    start, follow = spread.dangling + first, partial(users.list_users, inquiry)
+    near_steps = steps = walk_steps(inquiry, start, follow, near_depth)
+    if depth > near_depth and any(step.depth == near_depth for step in near_steps) and not inquiry.partial:
+        steps = walk_steps(inquiry, start, follow, depth)
+    if users.size <= _CACHED_STEPS_MAX:
+        inquiry.view.memo[_CACHE_KEY] = users
+    is_cut = len({step.via for step in steps}) >= WALKED_UNITS_MAX
     mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
-    return spread._replace(steps=steps, is_incomplete=bool(mentioned or walk.skipped))
+    return spread._replace(steps=steps, near_steps=near_steps, depth=depth, is_incomplete=bool(mentioned) or is_cut)
 
 
 def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep]]:
@@ -226,6 +232,15 @@ def _list_fixture_requests(inquiry: Inquiry, path: str) -> list[tuple[int, int, 
     return requests[path]
 
 
+def _select_affected(inquiry: Inquiry, spread: _Impact, steps: Iterable[UnitStep]) -> list[UnitStep]:
+    origins = set(spread.origins) - {step.unit for step in spread.dangling}
+    return [
+        step
+        for step in _keep_most_certain(steps)
+        if step.unit not in origins and not is_test_case(step.unit.path, inquiry.get_unit(step.unit))
+    ]
+
+
 def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
     followed = {step.via for step in spread.steps}
     changed = [UnitStep(unit, "", "certain", "changed", unit.path, [], depth=0) for unit in spread.origins]
@@ -245,8 +260,7 @@ def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
     if ends:
         inquiry.notes.append(
             f"The search stopped at {format_count(len(ends), 'symbol')} outside tests. Other tests may reach those "
-            "through "
-            "a framework, a URL or deeper calls."
+            "through a framework, a URL or deeper calls."
         )
     test_paths = {test.unit.path for test in tests}
     guesses = _guess_tests(inquiry, {unit.path for unit in spread.origins}, importers=not tests)

@@ -1,41 +1,145 @@
-"""The text of impact and test reports."""
+"""The text of impact and test reports. Tests and their commands come first, and are the last to be left out."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from itertools import groupby
+from itertools import accumulate, groupby, takewhile
 
-from cortex.code.answers.phrases import (
-    format_addresses,
-    format_empty_result,
-    format_name,
-    format_related,
-    join_some,
-)
+from cortex.base import token_count
+from cortex.base.plurals import format_count
+from cortex.code.answers.phrases import format_addresses, format_empty_result, format_name, format_related, join_some
+from cortex.code.answers.questions import IMPACT_TOKENS, ITEMS_DEFAULT
 from cortex.code.answers.results import CallReport, RelatedUnit
+
+# The number of tests that are named for each file. A smaller one is used if that lets more files fit.
+_NAMES_PER_FILE = (8, 4, 2, 1, 0)
+# Kept free for the lines that MCP servers and their clients add.
+_SPARE_SHARE = 0.04
+# The largest share of a budget for the title, the risk and the notes. The nearest affected symbols keep the other.
+_FRAME_SHARE = 0.45
+_AFFECTED_SHARE = 0.12
+_CUT_LINE_TOKENS_MIN = 12
+_TESTS_HEADING = "Tests to run (found by following calls, so there may be others):"
 
 
 def format_impact(report: CallReport) -> Iterator[str]:
+    yield _format_title(report)
+    if report.changes != []:
+        yield from _format_tests(report.tests or (), _NAMES_PER_FILE[0])
+        yield from map(_format_command, report.commands or ())
+        yield from _format_risk(report)
+        yield from _format_affected(report.affected or ())
+
+
+def fit_impact(report: CallReport, footer: Sequence[str], max_tokens: int) -> list[str]:
+    """Format a report and its footer within a budget. A command is shown completely or not at all."""
+    room = int(max_tokens * (1 - _SPARE_SHARE))
+    tests, affected, commands = report.tests or [], report.affected or [], report.commands or []
+    whole = [*format_impact(report), *footer]
+    if _count_tokens(whole) <= room:
+        return whole
+    title, *closing = _cut_lines([_format_title(report), *_format_risk(report), *footer], int(room * _FRAME_SHARE))
+    risk, notes = closing[: len(closing) - len(footer)], closing[len(closing) - len(footer) :]
+    longest_omission = _describe_omissions(report, len(commands), len(tests), len(tests), len(affected))
+    room -= _count_tokens([title, *closing, longest_omission])
+
+    command_lines = []
+    for line in map(_format_command, commands):
+        if _count_tokens([line]) <= room:
+            command_lines.append(line)
+            room -= _count_tokens([line])
+    affected_lines = list(_format_affected(affected))
+    test_room = room - _count_tokens(_take_lines(affected_lines, min(int(max_tokens * _AFFECTED_SHARE), room // 2)))
+    for names_max in _NAMES_PER_FILE:
+        if _count_tokens(test_lines := list(_format_tests(tests, names_max))) <= test_room:
+            break
+    test_lines = _take_lines(test_lines, test_room)
+    affected_lines = _take_lines(affected_lines, room - _count_tokens(test_lines))
+
+    files = list(_group_by_file(tests).values())
+    shown = files[: max(0, len(test_lines) - 1)]
+    omission = _describe_omissions(
+        report,
+        commands=len(commands) - len(command_lines),
+        files=len(files) - len(shown),
+        names=len(tests) - sum(min(len(names), names_max) for names in shown),
+        symbols=len(affected) - sum(line.startswith(" ") for line in affected_lines),
+    )
+    return [title, *test_lines, *command_lines, *risk, *affected_lines, *filter(None, [omission]), *notes]
+
+
+def _format_title(report: CallReport) -> str:
     if report.changes is None:
-        yield f"{report.mode.capitalize()} of {format_addresses(report.units)}, to depth {report.depth}"
-    elif report.changes:
-        yield f"Uncommitted changes: {join_some([f'{unit.address} ({unit.change})' for unit in report.changes])}"
-    else:
-        yield format_empty_result(report, "uncommitted changes to code")
-        return
-    if report.risk is not None:
-        yield f"Risk: {report.risk.level} ({'; '.join(report.risk.reasons)})"
-    for depth, units in groupby(report.affected or (), lambda unit: unit.depth):
+        return f"{report.mode.capitalize()} of {format_addresses(report.units)}, to depth {report.depth}"
+    if report.changes:
+        return f"Uncommitted changes: {join_some([f'{unit.address} ({unit.change})' for unit in report.changes])}"
+    return format_empty_result(report, "uncommitted changes to code")
+
+
+def _format_risk(report: CallReport) -> list[str]:
+    return [] if report.risk is None else [f"Risk: {report.risk.level} ({'; '.join(report.risk.reasons)})"]
+
+
+def _format_command(command: str) -> str:
+    return f"Run from the root: {command}"
+
+
+def _format_affected(affected: Sequence[RelatedUnit]) -> Iterator[str]:
+    for depth, units in groupby(affected, lambda unit: unit.depth):
         yield f"Depth {depth}:"
         yield from (format_related(unit, via=True) for unit in units)
-    yield from _format_tests(report.tests or ())
-    yield from (f"Run from the root: {command}" for command in report.commands or ())
 
 
-def _format_tests(tests: Sequence[RelatedUnit]) -> Iterator[str]:
-    files: dict[str, list[str]] = defaultdict(list)
+def _format_tests(tests: Sequence[RelatedUnit], names_max: int) -> Iterator[str]:
+    if tests:
+        yield _TESTS_HEADING
+    for path, members in _group_by_file(tests).items():
+        if names_max:
+            yield f"  {path}: {join_some(list(map(_format_test, members)), names_max)}"
+        else:
+            count = format_count(len(members), "test") if members[0].qualified_name else "the whole file"
+            yield f"  {path}: {count}{' (possible)' * all(test.certainty == 'possible' for test in members)}"
+
+
+def _format_test(test: RelatedUnit) -> str:
+    name = format_name(test) if test.qualified_name else "the whole file"
+    return name + " (possible)" * (test.certainty == "possible")
+
+
+def _group_by_file(tests: Sequence[RelatedUnit]) -> dict[str, list[RelatedUnit]]:
+    files = defaultdict(list)
     for test in tests:
-        name = format_name(test) if test.qualified_name else "the whole file"
-        files[test.path].append(name + " (possible)" * (test.certainty == "possible"))
-    if files:
-        yield "Tests to run:"
-    yield from (f"  {path}: {join_some(names)}" for path, names in files.items())
+        files[test.path].append(test)
+    return files
+
+
+def _describe_omissions(report: CallReport, commands: int, files: int, names: int, symbols: int) -> str:
+    """Say what the text leaves out of the report's lists. The footer counts what those lists omit."""
+    counts = {"command": commands, "test file": files, "test name": names, "affected symbol": symbols}
+    parts = [format_count(count, noun) for noun, count in counts.items() if count]
+    limit = max(report.tests_total or 0, report.affected_total or 0, ITEMS_DEFAULT + 1)
+    is_default = report.mode == "impact" and report.max_tokens == IMPACT_TOKENS
+    advice = (
+        f"Ask for `tests`, or set the limit to {limit} for the full report." if is_default else "Allow more tokens."
+    )
+    return f"Left out to fit {report.max_tokens:,} tokens: {', '.join(parts)}. {advice}" if parts else ""
+
+
+def _count_tokens(lines: Sequence[str]) -> int:
+    # A line that cannot be printed is escaped later, which makes it longer.
+    return sum(token_count.count(line if line.isprintable() else ascii(line)) + 1 for line in lines)
+
+
+def _take_lines(lines: Sequence[str], max_tokens: int) -> list[str]:
+    """Take as many lines as fit, but no heading without an indented line below it."""
+    totals = takewhile(lambda total: total <= max_tokens, accumulate(_count_tokens([line]) for line in lines))
+    taken = list(lines[: len(list(totals))])
+    return taken if taken and taken[-1].startswith(" ") else taken[:-1]
+
+
+def _cut_lines(lines: Sequence[str], max_tokens: int) -> list[str]:
+    """Cut the longest lines until all fit, or until they are too short to cut."""
+    cut, tokens = list(lines), max_tokens
+    while _count_tokens(cut) > max_tokens and tokens > _CUT_LINE_TOKENS_MIN:
+        tokens = tokens * 3 // 4
+        cut = [line if token_count.count(line) <= tokens else f"{token_count.cut(line, tokens)}…" for line in lines]
+    return cut

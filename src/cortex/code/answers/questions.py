@@ -16,6 +16,7 @@ ITEMS_MAX = 100_000
 DEPTH_MAX = 50
 IMPACT_DEPTH = 5
 TESTS_DEPTH = 10
+IMPACT_TOKENS = 1_500
 SOURCE_TOKENS = 4_000
 MAP_TOKENS = 600
 DEADLINE_MS_MAX = 3_600_000
@@ -107,7 +108,8 @@ class FindReferences(CodeQuestion[results.CallReport], frozen=True, kw_only=True
 class AssessImpact(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     """Show what a change may break, its risk, and the tests to run.
 
-    Without a name, it assesses the tree's uncommitted changes.
+    Without a name, it assesses the tree's uncommitted changes. The text is cut to 1,500 tokens unless you raise the
+    limit.
     """
 
     name: UnitName | None = None

@@ -11,7 +11,7 @@ from cortex.base import token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label
 from cortex.code.answers import results
-from cortex.code.answers.impact_text import format_impact
+from cortex.code.answers.impact_text import fit_impact, format_impact
 from cortex.code.answers.phrases import (
     CERTAINTY_WORDS,
     format_addresses,
@@ -45,6 +45,8 @@ def format_answer(answer: CodeAnswer) -> list[str]:
     """Format any result except a graph, within its token budget if it has one."""
     if isinstance(answer, results.CodeMap):
         return answer.text.split("\n") if answer.text else ["No code found.", *format_footer(answer)]
+    if isinstance(answer, CallReport) and answer.max_tokens is not None:
+        return [escape_line(line) for line in fit_impact(answer, format_footer(answer), answer.max_tokens)]
     lines = format_uncut(answer)
     if isinstance(answer, UnitListing) and answer.max_tokens is not None:
         return token_count.cut("\n".join(lines), answer.max_tokens - 1).split("\n")

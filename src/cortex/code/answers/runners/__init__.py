@@ -1,0 +1,1 @@
+"""Shell commands that run selected tests, with one module for each ecosystem."""

@@ -1,0 +1,119 @@
+"""The commands that run selected tests from the root of the tree. They are shown but never run."""
+
+import shlex
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.runners import dotnet, go, javascript, jvm, php, python, ruby, rust
+from cortex.code.answers.runners.project import (
+    Command,
+    NoCommand,
+    Plan,
+    ProjectFiles,
+    SelectedTest,
+    group_tests,
+    protect_path,
+)
+from cortex.code.answers.testing import is_script, is_test_case
+from cortex.code.trees.model import name_some
+from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit, UnitId
+
+_Planner = Callable[[ProjectFiles, Sequence[SelectedTest]], Iterator[Plan]]
+
+_PLANNERS: dict[str | None, _Planner] = {
+    "python": python.plan_commands,
+    "go": go.plan_commands,
+    "rust": rust.plan_commands,
+    "java": jvm.plan_commands,
+    "kotlin": jvm.plan_commands,
+    "csharp": dotnet.plan_commands,
+    "ruby": ruby.plan_commands,
+    "php": php.plan_commands,
+}
+# The runners of these languages select tests by class.
+_CLASS_LANGUAGES = ("java", "kotlin", "csharp", "php")
+
+
+def build_commands(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[str]:
+    """Build one command for each project and runner. Add a note for the tests that get none."""
+    files = ProjectFiles(inquiry.view)
+    selected = [SelectedTest(test.path, inquiry.get_unit(test)) for test in _list_runnable(inquiry, tests)]
+    commands: set[str] = set()
+    unknown: dict[str, set[str]] = defaultdict(set)
+    for planner, members in group_tests(selected, lambda path: _choose_planner(inquiry, path)).items():
+        for plan in planner(files, members):
+            if isinstance(plan, NoCommand):
+                unknown[plan.reason].update(test.path for test in plan.tests)
+                continue
+            commands.add(_format_command(plan))
+            if plan.note:
+                inquiry.notes.append(plan.note)
+    inquiry.notes += [f"No command for {name_some(sorted(paths))}: {reason}." for reason, paths in unknown.items()]
+    return sorted(commands)
+
+
+def _choose_planner(inquiry: Inquiry, path: str) -> _Planner:
+    if not path.isprintable():
+        return _refuse_unprintable
+    return javascript.plan_commands if is_script(path) else _PLANNERS.get(inquiry.view.language(path), _refuse_unknown)
+
+
+def _refuse_unknown(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterator[Plan]:
+    yield NoCommand(tests, "the test runner is not known")
+
+
+def _refuse_unprintable(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterator[Plan]:
+    yield NoCommand(tests, "the path has a character that cannot be printed")
+
+
+def _format_command(command: Command) -> str:
+    settings = (setting.partition("=") for setting in command.environment)
+    line = " ".join([*(f"{name}={shlex.quote(value)}" for name, _, value in settings), shlex.join(command.words)])
+    return f"(cd {shlex.quote(protect_path(command.folder))} && {line})" if command.folder else line
+
+
+def _list_runnable(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[UnitId]:
+    """Replace each test of an abstract class or a mixin by the subclasses that run it."""
+    runnable: dict[UnitId, None] = {}
+    subclasses: dict[UnitId, list[UnitId]] = {}
+    for test in tests:
+        for case in _list_cases(inquiry, test):
+            unit = inquiry.get_unit(case)
+            owner = case if unit.kind in TYPE_KINDS else UnitId(case.path, unit.parent or MODULE_UNIT)
+            if owner not in subclasses:
+                subclasses[owner] = _find_concrete_subclasses(inquiry, owner)
+            runnable |= dict.fromkeys(subclasses[owner] or [case])
+    return list(runnable)
+
+
+def _list_cases(inquiry: Inquiry, test: UnitId) -> list[UnitId]:
+    """Replace a whole file by its test cases or classes if its runner cannot select files."""
+    if test.ordinal != MODULE_UNIT or inquiry.view.language(test.path) not in _CLASS_LANGUAGES:
+        return [test]
+    units = list(enumerate(inquiry.view.units(test.path)))
+    cases = [ordinal for ordinal, unit in units if is_test_case(test.path, unit)]
+    classes = [ordinal for ordinal, unit in units if unit.kind == "class" and unit.parent == MODULE_UNIT]
+    return [UnitId(test.path, ordinal) for ordinal in cases or classes] or [test]
+
+
+def _find_concrete_subclasses(inquiry: Inquiry, base: UnitId) -> list[UnitId]:
+    pending, seen, concrete = [base], {base}, []
+    while pending:
+        current = pending.pop()
+        if _is_abstract(inquiry.view.language(current.path), inquiry.get_unit(current)):
+            edges = inquiry.ask(inquiry.resolver.subclasses, current)
+            subclasses = sorted({edge.source for edge in edges} - seen)
+            seen.update(subclasses)
+            pending += subclasses
+        elif current != base:
+            concrete.append(current)
+    return concrete
+
+
+def _is_abstract(language: str | None, unit: Unit) -> bool:
+    if unit.kind not in TYPE_KINDS:
+        return False
+    if language == "python":
+        return not python.is_collected_class(unit)
+    return language in _CLASS_LANGUAGES and (unit.kind != "class" or "abstract" in unit.signature.split())

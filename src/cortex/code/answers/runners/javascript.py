@@ -1,0 +1,258 @@
+"""Commands for JavaScript and TypeScript tests in npm, pnpm, yarn and bun projects.
+
+A test file's imports name its runner, if it has such imports. The nearest folder whose scripts or configuration files
+name the runner is the place to start it. Dependencies are the weakest evidence, and count only if there is no other.
+"""
+
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
+from functools import cache
+from typing import NamedTuple
+
+from cortex.code.answers.runners.package_scripts import ScriptRun, has_unknown_runner, list_runs
+from cortex.code.answers.runners.project import (
+    Command,
+    NoCommand,
+    Plan,
+    ProjectFiles,
+    SelectedTest,
+    get_table,
+    group_tests,
+    limit_names,
+    list_files,
+    make_relative,
+)
+from cortex.code.languages.javascript.configuration import JsonObject
+from cortex.code.trees import paths
+
+_MANIFEST = "package.json"
+_IMPORTED_RUNNERS = {
+    "vitest": "vitest",
+    "@jest/globals": "jest",
+    "node:test": "node",
+    "bun:test": "bun",
+    "ava": "ava",
+    "mocha": "mocha",
+    "tap": "tap",
+    "@playwright/test": "playwright",
+    "playwright/test": "playwright",
+    # No command is known for these, but their tests must not be given to another runner.
+    **{name: name for name in ("tape", "uvu", "qunit", "@japa/runner", "@hapi/lab")},
+}
+_PACKAGES = {name: name for name in ("vitest", "jest", "mocha", "ava", "jasmine", "tap", "react-scripts")}
+# These programs run the tests of another runner.
+_FRONT_ENDS = {"react-scripts": "jest", "craco": "jest", "tsx": "node"}
+_CONFIGURATION = re.compile(
+    r"(vitest|jest|ava|playwright|cypress)\.(?:config|workspace|projects)\.\w+|\.(mocha|tap)rc(?:\.\w+)?"
+)
+_BROWSER_RUNNERS = ("playwright", "cypress")
+_GLOBALS = {"vitest": re.compile(r"\bvi\.\w+\("), "jest": re.compile(r"\bjest\.\w+\(")}
+# Comments and strings are matched too, so that an import inside one is skipped.
+_IMPORT = re.compile(
+    r"""//[^\n]*|/\*.*?\*/|`(?:[^`\\]|\\.)*`|\bimport\s+type\b[^'"]*['"][^'"\n]*['"]|"""
+    r"""\b(?:from|import|require)\s*\(?\s*['"]([^'"\n]+)['"]|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'""",
+    re.DOTALL,
+)
+_HEADER_CHARS = 8_000
+_GLOB_CHARACTER = re.compile(r"[\[\]{}()*?!]")
+_WORDS = {
+    "vitest": ("vitest", "run"),
+    "jest": ("jest",),
+    "react-scripts": ("react-scripts", "test", "--watchAll=false"),
+    "craco": ("craco", "test", "--watchAll=false"),
+    "mocha": ("mocha",),
+    "ava": ("ava",),
+    "jasmine": ("jasmine",),
+    "tap": ("tap",),
+    "playwright": ("playwright", "test"),
+    "cypress": ("cypress", "run"),
+    "bun": ("bun", "test"),
+    "node": ("node", "--test"),
+    "tsx": ("tsx", "--test"),
+}
+
+
+class _Suite(NamedTuple):
+    folder: str
+    run: ScriptRun
+
+
+def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterator[Plan]:
+    for suite, members in group_tests(tests, _SuiteFinder(files).find_suite).items():
+        if isinstance(suite, str):
+            yield NoCommand(members, suite)
+            continue
+        folder, run = suite
+        launcher = [] if run.runner in ("node", "bun") else _choose_launcher(files, folder, run.runner)
+        names = list_files(members, folder)
+        if run.runner == "node":
+            # Node.js 21 and later read the arguments of `--test` as patterns. A file also runs its tests as a script.
+            for name in filter(_GLOB_CHARACTER.search, names):
+                yield Command(folder, ["node", *run.options, name], run.environment)
+            if not (names := [name for name in names if not _GLOB_CHARACTER.search(name)]):
+                continue
+        words = [*launcher, *_WORDS[run.runner], *run.options, *_select_files(run, names)]
+        yield Command(folder, words, run.environment, _describe_limits(run, names))
+
+
+def _select_files(run: ScriptRun, names: Sequence[str]) -> list[str]:
+    runner = _FRONT_ENDS.get(run.runner, run.runner)
+    # Only these runners are sure to find every test without arguments.
+    if not limit_names(names) and runner in ("vitest", "jest", "bun", *_BROWSER_RUNNERS):
+        return []
+    match runner:
+        case "jest":  # otherwise the arguments are regular expressions
+            return ["--runTestsByPath", *names]
+        case "playwright":
+            # Its arguments are regular expressions for the whole path.
+            escaped = (re.sub(r"[\[\]{}()*?+^$|\\]", r"\\\g<0>", name) for name in names)
+            return [name.removeprefix(".") if name.startswith("./") else name for name in escaped]
+        case "bun":  # otherwise the arguments are parts of names
+            return [name if name.startswith("./") else f"./{name}" for name in names]
+        case "cypress":
+            return ["--spec", ",".join(_GLOB_CHARACTER.sub("?", name).replace(",", "?") for name in names)]
+        case "ava" | "jasmine" | "tap" | "node":
+            return [_GLOB_CHARACTER.sub("?", name) for name in names]
+    return list(names)
+
+
+def _describe_limits(run: ScriptRun, names: Sequence[str]) -> str:
+    has_loader = any(
+        option.startswith(("--import", "--loader", "--experimental", "-r", "--require")) for option in run.options
+    )
+    is_typescript = any(name.endswith((".ts", ".mts", ".cts")) for name in names)
+    if run.runner == "node" and is_typescript and not has_loader and not run.environment:
+        return "`node --test` runs TypeScript only in Node.js 22.18 and later."
+    return ""
+
+
+def _choose_launcher(files: ProjectFiles, start: str, program: str) -> list[str]:
+    """Return the words that start an installed package's program."""
+    for folder in paths.ancestors(paths.join(start, _MANIFEST)):
+        manager = str(files.read_json(paths.join(folder, _MANIFEST)).get("packageManager"))
+        if manager.startswith("pnpm@") or files.find_in(folder, "pnpm-lock.yaml", "pnpm-workspace.yaml"):
+            return ["pnpm", "exec"]
+        if manager.startswith("bun@") or files.find_in(folder, "bun.lock", "bun.lockb"):
+            return ["bunx"]
+        if re.match(r"yarn@(?!1\.)", manager) or files.find_in(folder, ".yarnrc.yml"):
+            # Yarn 2 and later may have no `node_modules`. A workspace sees the root's programs only with `-T`.
+            own = _list_dependencies(files.read_json(paths.join(start, _MANIFEST)))
+            is_own = folder == start or any(re.search(rf"(^|[@/]){program}(/test)?$", name) for name in own)
+            return ["yarn", "run", "-B"] if is_own else ["yarn", "run", "-T", "-B"]
+        if files.find_in(folder, "package-lock.json", "yarn.lock"):
+            break
+    return ["npx"]
+
+
+def _list_dependencies(manifest: JsonObject) -> set[str]:
+    return {*get_table(manifest, "dependencies"), *get_table(manifest, "devDependencies")}
+
+
+class _SuiteFinder:
+    """Finds the runner of test files. The evidence in each folder is read once."""
+
+    def __init__(self, files: ProjectFiles) -> None:
+        self._files = files
+        self._list_runs = cache(self._read_runs)
+
+    def find_suite(self, path: str) -> _Suite | str:
+        """Find the folder and the run for a test file, or the reason why there is none."""
+        specifiers = _IMPORT.findall(self._files.read_text(path)[:_HEADER_CHARS])
+        imported = [_IMPORTED_RUNNERS[name] for name in specifiers if name in _IMPORTED_RUNNERS]
+        # A file may import only `expect` from Playwright, or `mock` from Node.js.
+        runner = min(imported, key=lambda name: name in ("playwright", "node"), default=None)
+        if runner is not None and runner not in _WORDS:
+            return f"no command is known for {runner}"
+        for folder in paths.ancestors(path):
+            if runs := self._select_runs(path, folder, self._list_runs(folder), runner):
+                return self._choose_run(path, folder, runs)
+            if runner is None and has_unknown_runner(get_table(self._read_manifest(folder), "scripts")):
+                return f"the test runner is not known; see the test script in {paths.join(folder, _MANIFEST)}"
+        for folder in paths.ancestors(path):
+            installed = _list_dependencies(self._read_manifest(folder))
+            declared = [ScriptRun(name) for name in _PACKAGES if name in installed]
+            if runs := self._select_runs(path, folder, declared, runner):
+                # Vitest also reads the Vite configuration of the folder that it starts in.
+                vite = self._files.find_folder(
+                    path, *(f"vite.config.{ending}" for ending in ("ts", "js", "mts", "mjs"))
+                )
+                return self._choose_run(
+                    path, max(folder, vite or "", key=len) if runs[0].runner == "vitest" else folder, runs
+                )
+        if runner is None:
+            return "the test runner is not known"
+        return _Suite(self._files.find_folder(path, _MANIFEST) or "", ScriptRun(runner))
+
+    def _read_manifest(self, folder: str) -> JsonObject:
+        return self._files.read_json(paths.join(folder, _MANIFEST))
+
+    def _read_runs(self, folder: str) -> list[ScriptRun]:
+        """List the runs that a folder's scripts start, and a plain run for each runner that it configures."""
+        manifest = self._read_manifest(folder)
+        configured = [name for name in ("jest", "mocha", "ava", "tap") if isinstance(manifest.get(name), dict)]
+        for path in self._files.view.files_in(folder):
+            name = posixpath.basename(path)
+            if match := _CONFIGURATION.fullmatch(name):
+                configured.append(match[1] or match[2])
+            elif name.startswith("vite.config.") and re.search(r"\btest\s*:\s*\{", self._files.read_code(path)):
+                configured.append("vitest")
+        if self._files.find_in(folder, "spec/support/jasmine.json", "spec/support/jasmine.mjs"):
+            configured.append("jasmine")
+        runs = list_runs(get_table(manifest, "scripts"))
+        return [*runs, *map(ScriptRun, configured)]
+
+    def _select_runs(self, path: str, folder: str, runs: Sequence[ScriptRun], runner: str | None) -> list[ScriptRun]:
+        """Select the runs that could include a test file, given the runner that it imports."""
+        if runner is not None:
+            return [run for run in runs if _FRONT_ENDS.get(run.runner, run.runner) == runner]
+        if in_browser := [run for run in runs if self._is_browser_test(path, folder, run.runner)]:
+            return in_browser
+        runs = [run for run in runs if run.runner not in _BROWSER_RUNNERS]
+        if len({run.runner for run in runs}) > 1:
+            code = self._files.read_text(path)
+            return [run for run in runs if run.runner in _GLOBALS and _GLOBALS[run.runner].search(code)] or runs
+        return runs
+
+    def _is_browser_test(self, path: str, folder: str, runner: str) -> bool:
+        relative = make_relative(path, folder)
+        if runner == "cypress":
+            return ".cy." in posixpath.basename(path) or relative.startswith("cypress/")
+        if runner != "playwright":
+            return False
+        configuration = self._files.find_in(folder, *(f"playwright.config.{ending}" for ending in ("ts", "js", "mjs")))
+        places = re.findall(r"""\btestDir\s*:\s*['"]([^'"]+)""", self._files.read_code(configuration or ""))
+        # Such tests import `test` from a file of fixtures. They are recognized by the fixtures that they request.
+        uses_fixtures = re.search(r"async\s*\(\s*\{", self._files.read_text(path)) is not None
+        return uses_fixtures and any(
+            place == "." or paths.is_at_or_below(relative, place) for place in map(posixpath.normpath, places or ["."])
+        )
+
+    def _choose_run(self, path: str, folder: str, runs: Sequence[ScriptRun]) -> _Suite | str:
+        relative = make_relative(path, folder)
+        ranks = [_rank_run(run, relative) for run in runs]
+        best = [run for run, rank in zip(runs, ranks, strict=True) if rank == max(ranks)]
+        runners = sorted({_FRONT_ENDS.get(run.runner, run.runner) for run in best})
+        if len(runners) > 1:
+            return f"the test runner is not known; it may be {' or '.join(runners)}"
+        run = min(best, key=lambda run: (run.runner not in _FRONT_ENDS, len(run.script)))
+        return _Suite(folder, run._replace(script=""))
+
+
+def _rank_run(run: ScriptRun, path: str) -> tuple[bool, ...]:
+    """Rank a run by how likely it is to be meant for a test file. `path` is relative to the run's folder."""
+    patterns = [re.sub(r"\*\*/|\{.*?\}|[@+?]?\(.*?\)", "*", posixpath.normpath(one)) for one in run.patterns]
+    is_selected = any(fnmatchcase(path, one) or fnmatchcase(path, f"{one}/*") for one in patterns)
+    # The script `test:e2e` is for `app.e2e-spec.ts` and for the folder `e2e`.
+    labels = set(re.findall(r"[a-z0-9]+", run.script.lower())) - {"test", "tests", "spec"}
+    is_labelled = bool(labels) and labels <= set(re.findall(r"[a-z0-9]+", path.lower()))
+    is_general = is_selected or not patterns
+    return (
+        is_labelled and is_general,
+        is_selected,
+        is_general and run.script == "test",
+        is_general and run.script in ("test:unit", "unit"),
+        run.script == "test",
+        not run.script and not run.options,
+    )

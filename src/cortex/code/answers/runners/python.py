@@ -1,0 +1,198 @@
+"""Commands for pytest, unittest and Django, run through uv, Poetry, PDM or Pipenv if the project uses one."""
+
+import posixpath
+import re
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, partial
+from typing import NamedTuple
+
+from cortex.code.answers.runners.project import (
+    NAMED_TESTS_MAX,
+    Command,
+    NoCommand,
+    Plan,
+    ProjectFiles,
+    SelectedTest,
+    get_table,
+    group_tests,
+    limit_names,
+    list_files,
+    make_relative,
+    protect_path,
+)
+from cortex.code.languages.javascript.configuration import list_strings
+from cortex.code.trees import paths
+from cortex.code.units import MODULE_UNIT, Unit
+
+_PYPROJECT = "pyproject.toml"
+_MANIFESTS = (_PYPROJECT, "setup.py", "setup.cfg", "pytest.ini", "tox.ini", "Pipfile")
+_LOCK_FILES = {"uv.lock": "uv", "poetry.lock": "poetry", "pdm.lock": "pdm", "Pipfile": "pipenv"}
+_PYTEST_SECTIONS = {"tox.ini": "[pytest]", "setup.cfg": "[tool:pytest]"}
+_PYTEST_REQUIREMENT = re.compile(r"^\s*(pytest(?:[-_][\w-]+)?)\s*(?:$|[\[<>=!~;@#(])", re.MULTILINE | re.IGNORECASE)
+_IMPORT = re.compile(r"^(?:from|import)\s+(\w+)", re.MULTILINE)
+
+
+class _Suite(NamedTuple):
+    runner: str
+    folder: str
+
+
+def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterator[Plan]:
+    groups = group_tests(tests, partial(_find_suite, files, cache(partial(_list_pytest_packages, files))))
+    for suite, members in groups.items():
+        if suite is None:
+            yield NoCommand(members, "the test runner is not known")
+            continue
+        folder, launcher = _choose_launcher(files, suite)
+        if suite.runner == "pytest":
+            words = ["-m", "pytest", *_select_ids(files, members, folder)]
+        else:
+            program = ["manage.py", "test"] if suite.runner == "django" else ["-m", "unittest"]
+            words = [*program, *_select_labels(files, members, suite)]
+        yield Command(folder, [*launcher, "python", *words])
+
+
+def is_collected_class(unit: Unit) -> bool:
+    """Check whether a runner collects a class itself. If not, its tests run only in its subclasses."""
+    return unit.name.startswith("Test") or re.search(r"\(.*TestCase\b", unit.signature) is not None
+
+
+def _find_suite(files: ProjectFiles, list_packages: Callable[[str], set[str]], path: str) -> _Suite | None:
+    folder = files.find_folder(path, *_MANIFESTS) or ""
+    imports = set(_IMPORT.findall(files.read_text(path)))
+    packages = set().union(*map(list_packages, paths.ancestors(path)))
+    tests = [unit for unit in files.view.units(path) if unit.name.startswith("test") and unit.kind != "variable"]
+    classes = [unit for unit in files.view.units(path) if unit.kind == "class" and unit.parent == MODULE_UNIT]
+    # Only pytest collects plain functions, and classes without a base.
+    needs_pytest = (
+        "pytest" in imports
+        or any(unit.parent == MODULE_UNIT for unit in tests)
+        or any(unit.name.startswith("Test") and "(" not in unit.signature for unit in classes)
+    )
+    site = files.find_folder(path, "manage.py")
+    if site is not None and "django" in files.read_text(paths.join(site, "manage.py")):
+        if "pytest-django" not in packages and not needs_pytest:
+            return _Suite("django", site)
+        folder = max(folder, site, key=len) if not list_packages(folder) else folder
+    is_unittest = "unittest" in imports or any(
+        "TestCase" in unit.signature or ("(" in unit.signature and not unit.name.startswith("Test")) for unit in classes
+    )
+    # If the bases of a `Test` class are in other files, pytest runs it whatever they are.
+    if packages or needs_pytest or (classes and not is_unittest):
+        return _Suite("pytest", folder)
+    # Django's tests need settings, which only the project's own script provides.
+    return _Suite("unittest", folder) if is_unittest and "django" not in imports else None
+
+
+def _list_pytest_packages(files: ProjectFiles, folder: str) -> set[str]:
+    """List pytest and its plugins, as far as the files in a folder require or configure them."""
+    pyproject = files.read_toml(paths.join(folder, _PYPROJECT))
+    texts = [
+        files.read_text(path)
+        for path in (*files.view.files_in(folder), *files.view.files_in(paths.join(folder, "requirements")))
+        if ("requirements" in path and path.endswith((".txt", ".in")))
+        or posixpath.basename(path) in ("Pipfile", *_PYTEST_SECTIONS)
+    ]
+    texts += [requirement for _, requirements in _list_requirements(files, folder) for requirement in requirements]
+    packages = {name.lower().replace("_", "-") for text in texts for name in _PYTEST_REQUIREMENT.findall(text)}
+    settings = [
+        *(files.read_text(paths.join(folder, name)) for name in ("pytest.ini", ".pytest.ini", "pytest.toml")),
+        *(files.read_text(paths.join(folder, name)).partition(header)[2] for name, header in _PYTEST_SECTIONS.items()),
+        *get_table(pyproject, "tool", "pytest"),
+        *get_table(pyproject, "tool", "pytest", "ini_options"),
+    ]
+    if any(settings) or files.find_in(folder, "conftest.py", "pytest.ini"):
+        packages.add("pytest")
+    if any("DJANGO_SETTINGS_MODULE" in setting for setting in settings):
+        packages.add("pytest-django")
+    return packages
+
+
+def _list_requirements(files: ProjectFiles, folder: str) -> Iterator[tuple[list[str], list[str]]]:
+    """Yield each list of requirements in a `pyproject.toml`, after the options with which uv installs it."""
+    pyproject = files.read_toml(paths.join(folder, _PYPROJECT))
+    project, uv, poetry = (get_table(pyproject, *keys) for keys in (["project"], ["tool", "uv"], ["tool", "poetry"]))
+    groups = get_table(pyproject, "dependency-groups")
+    defaults = list(list_strings(uv.get("default-groups", "dev")))
+    installed = [name for name in groups if name in defaults or defaults == ["all"]]
+    for name in installed:  # the list grows by the groups that these include
+        installed += [other for other in list_strings(groups[name]) if other in groups and other not in installed]
+    yield [], list(list_strings([project.get("dependencies"), uv.get("dev-dependencies"), *map(groups.get, installed)]))
+    for option, table in (("--group", groups), ("--extra", get_table(project, "optional-dependencies"))):
+        for name in sorted(table, key=lambda name: not name.startswith("test")):
+            if re.fullmatch(r"\w[\w.-]*", name):
+                yield [option, name], list(list_strings(table[name]))
+    tables = [get_table(poetry, "group", name, "dependencies") for name in get_table(poetry, "group")]
+    yield [], [name for table in (*tables, get_table(poetry, "dev-dependencies")) for name in table]
+
+
+def _choose_launcher(files: ProjectFiles, suite: _Suite) -> tuple[str, list[str]]:
+    """Return the folder to run in, and the words that enter the project's environment."""
+    tool, root = _find_tool(files, suite.folder)
+    if tool != "uv":
+        return suite.folder, [tool, "run"] if tool else []
+    if suite.runner != "pytest":
+        return suite.folder, ["uv", "run"]
+    member = files.find_folder(paths.join(suite.folder, _PYPROJECT), _PYPROJECT) or ""
+    is_workspace = "workspace" in get_table(files.read_toml(paths.join(root, _PYPROJECT)), "tool", "uv")
+    for folder in (member, root):
+        for options, requirements in _list_requirements(files, folder):
+            if any(map(_PYTEST_REQUIREMENT.match, requirements)):
+                # In a member's folder uv omits the root's groups. At the root it omits the members.
+                everything = ["--all-packages"] if is_workspace and folder == root else []
+                return suite.folder if folder == member else root, ["uv", "run", *everything, *options]
+    return suite.folder, ["uv", "run", "--with", "pytest"]
+
+
+def _find_tool(files: ProjectFiles, start: str) -> tuple[str, str]:
+    """Find the tool that manages a folder's environment, and the folder that it manages."""
+    for folder in paths.ancestors(paths.join(start, _PYPROJECT)):
+        tables = get_table(files.read_toml(paths.join(folder, _PYPROJECT)), "tool")
+        if lock_file := files.find_in(folder, *_LOCK_FILES):
+            return _LOCK_FILES[posixpath.basename(lock_file)], folder
+        if "workspace" in get_table(tables, "uv"):
+            return "uv", folder
+        if "poetry" in tables:
+            return "poetry", folder
+    return "", start
+
+
+def _list_selectors(files: ProjectFiles, tests: Sequence[SelectedTest]) -> list[tuple[str, list[str]]]:
+    """List each test's file and its names within it. Return [] if some test cannot be selected by name."""
+    chains = [(test.path, files.list_enclosing(test)) for test in tests[: NAMED_TESTS_MAX + 1]]
+    # Runners reject the name of a nested function or of a mixin's method.
+    are_named = len(chains) <= NAMED_TESTS_MAX and all(
+        chain
+        and all(unit.kind == "class" and is_collected_class(unit) for unit in chain[:-1])
+        and (chain[-1].name.startswith("test") or chain[-1].kind == "class")
+        for _, chain in chains
+    )
+    return [(path, [unit.name for unit in chain]) for path, chain in chains] if are_named else []
+
+
+def _select_ids(files: ProjectFiles, tests: Sequence[SelectedTest], folder: str) -> list[str]:
+    # pytest reads `[` in an argument as the start of a test's parameters, so such a file is run through its folder.
+    if any("[" in make_relative(test.path, folder) for test in tests):
+        prefixes = (make_relative(test.path, folder).partition("[") for test in tests)
+        return limit_names(protect_path(paths.parent(path) or "." if cut else path) for path, cut, _ in prefixes)
+    selectors = _list_selectors(files, tests)
+    ids = {"::".join([protect_path(make_relative(path, folder)), *names]) for path, names in selectors}
+    return sorted(ids) or limit_names(list_files(tests, folder)) or _list_common_folder(tests, folder)
+
+
+def _list_common_folder(tests: Sequence[SelectedTest], folder: str) -> list[str]:
+    common = posixpath.commonpath([test.path for test in tests])
+    return [] if common == folder else [protect_path(make_relative(common, folder))]
+
+
+def _select_labels(files: ProjectFiles, tests: Sequence[SelectedTest], suite: _Suite) -> list[str]:
+    selectors = _list_selectors(files, tests) or [(test.path, []) for test in tests]
+    labels = set()
+    for path, names in selectors:
+        parts = make_relative(path, suite.folder).removesuffix(".py").split("/")
+        if parts[0].startswith("-") or any("." in part for part in parts):
+            # No module name leads to this file, so it has to be discovered.
+            return []
+        labels.add(".".join([*parts, *names]))
+    # Discovery skips folders that are not packages, so unittest is given every module.
+    return limit_names(labels) if suite.runner == "django" else sorted(labels)

@@ -1,0 +1,102 @@
+"""`impact` names the same tests as `tests`, first and within its token budget."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.mcp.client import connected
+
+from cortex.base import token_count
+from cortex.code.answers.questions import AssessImpact, FindCallers, FindTests
+from cortex.code.answers.text import format_answer
+from repositories import CodeHome, Repository
+
+CHAIN = "def step0(): pass\n" + "".join(f"def step{number + 1}(): step{number}()\n" for number in range(8))
+USERS = "".join(f"def use_the_core_in_way_{number}(): core()\n" for number in range(150))
+TESTS = "".join(f"def test_the_core_behaves_in_way_{number}(): wide.core()\n" for number in range(10))
+FILES = {
+    "chain.py": CHAIN,
+    "test_chain.py": "import chain\ndef test_far(): chain.step8()\n",
+    "wide.py": f"def core(): pass\ndef everywhere(): pass\n{USERS}",
+    **{f"tests/test_wide_{number}.py": f"import wide\n{TESTS}" for number in range(8)},
+    **{f"package_{number}/pyproject.toml": "" for number in range(60)},
+    **{f"package_{n}/test_it.py": "import wide\ndef test_it(): wide.everywhere()\n" for n in range(60)},
+}
+RUN = "Run from the root: "
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
+    with CodeHome(tmp_path_factory.mktemp("home"), code_deadline_ms=120_000) as home:
+        yield Repository(tmp_path_factory.mktemp("shop"), home).write(FILES).commit()
+
+
+def list_commands(text: str) -> list[str]:
+    return [line.removeprefix(RUN) for line in text.split("\n") if line.startswith(RUN)]
+
+
+@pytest.mark.parametrize("name", ["step0", "core", "everywhere"])
+def test_impact_names_the_same_tests_as_tests(shop: Repository, name: str) -> None:
+    impact, tests = shop.ask(AssessImpact(name=name)), shop.ask(FindTests(name=name))
+
+    assert tests.tests
+    assert (tests.tests, tests.commands) == (impact.tests, impact.commands)
+    assert impact == shop.ask(FindCallers(name=name, mode="impact"))
+
+
+def test_symbols_beyond_the_depth_are_counted(shop: Repository) -> None:
+    impact = shop.ask(AssessImpact(name="step0"))
+
+    assert 5 == len(impact.affected)
+    assert "Also affected, at a depth above 5: 3 symbols." in impact.notes
+
+
+def test_text_starts_with_the_tests_and_says_what_it_left_out(shop: Repository) -> None:
+    impact = shop.ask(AssessImpact(name="core"))
+    lines = format_answer(impact)
+    text = "\n".join(lines)
+
+    assert (100, 80) == (len(impact.affected), len(impact.tests))
+    assert token_count.count(text) <= 1_500
+    assert lines[1].startswith("Tests to run")
+    assert impact.commands == list_commands(text)
+    assert text.index("test_wide_7.py:") < text.index(RUN) < text.index("Depth 1:")
+    assert "set the limit to 150" in text
+
+    whole = "\n".join(format_answer(shop.ask(AssessImpact(name="core", limit=150))))
+
+    assert 150 == whole.count("-> core")
+    assert "Left out" not in whole
+
+
+def test_commands_that_do_not_fit_are_counted(shop: Repository) -> None:
+    impact = shop.ask(AssessImpact(name="everywhere"))
+    text = "\n".join(format_answer(impact))
+
+    assert token_count.count(text) <= 1_500
+    assert set(list_commands(text)) < set(impact.commands)
+    assert f"tokens: {60 - len(list_commands(text))} commands" in text
+
+
+def test_mcp_keeps_the_budget_and_whole_commands(shop: Repository, tmp_path: Path) -> None:
+    commands = {command for name in ("core", "everywhere") for command in shop.ask(FindTests(name=name)).commands}
+    settings = {"CORTEX_CODE_WORKER": "off", "CORTEX_CODE_DEADLINE_MS": "120000", "CORTEX_MCP_TOOLS": "all"}
+    with connected(tmp_path, CLAUDE_PROJECT_DIR=str(shop.root), **settings) as client:
+        for name in ("core", "everywhere"):
+            for tokens in (None, 700, 200):
+                arguments = {"name": name, "mode": "impact", "max_tokens": tokens}
+                text = client.text("cortex_code_callers", arguments)
+
+                assert token_count.count(text) <= (tokens or 1_500)
+                assert set(list_commands(text)) <= commands
+                assert list_commands(text) or tokens == 200
+                assert "Left out" in text or "not shown" in text
+
+
+def test_an_edit_changes_the_tests_of_the_next_query(repository: Repository) -> None:
+    repository.write({"chain.py": CHAIN, "test_a.py": "import chain\ndef test_far(): chain.step8()\n"})
+    assert 1 == repository.ask(AssessImpact(name="step0")).tests_total
+
+    repository.write({"test_b.py": "import chain\ndef test_near(): chain.step4()\n"})
+
+    assert 2 == repository.ask(FindTests(name="step0")).tests_total
