@@ -5,8 +5,10 @@ import hashlib
 from msgspec import Struct
 
 MODULE_UNIT = 0
+# The ordinal of the component in a Vue, Svelte or Astro file.
+COMPONENT_UNIT = 1
 CALLABLE_KINDS = frozenset({"function", "method", "constructor", "property", "lambda", "macro", "test"})
-TYPE_KINDS = frozenset({"class", "interface", "struct", "enum", "trait", "type"})
+TYPE_KINDS = frozenset({"class", "interface", "struct", "enum", "trait", "type", "component"})
 VARIABLE_KINDS = frozenset({"variable", "constant", "field"})
 
 

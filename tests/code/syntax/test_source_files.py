@@ -52,7 +52,9 @@ def test_an_image_is_binary() -> None:
 
 
 def test_every_language_has_a_grammar() -> None:
-    assert [] == [name for name in detection.LANGUAGES if parsing.parse_source(b"\n", name).root_node.has_error]
+    languages = [name for name in detection.LANGUAGES if name not in detection.COMPONENT_LANGUAGES]
+
+    assert [] == [name for name in languages if parsing.parse_source(b"\n", name).root_node.has_error]
 
 
 def test_characters_of_several_bytes_are_read_across_chunks() -> None:

@@ -17,10 +17,11 @@ from importlib.resources import files
 
 from msgspec import Struct
 
+from cortex.code.languages.component_names import name_component
 from cortex.code.languages.registry import WITH_EDGES, lower_file
 from cortex.code.languages.tree_view import MemoryTree
 from cortex.code.resolve.resolver import Resolver
-from cortex.code.syntax.detection import detect_language
+from cortex.code.syntax.detection import detect_indexed_language
 from cortex.code.units import UnitId
 
 _FOLDER = files("cortex.bench") / "data" / "code"
@@ -80,9 +81,10 @@ def _read_labels(text: str, arrow: str) -> Calls:
 
 
 def build_tree(contents: Mapping[str, bytes]) -> MemoryTree:
-    languages = {path: detect_language(path, data) or "" for path, data in contents.items()}
+    languages = {path: detect_indexed_language(path, data) or "" for path, data in contents.items()}
+    sources = {path: language for path, language in languages.items() if language in WITH_EDGES}
     return MemoryTree(
-        contents, {path: lower_file(contents[path], one) for path, one in languages.items() if one in WITH_EDGES}
+        contents, {path: lower_file(contents[path], sources[path], name_component(path)) for path in sources}
     )
 
 

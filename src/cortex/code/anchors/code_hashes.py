@@ -7,8 +7,11 @@ from functools import cached_property
 import msgspec
 from tree_sitter import Tree
 
+from cortex.code.anchors.component_shapes import read_component_shape
 from cortex.code.anchors.syntax_shapes import Shape, read_shape
 from cortex.code.anchors.token_shapes import TOKEN_READERS
+from cortex.code.languages.components.parsing import ComponentSource
+from cortex.code.syntax.detection import COMPONENT_LANGUAGES
 from cortex.code.syntax.parsing import parse_source
 from cortex.code.units import Unit
 from cortex.errors import ParseError
@@ -40,9 +43,15 @@ class CodeHasher:
         # Parse the file again, because the indexer's parsers may blank out parts of the source.
         return parse_source(self._source, self._language)
 
+    @cached_property
+    def _component(self) -> ComponentSource:
+        return ComponentSource(self._source, self._language)
+
     def _read_shape(self, unit: Unit) -> Shape:
         source, start, end = self._source, unit.start_byte, unit.end_byte
         name_start, name_end = self._find_name(unit)
+        if self._language in COMPONENT_LANGUAGES:
+            return read_component_shape(self._component, (start, end), name_start)
         if read_tokens := TOKEN_READERS.get(self._language):
             text = source[start:end] if name_start < 0 else source[start:name_start] + b"_" + source[name_end:end]
             return list(read_tokens(text.decode(errors="replace")))

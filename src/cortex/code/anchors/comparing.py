@@ -10,7 +10,7 @@ from cortex.base.anchors import AnchorRecord
 from cortex.code.anchors.code_hashes import CodeHasher
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.syntax.decoding import normalize_source
-from cortex.code.syntax.detection import detect_language
+from cortex.code.syntax.detection import detect_indexed_language
 from cortex.code.units import MODULE_UNIT, Unit
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import TooLarge, Unavailable
@@ -92,6 +92,6 @@ class CodeComparer:
         with suppress(TooLarge, Unavailable):
             is_current = path in reader.tree.files and reader.tree.files[path].blob == blob
             content = reader.tree.read(path) if is_current else reader.tree.read_blob(blob)
-            if content and not is_secret_file(path, content) and (language := detect_language(path, content)):
+            if content and not is_secret_file(path, content) and (language := detect_indexed_language(path, content)):
                 return CodeHasher(normalize_source(content), language)
         return None

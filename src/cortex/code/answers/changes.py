@@ -143,7 +143,7 @@ class _TopLevel(NamedTuple):
 
 
 def _read_top_level(units: Sequence[Unit], lines: Sequence[str]) -> _TopLevel:
-    named = (unit for unit in units if unit.kind not in ("module", "namespace") and not is_anonymous(unit))
+    named = (unit for unit in units if unit.kind not in ("module", "namespace", "component") and not is_anonymous(unit))
     covered = {number for unit in named for number in range(unit.line, unit.end_line + 1)}
     text = "\n".join(line for number, line in enumerate(lines, 1) if number not in covered and not _COMMENT.match(line))
     return _TopLevel(set(re.findall(r"\w+", " ".join(_IMPORT.findall(text)))), _IMPORT.sub("", text).split())

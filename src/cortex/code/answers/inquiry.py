@@ -1,7 +1,6 @@
 """The context of one query: its deadline, the caveats to report, and access to the tree's symbols and edges."""
 
 import posixpath
-import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -28,9 +27,6 @@ UNPARSED_FILES_MAX = 20
 _SEARCHED_FILES_MAX = 50
 _CACHED_FILES_MAX = 8
 _CACHED_UNITS_MAX = 5_000
-# These files contain scripts that are not parsed but may call the tree's JavaScript and TypeScript.
-_COMPONENT_FILE = re.compile(r"\.(vue|svelte|astro)$")
-_SCRIPT_LANGUAGES = ("javascript", "typescript", "tsx")
 
 
 class Inquiry:
@@ -169,14 +165,6 @@ class Inquiry:
         for unit in units:
             if not self.has_edges(unit.path):
                 self.unparsed[unit.path] = f"calls are not followed in {self.view.language(unit.path) or 'this format'}"
-        self._check_components([unit for unit in units if self.view.language(unit.path) in _SCRIPT_LANGUAGES])
-
-    def _check_components(self, units: Collection[UnitId]) -> None:
-        names = {(self.get_unit(unit).name or _get_stem(unit.path)).encode(errors="replace") for unit in units}
-        for path in self.iterate_until_deadline(self.view.find_files_matching(_COMPONENT_FILE) if names else ()):
-            content = self.view.read_file(path) or b""
-            if any(name in content for name in names):
-                self.unparsed[path] = "contains the name, but its script is not analyzed"
 
 
 def make_file_unit_id(path: str) -> UnitId:

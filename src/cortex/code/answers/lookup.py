@@ -11,7 +11,9 @@ from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.overloads import format_overload, has_parameter_types, split_overload
 from cortex.code.answers.phrases import join_some
 from cortex.code.answers.unindexed import warn_of_unindexed_languages
-from cortex.code.units import TYPE_KINDS, Unit, UnitId
+from cortex.code.languages.component_names import to_pascal_case
+from cortex.code.languages.javascript.module_finder import ModuleFinder
+from cortex.code.units import COMPONENT_UNIT, TYPE_KINDS, Unit, UnitId
 from cortex.errors import CortexError, Invalid, NotFound, TimedOut
 
 SUGGESTIONS_MAX = 5
@@ -94,12 +96,22 @@ def _find_anywhere(inquiry: Inquiry, name: str) -> list[UnitId]:
     # Prefer code to a document heading or data key of the same name.
     return (
         [unit for unit in exact if inquiry.has_edges(unit.path)]
+        or _find_by_tag(inquiry, name)
         or [make_file_unit_id(path) for path in _find_files(inquiry, name) if not exact or inquiry.has_edges(path)]
         or exact
         or inquiry.find_named(name)
         or [unit for unit in candidates if _is_subsequence(parts, _list_qualifiers(inquiry, unit))]
         or _find_inherited(inquiry, parts, candidates)
     )
+
+
+def _find_by_tag(inquiry: Inquiry, name: str) -> list[UnitId]:
+    """Find the components that templates call `name`, such as `pay-button`, or Nuxt's `BaseButton` for base/Button."""
+    tag = to_pascal_case(name) if "-" in name and "." not in name else name
+    files = ModuleFinder(inquiry.view).nuxt.list_component_files(tag)
+    named = inquiry.find_named(tag) if tag != name else []
+    units = [*named, *(UnitId(path, COMPONENT_UNIT) for path in files if len(inquiry.view.units(path)) > 1)]
+    return sorted({unit for unit in units if inquiry.get_unit(unit).kind == "component"})
 
 
 def _find_in_files(inquiry: Inquiry, name: str) -> list[UnitId] | None:

@@ -9,7 +9,10 @@ from cortex.code.trees.model import SkipReason
 
 
 class BlobKey(NamedTuple):
-    """A blob and the language that its path implies. The language is "" if it depends on a #! line."""
+    """A blob and the language that its path implies. The language is "" if it depends on a #! line.
+
+    A component is named after its file, so its name follows the language.
+    """
 
     oid: str
     path_language: str

@@ -16,7 +16,7 @@ _MINIFIED_BYTES_MIN = 4_096
 _MINIFIED_LINE_BYTES = 500
 
 
-def derive_blob(content: bytes, language: str) -> DerivedBlob:
+def derive_blob(content: bytes, language: str, component: str = "") -> DerivedBlob:
     """Parse a file, unless its content shows that it is not ordinary source code. May raise ParseError."""
     size, lines = len(content), len(content.splitlines())
     if content.startswith(LFS_HEADER):
@@ -27,7 +27,7 @@ def derive_blob(content: bytes, language: str) -> DerivedBlob:
         return skip_blob(language, size, "binary")
     if language in _MINIFIED_LANGUAGES and size > max(_MINIFIED_BYTES_MIN, lines * _MINIFIED_LINE_BYTES):
         return skip_blob(language, size, "minified")
-    parsed = lower_file(content, language)
+    parsed = lower_file(content, language, component)
     named_units = parsed.units[1:]
     defined = names.encode_names(names.DEFINED, {unit.name for unit in named_units})
     return DerivedBlob(

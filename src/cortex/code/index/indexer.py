@@ -13,8 +13,9 @@ from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob, skip_
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, PARSERS, PARSERS_MAX
+from cortex.code.languages.component_names import name_component
 from cortex.code.storage import LockBusy, hold_lock, transaction
-from cortex.code.syntax.detection import detect_language, needs_head
+from cortex.code.syntax.detection import COMPONENT_LANGUAGES, detect_indexed_language, needs_head
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import ChangedMeanwhile
 from cortex.code.trees.model import LINK, FileEntry
@@ -39,8 +40,10 @@ def make_key(path: str, entry: FileEntry | None) -> BlobKey | None:
     """Return a file's index key, or None if it cannot be source code or is named like a secrets file."""
     if entry is None or entry.mode == LINK:
         return None
-    language = "" if needs_head(path) else detect_language(path)
-    return None if language is None or is_secret_file(path) else BlobKey(entry.blob, language)
+    language = "" if needs_head(path) else detect_indexed_language(path)
+    if language is None or is_secret_file(path):
+        return None
+    return BlobKey(entry.blob, f"{language} {name_component(path)}" if language in COMPONENT_LANGUAGES else language)
 
 
 class BlobIndexer:
@@ -124,11 +127,11 @@ class BlobIndexer:
                 threads.shutdown(wait=False, cancel_futures=True)
 
     def _derive(self, path: str, content: bytes | None) -> DerivedBlob:
-        language = detect_language(path, content or b"")
+        language = detect_indexed_language(path, content or b"")
         size = CONTENT_BYTES_MAX + 1 if content is None else len(content)
         if language is None:
             return DerivedBlob(BlobSummary(None, size))
-        return self._skip_if_too_large(language, size) or PARSERS.derive(content or b"", language)
+        return self._skip_if_too_large(language, size) or PARSERS.derive(content or b"", language, name_component(path))
 
     def _skip_if_too_large(self, language: str, size: int) -> DerivedBlob | None:
         cap = min(self.source_bytes_max, CONTENT_BYTES_MAX)

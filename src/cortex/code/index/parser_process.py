@@ -21,9 +21,9 @@ def serve(seconds_max: float, bytes_max: int) -> None:
     gc.disable()
     write_frame(responses, READY)
     while request := read_frame(sys.stdin.buffer):
-        content, language = msgspec.msgpack.decode(request, type=tuple[bytes, str])
+        content, language, component = msgspec.msgpack.decode(request, type=tuple[bytes, str, str])
         limit_time(seconds_max)
-        derived = _derive_or_quarantine(content, language)
+        derived = _derive_or_quarantine(content, language, component)
         limit_time(0)
         if len(content) > _TRIM_AFTER_BYTES:  # trim first: the parent measures memory when it gets the response
             process_memory.trim()
@@ -31,9 +31,9 @@ def serve(seconds_max: float, bytes_max: int) -> None:
         gc.collect(0)
 
 
-def _derive_or_quarantine(content: bytes, language: str) -> DerivedBlob:
+def _derive_or_quarantine(content: bytes, language: str, component: str) -> DerivedBlob:
     try:
-        return derive_blob(content, language)
+        return derive_blob(content, language, component)
     except ParseError as error:
         detail = error.message
     except MemoryError:

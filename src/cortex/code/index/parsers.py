@@ -57,10 +57,10 @@ class ParserPool:
         self._slot_queue = threading.Lock()
         self._medium_slot = threading.Lock()
 
-    def derive(self, content: bytes, language: str) -> DerivedBlob:
+    def derive(self, content: bytes, language: str, component: str = "") -> DerivedBlob:
         """Parse one file within the limits. After a crash, retry in a new process before quarantining the file."""
         is_large = len(content) > LARGE_FILE_BYTES
-        request = msgspec.msgpack.encode((content, language))
+        request = msgspec.msgpack.encode((content, language, component))
         detail = "the parser crashed or ran out of memory"
         with self._medium_slot if len(content) > MEDIUM_FILE_BYTES else nullcontext(), self._reserve(alone=is_large):
             for get_parser in (self._take, self._start):

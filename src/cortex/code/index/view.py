@@ -12,11 +12,12 @@ from cortex.code.index.blob_data import BlobKey
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.folders import FolderIndex
 from cortex.code.index.indexer import BlobIndexer, make_key
+from cortex.code.languages.component_names import name_component
 from cortex.code.languages.registry import find_language_rules
 from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.resolver import Resolver
-from cortex.code.syntax.detection import detect_language
+from cortex.code.syntax.detection import detect_indexed_language
 from cortex.code.trees.model import FileEntry, SkippedPath, TreeInfo, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
@@ -115,7 +116,7 @@ class IndexedTree:
         self._resolver = resolver
 
     def language(self, path: str) -> str | None:
-        return self.script_languages.get(path) or detect_language(path)
+        return self.script_languages.get(path) or detect_indexed_language(path)
 
     def read(self, path: str) -> bytes:
         """Return the exact bytes of a file. May raise NotFound or TooLarge."""
@@ -184,7 +185,9 @@ class IndexedTree:
         return sorted(self._folders.folders_by_name.get(name, ()))
 
     def form_key(self, path: str) -> Hashable | None:
-        return f"{self.files[path].blob} {self.language(path)}" if path in self.sources else None
+        if path not in self.sources:
+            return None
+        return f"{self.files[path].blob} {self.language(path)} {name_component(path)}"
 
     def read_form(self, path: str) -> bytes:
         return blob_rows.read_form(self.db, self.sources[path]) if path in self.sources else b""
@@ -262,5 +265,5 @@ class IndexedTree:
 
 def _may_hide_calls(file: SkippedPath) -> bool:
     if file.reason in {"too_large", "lfs_pointer", "invalid_name"}:
-        return detect_language(file.path) not in _LANGUAGES_WITHOUT_CALLS
+        return detect_indexed_language(file.path) not in _LANGUAGES_WITHOUT_CALLS
     return file.reason == "unreadable"

@@ -18,7 +18,7 @@ from cortex.code.languages.rules import LanguageRules
 from cortex.code.languages.typed.reparsing import has_unmatched_brackets, parse_c, parse_csharp, parse_kotlin
 from cortex.code.languages.workarounds import parse_with_workarounds
 from cortex.code.syntax.decoding import normalize_source
-from cortex.code.syntax.detection import detect_language
+from cortex.code.syntax.detection import COMPONENT_LANGUAGES, detect_indexed_language
 from cortex.code.syntax.recovery import has_broken_nesting, recover_tree
 from cortex.code.units import ParsedFile
 from cortex.errors import ParseError
@@ -59,6 +59,7 @@ WITH_EDGES: dict[str, LanguageSupport] = {
     "javascript": _JAVASCRIPT,
     "typescript": _JAVASCRIPT,
     "tsx": _JAVASCRIPT,
+    **dict.fromkeys(COMPONENT_LANGUAGES, _JAVASCRIPT),
     "go": LanguageSupport("go.lowering:GoLowering", "go.rules:GoRules"),
     "ruby": LanguageSupport("ruby.lowering:RubyLowering", "ruby.rules:RubyRules"),
     "php": LanguageSupport("php.lowering:PhpLowering", "php.rules:PhpRules"),
@@ -82,9 +83,17 @@ UNITS_ONLY = {
 }
 
 
-def lower_file(data: bytes, language: str) -> ParsedFile:
-    """Parse a file's raw bytes. The byte offsets of its symbols refer to `normalize_source(data)`."""
+def lower_file(data: bytes, language: str, component: str = "") -> ParsedFile:
+    """Parse a file's raw bytes. The byte offsets of its symbols refer to `normalize_source(data)`.
+
+    `component` is the result of `name_component` for the file's path.
+    """
     source = normalize_source(data)
+    if language in COMPONENT_LANGUAGES:
+        # Imported here, so that a process loads only the languages that it needs.
+        from cortex.code.languages.components.lowering import lower_component
+
+        return lower_component(source, language, component or "Component")
     if language in UNITS_ONLY:
         return outline_file(source, UNITS_ONLY[language])
     support = WITH_EDGES.get(language)
@@ -111,7 +120,7 @@ def find_language_rules(path: str, head: bytes = b"") -> type[LanguageRules] | N
 
     For a script without a suffix, pass its first bytes as `head`.
     """
-    support = WITH_EDGES.get(detect_language(path, head) or "")
+    support = WITH_EDGES.get(detect_indexed_language(path, head) or "")
     return support.rules if support else None
 
 

@@ -117,6 +117,8 @@ class LanguageRules:
     inherits_overloads: ClassVar[bool] = True
     # The separator in specifiers whose last parts may name members of a module instead of files.
     member_separator: ClassVar[str] = ""
+    # The specifiers through which a file can import explicitly what `list_auto_imports` provides.
+    auto_import_modules: ClassVar[tuple[str, ...]] = ()
 
     def __init__(self, tree: TreeView) -> None:
         self.tree = tree
@@ -149,6 +151,18 @@ class LanguageRules:
 
     def find_defining_files(self, path: str, name: str) -> Sequence[str]:
         """Find the files that define an unbound name, such as a macro, that `path` can use without an import."""
+        return ()
+
+    def has_auto_imports(self, path: str) -> bool:
+        """Check whether a framework lets this file use the exports of other files without importing them."""
+        return False
+
+    def list_auto_imports(self, path: str, name: str) -> Sequence[tuple[str, str]]:
+        """List the modules that may provide an unbound name through a framework, each with its name there."""
+        return ()
+
+    def list_default_names(self, path: str) -> Sequence[str]:
+        """List the names under which a framework provides this file's default export to other files."""
         return ()
 
     def global_name(self, name: str) -> str | None:

@@ -38,16 +38,17 @@ def find_importer_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
 
 def _has_implicit_imports(solver: Solver, path: str) -> bool:
     """Check whether using a shared name creates a dependency. In C and C++, only included headers do."""
-    return solver.rules(path).shared_namespaces and not solver.rules(path).has_prototypes
+    rules = solver.rules(path)
+    return (rules.shared_namespaces and not rules.has_prototypes) or rules.has_auto_imports(path)
 
 
 def _list_shared_names(solver: Solver, path: str) -> list[str]:
-    form = solver.form(path)
+    form, rules = solver.form(path), solver.rules(path)
     scopes = [form.scope(index) for index in range(form.scope_count)]
-    return [
+    return [*rules.list_default_names(path)] + [
         name
         for scope in scopes
-        if scope.namespace is not None
+        if scope.namespace is not None or (scope.parent is None and rules.has_auto_imports(path))
         for name, bindings in scope.bindings.items()
         if bindings[-1].visibility == "scope"
     ]

@@ -43,7 +43,12 @@ def find_variable_calls(solver: Solver, unit: UnitId) -> Iterator[CodeEdge]:
 
 
 def _find_variable_uses(solver: Solver, unit: UnitId) -> Iterator[Site]:
-    return find_uses(solver, unit.path, solver.form(unit.path).unit(unit.ordinal).name)
+    form = solver.form(unit.path)
+    name, declaration = form.unit(unit.ordinal).name, form.expression(form.unit(unit.ordinal).expression)
+    if isinstance(declaration, ex.AssignExpr) and form.scope(declaration.scope).kind == "function":
+        # Only its own file can use a variable that a component does not export.
+        return ((unit.path, use) for use in form.list_uses(name) if isinstance(form.expression(use), ex.NameExpr))
+    return find_uses(solver, unit.path, name)
 
 
 def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses: Iterable[Site]) -> Iterator[CodeEdge]:

@@ -3,6 +3,7 @@
 import re
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache, partial
 
 import msgspec
@@ -10,7 +11,9 @@ from msgspec import Struct
 from tree_sitter import Node, Query, QueryCursor, QueryError
 
 from cortex.base.system.child_main import limit_memory, limit_time, open_response_pipe, read_frame, write_frame
+from cortex.code.languages.components.parsing import TEMPLATE_GRAMMAR, ComponentSource
 from cortex.code.search.pattern import Captures, CodePattern, SyntaxMatch
+from cortex.code.syntax.detection import COMPONENT_LANGUAGES
 from cortex.code.syntax.parsing import load_grammar, parse_source
 
 FILE_SECONDS_MAX = 10.0
@@ -43,10 +46,23 @@ def serve() -> None:
 
 def match_file(order: MatchOrder) -> FileMatches:
     try:
+        if order.language in COMPONENT_LANGUAGES:
+            return FileMatches(_match_component(order))
         find_matches = _compile_query(order.mode, order.query, order.language)
         return FileMatches(find_matches(parse_source(order.source, order.language).root_node, order.source))
     except (QueryError, re.error) as error:
         return FileMatches(error=str(error))
+
+
+def _match_component(order: MatchOrder) -> list[SyntaxMatch]:
+    """Match the scripts of a component and the code in its template. The query must be valid for TypeScript."""
+    _compile_query(order.mode, order.query, TEMPLATE_GRAMMAR)
+    matches = []
+    for code, root, grammar in ComponentSource(order.source, order.language).list_trees():
+        with suppress(QueryError):  # the query names nodes that this script's grammar does not have
+            inside = _compile_query(order.mode, order.query, grammar)(root, order.source)
+            matches += [match for match in inside if code.start <= match.start and match.end <= code.end]
+    return sorted(matches, key=lambda match: (match.start, match.end))
 
 
 @cache

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from posixpath import dirname, splitext
 
-from cortex.code.languages.components.names import TAG_SPECIFIER
+from cortex.code.languages.component_names import TAG_SPECIFIER
 from cortex.code.languages.javascript.bundlers import BundlerProjects
 from cortex.code.languages.javascript.configuration import (
     JsonObject,

@@ -8,7 +8,7 @@ from posixpath import basename, dirname
 from typing import NamedTuple
 
 from cortex.code.form import keys
-from cortex.code.languages.components.names import read_stem, to_camel_case, to_pascal_case
+from cortex.code.languages.component_names import read_stem, to_camel_case, to_pascal_case
 from cortex.code.languages.javascript.bundlers import BundlerProjects, find_option, list_items, list_literals
 from cortex.code.languages.javascript.declarations import DEFAULT_EXPORT
 from cortex.code.languages.paths import join_path, list_ancestors
@@ -44,6 +44,9 @@ class NuxtProjects:
         files = project.components.get(name) or project.components.get(name.removeprefix(_LAZY), [])
         return files[0] if len(files) == 1 else None
 
+    def list_component_files(self, name: str) -> list[str]:
+        return sorted({path for one in self._projects.values() for path in one.components.get(name, ())})
+
     def list_component_names(self, path: str) -> list[str]:
         names = [one.component_names[path] for one in self._projects.values() if path in one.component_names]
         return [*names, *(_LAZY + name for name in names)]
@@ -57,12 +60,13 @@ class NuxtProjects:
         named = {*self._tree.files_mentioning(keys.DEFINITION + name), *self._tree.files_mentioning(name)}
         # An index file may provide the name through `export *`, without mentioning it.
         exports = [(file, name) for file in scanned if file in named or basename(file).startswith("index.")]
-        return exports + [(file, DEFAULT_EXPORT) for file, default in scanned.items() if default == name]
+        defaults = [*(file for file, default in scanned.items() if default == name), self.find_component(path, name)]
+        return exports + [(file, DEFAULT_EXPORT) for file in defaults if file]
 
     def list_default_names(self, path: str) -> list[str]:
         """List the names under which other files use this file's default export without importing it."""
         tables = (table for one in self._projects.values() for table in (one.scripts, one.server_scripts))
-        return sorted({table[path] for table in tables if path in table})
+        return sorted({*(table[path] for table in tables if path in table), *self.list_component_names(path)})
 
     def _find_project(self, path: str) -> "_Project | None":
         if not self._projects:

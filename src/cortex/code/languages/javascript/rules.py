@@ -33,6 +33,7 @@ class JavaScriptRules(LanguageRules):
     items_are_attributes = True
     default_export = DEFAULT_EXPORT
     module_value = MODULE_EXPORTS
+    auto_import_modules = ("#imports", "#components")
     outside_name_parts_max = 3
     library_results = index_results(
         {
@@ -63,6 +64,15 @@ class JavaScriptRules(LanguageRules):
         first, slash, _ = specifier.partition("/")
         is_folder = bool(slash and self.tree.folders_named(first.removeprefix("@")))
         return is_folder or specifier.startswith((".", "/", "@/", "~", "#", "$"))
+
+    def has_auto_imports(self, path: str) -> bool:
+        return self._finder.nuxt.covers(path)
+
+    def list_auto_imports(self, path: str, name: str) -> Sequence[tuple[str, str]]:
+        return self._finder.nuxt.list_exports(path, name)
+
+    def list_default_names(self, path: str) -> Sequence[str]:
+        return self._finder.nuxt.list_default_names(path)
 
     def is_called_implicitly(self, name: str) -> bool:
         return name in _HOOKS or name.startswith(_HOOK_PREFIXES)

@@ -129,7 +129,8 @@ def _is_lost(side: Inquiry, edge: CodeEdge, before: list[CodeEdge], after: list[
     if edge.kind in {"import", "type_import"}:
         return {one.target.path for one in after if one.target} <= {_name_package_file(edge.target.path)}
     unresolved = [{one.name for one in edges if one.certainty != "certain"} for edges in (before, after)]
-    return side.get_unit(edge.target).parent == MODULE_UNIT and bool(unresolved[1] - unresolved[0])
+    parent = side.get_unit(UnitId(edge.target.path, side.get_unit(edge.target).parent or MODULE_UNIT))
+    return parent.kind in ("module", "component") and bool(unresolved[1] - unresolved[0])
 
 
 def _is_replaced(result: Inquiry, side: Inquiry, target: UnitId, after: list[CodeEdge]) -> bool:

@@ -214,6 +214,9 @@ def list_aliases(solver: Solver, path: str, name: str) -> tuple[str, ...]:
     unnamed_exports = (solver.rules(path).default_export, solver.rules(path).module_value)
     pending = [(name, path if name in unnamed_exports else "")]
     for current, exporter in pending:
+        if exporter and current == solver.rules(exporter).default_export:
+            names = solver.rules(exporter).list_default_names(exporter)
+            pending += [(one, "") for one in names if (one, "") not in pending]
         sites = _find_default_imports(solver, exporter) if exporter else solver.find_sites(keys.ALIAS + current, path)
         for file, index in sites:
             assignment = solver.form(file).expression(index)

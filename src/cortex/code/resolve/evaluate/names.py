@@ -52,6 +52,8 @@ def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Valu
     full_name = keys.join_names(statement.specifier, statement.name)
     if module is not None:
         return _import_from(solver, path, module, statement.name)
+    if statement.specifier in solver.rules(path).auto_import_modules:
+        return _find_without_import(solver, path, statement.name) or UNKNOWN
     separator = solver.rules(path).member_separator
     if separator and 0 < statement.specifier.count(separator) <= _SPECIFIER_PARTS_MAX:
         outer, _, last = statement.specifier.rpartition(separator)
@@ -213,4 +215,12 @@ def _find_without_import(solver: Solver, path: str, name: str) -> Values:
     for site in solver.find_sites(keys.GLOBAL_IMPORTS, path) if rules.shared_namespaces else ():
         if members := _find_visible_members(solver, solver.evaluate(*site), name, path):
             return members
+    exports = {
+        find_module_member(solver, v.ModuleValue(rules, module), exported)
+        for module, exported in rules.list_auto_imports(path, name)
+    } - {NOTHING}
+    if exports:
+        # If two files export the name, the framework's choice is not known.
+        is_unique = len(exports) == 1 or len({evaluate_bindings(solver, one) for one in exports}) == 1
+        return unite(list(exports)) if is_unique else UNKNOWN
     return find_unimported(solver, rules, path, name)

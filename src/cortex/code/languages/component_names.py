@@ -21,7 +21,8 @@ def name_component(path: str) -> str:
     stem, folder = read_stem(path), posixpath.basename(posixpath.dirname(path))
     if stem.lower() == "index" and folder not in _ROLE_FOLDERS and _WORDS.fullmatch(folder):
         stem = folder
-    return to_pascal_case(stem) if _WORDS.fullmatch(stem) else stem or posixpath.basename(path)
+    name = to_pascal_case(stem.replace("_", "-")) if _WORDS.fullmatch(stem) else stem
+    return name or posixpath.basename(path)
 
 
 def read_stem(path: str) -> str:
