@@ -78,6 +78,12 @@ def test_a_store_subscription_uses_the_store(shop: Repository) -> None:
     assert [("kit/src/routes/+page.svelte", "certain", 2)] == [(r.path, r.certainty, r.at_lines[0]) for r in references]
 
 
+def test_only_dead_functions_are_unused(shop: Repository) -> None:
+    report = shop.ask(ask.FindUnused())
+
+    assert {"forgotten", "abandoned"} == {unit.name for unit in report.units + report.exported}
+
+
 def test_tests_reach_a_function_through_a_template(shop: Repository) -> None:
     assert {"web/tests/pay.test.ts"} == {test.path for test in shop.ask(ask.FindTests(name="refund")).tests}
 

@@ -12,7 +12,7 @@ from cortex.code.units import MODULE_UNIT, UnitId
 
 # Configuration, templates, and languages whose calls are not followed.
 UNFOLLOWED_FILE = re.compile(
-    r"\.(toml|cfg|ini|ya?ml|xml|xaml|html|vue|svelte|astro|mdx|erb|haml|slim|jinja2?|j2|twig|ejs|hbs|tmpl|jsp|razor"
+    r"\.(toml|cfg|ini|ya?ml|xml|xaml|html|mdx|erb|haml|slim|jinja2?|j2|twig|ejs|hbs|tmpl|jsp|razor"
     r"|cshtml|qml|ui|sh|ipynb|pyx|scala|groovy|gradle|swift|mm?|lua|cu|[sS])$|(Proc|Docker)file$"
 )
 _NOTED_PLACES_MAX = 3

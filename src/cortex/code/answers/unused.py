@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
+from cortex.code.answers.frameworks import find_framework_exemption
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.mentions import UNFOLLOWED_FILE, find_code_mentions, find_name_prefixes
@@ -87,7 +88,7 @@ def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
         return "decorated"
     if inquiry.list_units(unit_id.path)[unit.parent or MODULE_UNIT].signature.startswith("declare "):
         return "declares part of another module"
-    return _find_inherited_exemption(inquiry, unit_id)
+    return find_framework_exemption(inquiry, unit_id) or _find_inherited_exemption(inquiry, unit_id)
 
 
 def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
