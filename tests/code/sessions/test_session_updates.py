@@ -1,6 +1,7 @@
 """Starting a session from a commit, and updating it with git."""
 
 import pytest
+from tests.code.flush.drafts import REMOTE_WRITER
 from tests.code.sessions.shop import BILLING, CART, NOTES, merge, read, start, start_virtual
 from tests.code.sessions.team import add_teammate, list_changed, publish
 from tests.repositories import Repository
@@ -112,12 +113,11 @@ def test_a_remote_caller_runs_no_hook_and_no_signing_program(shop: Repository) -
         (shop.root / ".git/hooks" / name).chmod(0o755)
     shop.git("config", "gpg.program", str(shop.root / ".git/hooks/sign"))
     shop.git("config", "commit.gpgSign", "true")
-    remote = {"folder": None, "may_register": False}
 
     with pytest.raises(Conflict, match="signed"):
-        update(shop, **remote)
+        update(shop, **REMOTE_WRITER)
     shop.git("config", "commit.gpgSign", "false")
-    update(shop, **remote)
+    update(shop, **REMOTE_WRITER)
 
     assert (False, "a") == (trace.exists(), read(task, "a.txt"))
 

@@ -2,12 +2,12 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
 
 from tree_sitter import Node
 
-from cortex.code.merge.gates.outline import Outline
-from cortex.code.merge.gates.references import find_calls
+from cortex.code.merge.gates.outline import NamePath, Outline
+from cortex.code.merge.gates.references import find_calls, find_identifiers
+from cortex.code.merge.gates.signatures import describe_break, read_calls, read_signatures
 from cortex.code.merge.results import Side
 from cortex.code.merge.tokens import quote_code, strip_layout
 from cortex.code.merge.tree import kinds
@@ -16,23 +16,8 @@ from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.versions import Three, Unmergeable
 
 _ENTRIES = (kinds.KEYED_ENTRIES - {"keyword_argument"}) | {"array_element_initializer"}
-_PARAMETER_LISTS = kinds.parse_kinds(
-    "parameters formal_parameters parameter_list method_parameters function_value_parameters"
-)
-_ARGUMENT_LISTS = kinds.parse_kinds("argument_list arguments value_arguments")
-_OPTIONAL = re.compile(rb"=(?!>)|\.\.\.|^\*|^/$|^\w+\?|^(params|vararg) |^void$")
-_RECEIVER = re.compile(rb"(&('\w+ )?)?(mut )?(self|cls|this)\b")
-_SPREAD = re.compile(rb"^\*|^\.\.\.|\.\.\.$")
-_KEYWORD = re.compile(rb"(\w+)\s*(?:=(?![=>])|:(?!:))")
-_CONSTRUCTORS = (b"__init__", b"constructor", b"__construct")
+_CONSTRUCTORS = (b"__init__", b"constructor", b"__construct", b"initialize")
 _SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
-
-
-class _Signature(NamedTuple):
-    """The number of required parameters, and the names of those that can only be passed by name."""
-
-    required: int
-    keywords: frozenset[bytes]
 
 
 def find_broken_contracts(outlines: Three[Outline]) -> Iterator[Unmergeable]:
@@ -42,27 +27,38 @@ def find_broken_contracts(outlines: Three[Outline]) -> Iterator[Unmergeable]:
         versions = outlines.base, outlines.get(changer), outlines.get(user)
         for key in _find_lost_keys(*versions):
             yield Unmergeable("reference", f"{changer} removed the key {quote_code(key)}, and {user} reads it", key)
-        for name in _find_short_calls(*versions):
-            reason = f"{changer} added a required parameter to {quote_code(name)}, and {user} has a new call without it"
+        for name, change in _find_misfitting_calls(*versions):
+            reason = f"{changer} {change} {quote_code(name)}, and {user} has a new call that needs the old form"
             yield Unmergeable("reference", reason, name)
 
 
-def find_broken_uses(
-    before: Outline, after: Outline, user: MergeNode, lines: Sequence[int], calls: Sequence[tuple[int, str]]
-) -> Iterator[tuple[int, str]]:
-    """Yield the `lines` of another file that work with `before` but not `after`, each with the breaking change.
+def find_broken_calls(
+    before: Outline, after: Outline, user: MergeNode, calls: Sequence[tuple[int, str]], merged_user: bytes
+) -> Iterator[tuple[range, str]]:
+    """Yield the lines of each call in another file that fits `before` but not `after`, with the breaking change.
 
-    `calls` pairs each line that is known to call a symbol of the changed file with that symbol's qualified name.
+    `calls` has the line and the callee's qualified name of each known call into the changed file.
+    Calls that the merge rewrites, so that `merged_user` lacks them, are skipped.
     """
-    for line, unit in calls:
-        old, new = (_read_signatures(_find_callable(outline, unit)) for outline in (before, after))
-        arguments = (each for each in _list_calls(user, unit) if each.start_point[0] + 1 == line)
-        if (
-            old
-            and new
-            and any(_matches_signature(each, old) and not _matches_signature(each, new) for each in arguments)
-        ):
-            yield line, f"added a required parameter to `{unit}`"
+    merged_text = strip_layout(merged_user)
+    for unit in sorted({unit for _, unit in calls}):
+        old, new = (read_signatures(_find_callable(outline, unit)) for outline in (before, after))
+        if old == new:
+            continue
+        lines = {line for line, callee in calls if callee == unit}
+        for name in _find_callee_names(user, unit):
+            for call in read_calls(user, [name], unit):
+                first, last = call.node.start_point[0] + 1, call.node.end_point[0] + 1
+                is_known = not lines.isdisjoint({first, name.start_point[0] + 1})
+                change = describe_break(call, old, new) if is_known else None
+                if change and strip_layout(call.node.text or b"") in merged_text:
+                    yield range(name.start_point[0] + 1, last + 1), f"{change} `{unit}`"
+
+
+def find_broken_reads(
+    before: Outline, after: Outline, user: MergeNode, lines: Sequence[int]
+) -> Iterator[tuple[int, str]]:
+    """Yield the `lines` of another file that read a key which `before` has and `after` lacks, with that change."""
     texts = user.source.split(b"\n")
     lost = set(_list_keys(before.root)) - set(_list_keys(after.root)) - set(_list_keys(user))
     for key in sorted(lost):
@@ -74,11 +70,31 @@ def find_broken_uses(
             yield from ((line, f"removed the key {quote_code(key)}") for line in readers)
 
 
+def _find_callee_names(user: MergeNode, unit: str) -> Iterator[Node]:
+    """Yield the names by which a file may call a symbol: its own, its type's for a constructor, and import aliases."""
+    *owners, name = re.split(rb"\.|::", unit.encode())
+    names = {name, *(owners[-1:] if name in _CONSTRUCTORS else ())}
+    for each in tuple(names):
+        names.update(re.findall(rb"\b%b(?: as |: )(\w+)" % re.escape(each), user.source))
+    for each in sorted(names | ({b"new"} if user.language == "ruby" else set())):
+        yield from find_identifiers(user, each)
+
+
 def _find_callable(outline: Outline, unit: str) -> list[MergeNode]:
+    """Return the declarations of a symbol. The index leaves namespaces out of some qualified names."""
     wanted = re.split(rb"\.|::", unit.encode())
     endings = [wanted, *([*wanted, name] for name in (*_CONSTRUCTORS, wanted[-1]))]
-    matches = (nodes for path, nodes in outline.declarations.items() if b".".join(path).split(b".") in endings)
-    return [node for nodes in matches for node in nodes]
+    declared = [(_split_path(path), nodes) for path, nodes in outline.declarations.items()]
+    exact = [node for path, nodes in declared if path in endings for node in nodes]
+    return exact or [
+        node for path, nodes in declared if any(path[-len(one) :] == one for one in endings) for node in nodes
+    ]
+
+
+def _split_path(path: NamePath) -> list[bytes]:
+    """Split a path into the names of the index: `impl Show for Box<T>` becomes `Box`, and `self.f` becomes `f`."""
+    names = (re.sub(rb"^impl.* for |<.*", b"", name) for name in path)
+    return [part for name in names for part in re.split(rb"\.|::", name) if part != b"self"]
 
 
 def _compile_read(key: bytes, owners: Sequence[bytes]) -> re.Pattern[bytes]:
@@ -107,62 +123,18 @@ def _list_keys(root: MergeNode) -> list[bytes]:
     return keys
 
 
-def _find_short_calls(base: Outline, changer: Outline, user: Outline) -> Iterator[bytes]:
+def _find_misfitting_calls(base: Outline, changer: Outline, user: Outline) -> Iterator[tuple[bytes, str]]:
     for path, nodes in changer.declarations.items():
         old_nodes = base.declarations.get(path, [])
         if not old_nodes or [node.text for node in nodes] == [node.text for node in old_nodes]:
             continue
-        old, new = _read_signatures(old_nodes), _read_signatures(nodes)
-        if not old or not new or _read_signatures(user.declarations.get(path, [])) != old:
+        old, new = read_signatures(old_nodes), read_signatures(nodes)
+        if old == new or read_signatures(user.declarations.get(path, [])) != old:
             continue
         unit = b".".join(path).decode(errors="replace")
-        known = {strip_layout(call.text or b"") for side in (base, changer) for call in _list_calls(side.root, unit)}
-        for call in _list_calls(user.root, unit):
-            if (
-                strip_layout(call.text or b"") not in known
-                and _matches_signature(call, old)
-                and not _matches_signature(call, new)
-            ):
-                is_constructor = len(path) > 1 and path[-1] in _CONSTRUCTORS
-                yield path[-2] if is_constructor else path[-1].rpartition(b".")[2]
-                break
-
-
-def _list_calls(root: MergeNode, unit: str) -> Iterator[Node]:
-    for name in find_calls(root, unit):
-        node = root.raw.descendant_for_byte_range(name.end_byte, name.end_byte + 1)
-        if node and node.parent and node.parent.type in _ARGUMENT_LISTS:
-            yield node.parent
-
-
-def _read_signatures(nodes: list[MergeNode]) -> set[_Signature]:
-    return {_read_signature(parameters) for node in nodes if (parameters := _find_parameters(node))}
-
-
-def _find_parameters(node: MergeNode) -> MergeNode | None:
-    own = (child for child in node.children if child.kind in _PARAMETER_LISTS and child.field != "receiver")
-    inner = node.find_field("declarator", "value")
-    return next(own, None) or (_find_parameters(inner) if inner else None)
-
-
-def _read_signature(parameters: MergeNode) -> _Signature:
-    required, keywords, is_named_only = 0, set(), False
-    for place, node in enumerate(children := parameters.children):
-        if not node.is_code or _RECEIVER.match(node.text) or (place and children[place - 1].text == b"="):
-            continue
-        has_default = any(each.text == b"=" for each in children[place + 1 : place + 2])  # a sibling node in Kotlin
-        is_named_only = is_named_only or (node.language == "python" and node.text.startswith(b"*"))
-        is_keyword = node.kind == "keyword_parameter"
-        if not (has_default or _OPTIONAL.search(node.text) or (is_keyword and node.find_field("value"))):
-            required += max(1, sum(child.field == "name" for child in node.children))  # Go's `a, b int`
-            if is_named_only or is_keyword:
-                keywords.add(node.text.partition(b":")[0])
-    return _Signature(required, frozenset(keywords))
-
-
-def _matches_signature(call: Node, signatures: set[_Signature]) -> bool:
-    arguments = [child.text or b"" for child in call.named_children if not child.is_extra]
-    named = {match[1] for text in arguments if (match := _KEYWORD.match(text))}
-    return any(map(_SPREAD.search, arguments)) or any(
-        len(arguments) >= signature.required and signature.keywords <= named for signature in signatures
-    )
+        *earlier, calls = (read_calls(side.root, find_calls(side.root, unit), unit) for side in (base, changer, user))
+        known = {strip_layout(call.node.text or b"") for side in earlier for call in side}
+        added = (call for call in calls if strip_layout(call.node.text or b"") not in known)
+        if change := next(filter(None, (describe_break(call, old, new) for call in added)), None):
+            is_constructor = len(path) > 1 and path[-1] in _CONSTRUCTORS
+            yield path[-2] if is_constructor else path[-1].rpartition(b".")[2], change

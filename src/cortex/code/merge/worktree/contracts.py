@@ -5,6 +5,8 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
+from msgspec.structs import replace
+
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.merge.results import Side
 from cortex.code.merge.worktree.decisions import MergeDecisions
@@ -17,6 +19,8 @@ from cortex.code.trees.tree import Tree
 _DATA_SUFFIXES = (".json", ".yaml", ".yml", ".toml")
 # In these languages the files of one folder use each other without an import.
 _PACKAGE_SUFFIXES = (".go", ".java", ".kt", ".cs")
+_CPP_SOURCES = (".cc", ".cpp", ".cxx")
+_HEADERS = (".h", ".hh", ".hpp", ".hxx")
 _READ = re.compile(r"""["'`]([^"'`\s]+)["'`]|[.:](\w+)""")
 
 
@@ -39,13 +43,14 @@ def check_contracts(
         place = file.places.get(user)
         if not (place and file.path) or file.path not in new_lines or place not in side.view.sources:
             continue
-        merged_lines = (read_shareable(merged.tree, file.path) or b"").decode(errors="replace").split("\n")
+        merged_user = read_shareable(merged.tree, file.path) or b""
+        merged_lines = merged_user.decode(errors="replace").split("\n")
         wanted = new_lines[file.path].intersection(map(str.strip, merged_lines))
         lines = {
             number: text for number, text in enumerate(map(str.strip, side.read_lines(place)), 1) if text in wanted
         }
         for order in _plan_checks(side, tree, merged.tree, place, lines, changed):
-            broken = merger.check_uses(order)
+            broken = merger.check_uses(replace(order, merged_user=merged_user))
             if broken is None:
                 reason = f"could not check this file's uses of {order.path}"
                 decisions.decide(file.path, "limit", reason, (order.path, merged.tree.revision), choices=("accept",))
@@ -67,8 +72,10 @@ def _plan_checks(
         return
     calls = defaultdict[str, set[tuple[int, str]]](set)
     for edge in side.ask(side.resolver.calls_in, path):
-        if edge.target and edge.target.path in changed and edge.certainty == "certain" and edge.line in lines:
-            calls[edge.target.path].add((edge.line, side.locate(edge.target).qualified_name))
+        if edge.target and edge.target.path in changed and edge.certainty == "certain":
+            callee = side.locate(edge.target)
+            if not _has_defaults_in_header(merged, changed, edge.target.path, callee.name):
+                calls[edge.target.path].add((edge.line, callee.qualified_name))
     imported = {edge.target.path for edge in side.ask(side.resolver.imports, path) if edge.target}
     words = {(quoted or dotted).encode() for text in lines.values() for quoted, dotted in _READ.findall(text)}
     for other, merged_path in changed.items():
@@ -77,6 +84,13 @@ def _plan_checks(
         before, after = read_shareable(tree, other), read_shareable(merged, merged_path)
         if before and after and (other in calls or any(_count(word, before) > _count(word, after) for word in words)):
             yield UseCheckOrder(other, before, after, path, content, tuple(lines), tuple(sorted(calls.get(other, ()))))
+
+
+def _has_defaults_in_header(merged: Tree, changed: Mapping[str, str], path: str, name: str) -> bool:
+    """Check whether a changed C++ header gives a function default arguments, which its definition does not repeat."""
+    headers = [other for other in changed.values() if other.endswith(_HEADERS)] if path.endswith(_CPP_SOURCES) else []
+    pattern = rb"\b%b\s*\([^;{]*=[^;{]*\)" % re.escape(name.encode())
+    return any(re.search(pattern, read_shareable(merged, header) or b"") for header in headers)
 
 
 def _count(word: bytes, content: bytes) -> int:

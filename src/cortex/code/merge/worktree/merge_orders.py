@@ -28,4 +28,5 @@ class UseCheckOrder(Struct, frozen=True, tag=True):
     user: bytes
     lines: tuple[int, ...]
     calls: tuple[tuple[int, str], ...]
+    merged_user: bytes = b""
     seconds_max: float = MERGE_SECONDS_MAX

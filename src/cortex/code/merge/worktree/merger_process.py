@@ -6,7 +6,7 @@ import msgspec
 
 from cortex.base.system.child_main import limit_memory, limit_time, open_response_pipe, read_frame, write_frame
 from cortex.code.merge.file import merge_file
-from cortex.code.merge.gates.contracts import find_broken_uses
+from cortex.code.merge.gates.contracts import find_broken_calls, find_broken_reads
 from cortex.code.merge.gates.outline import Outline
 from cortex.code.merge.tree.nodes import parse_root
 from cortex.code.merge.worktree.merge_orders import MergeOrder, UseCheckOrder
@@ -39,7 +39,10 @@ def _check_uses(order: UseCheckOrder) -> list[tuple[int, str]]:
     if language is None or user_language is None:
         return []
     before, after = (Outline(parse_root(text, language)) for text in (order.before, order.after))
-    return list(find_broken_uses(before, after, parse_root(order.user, user_language), order.lines, order.calls))
+    user = parse_root(order.user, user_language)
+    calls = find_broken_calls(before, after, user, order.calls, order.merged_user)
+    broken = [(min(new), change) for lines, change in calls if (new := set(lines).intersection(order.lines))]
+    return [*broken, *find_broken_reads(before, after, user, order.lines)]
 
 
 if __name__ == "__main__":

@@ -1,0 +1,207 @@
+"""Whether the arguments of a call fit a function's parameters, by their number and names. Types are not compared."""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from tree_sitter import Node
+
+from cortex.code.merge.tokens import quote_code
+from cortex.code.merge.tree.kinds import parse_kinds
+from cortex.code.merge.tree.nodes import MergeNode
+
+_PARAMETER_LISTS = parse_kinds(
+    "parameters formal_parameters parameter_list method_parameters function_value_parameters class_parameters"
+)
+_ARGUMENT_LISTS = parse_kinds("argument_list arguments value_arguments")
+_NOT_PARAMETERS = parse_kinds("block_parameter attribute_item attribute_list hash_splat_nil block_argument")
+_REST_PARAMETERS = parse_kinds("""
+    list_splat_pattern splat_parameter forward_parameter rest_pattern spread_parameter variadic_parameter
+    variadic_parameter_declaration variadic_declarator ... params
+""")
+_KEYWORD_REST_PARAMETERS = parse_kinds("dictionary_splat_pattern hash_splat_parameter forward_parameter")
+_SPREADS = parse_kinds("""
+    list_splat dictionary_splat splat_argument hash_splat_argument forward_argument spread_element spread_expression
+    variadic_argument variadic_unpacking variadic_placeholder parameter_pack_expansion
+""")
+# The nodes between a function's name and its call, as in `a.b::<T>(…)`.
+_CALLEE_DEPTH_MAX = 4
+_RECEIVER = re.compile(rb"(&('\w+ )?)?(mut )?(self|cls|this)\b|[\w.<>]+ this$")
+_READS_ALL_ARGUMENTS = re.compile(rb"\b(arguments\s*[\[.,)]|func_get_args?\()")
+_WORD = re.compile(rb"[\w\x80-\xff]+")
+_QUALIFIER = re.compile(rb"(\w+)(?:\.|::)$")
+_QUALIFIER_BYTES_MAX = 100
+
+
+class Parameter(NamedTuple):
+    """A parameter that takes one argument, by position, by name, or in either way."""
+
+    name: bytes
+    is_required: bool
+    by_position: bool = True
+    by_name: bool = True
+
+
+class Signature(NamedTuple):
+    """A function's parameters. `has_receiver` is true if a call through its type passes the object first."""
+
+    parameters: tuple[Parameter, ...]
+    takes_rest: bool
+    takes_any_name: bool
+    has_receiver: bool
+
+
+class Call(NamedTuple):
+    """The arguments of a call, whose text is `node`. With `is_spread`, it may pass any number of further ones."""
+
+    node: Node
+    positional: int
+    names: frozenset[bytes]
+    is_spread: bool
+    is_through_type: bool
+    language: str
+
+
+def read_signatures(declarations: Iterable[MergeNode]) -> set[Signature]:
+    return {_read_signature(node, parameters) for node in declarations if (parameters := _find_parameters(node.raw))}
+
+
+def read_calls(root: MergeNode, names: Iterable[Node], unit: str) -> Iterator[Call]:
+    """Yield the calls in which one of `names` is the callee. `unit` is the callee's qualified name."""
+    owners = {*re.findall(rb"\w+", re.sub(rb"<.*>", b"", unit.encode()))[-2:-1], b"Self"}
+    for name in names:
+        if (node := _find_call(name, root.language)) is None:
+            continue
+        arguments = list(_list_arguments(node))
+        keywords = [_read_keyword(argument) for argument in arguments]
+        is_spread = [any(one.type in _SPREADS for one in (each, *each.children[-1:])) for each in arguments]
+        qualifier = _QUALIFIER.search(root.source[max(name.start_byte - _QUALIFIER_BYTES_MAX, 0) : name.start_byte])
+        yield Call(
+            node=node,
+            positional=sum(not (keyword or spread) for keyword, spread in zip(keywords, is_spread, strict=True)),
+            names=frozenset(filter(None, keywords)),
+            is_spread=any(is_spread),
+            is_through_type=qualifier is not None and qualifier[1] in owners,
+            language=root.language,
+        )
+
+
+def describe_break(call: Call, old: set[Signature], new: set[Signature]) -> str | None:
+    """Return what happened to a function if a call fits one of its old signatures and none of its new ones.
+
+    The phrase is followed by the function's name.
+    """
+    misfits = [_describe_misfit(call, signature) for signature in new]
+    if misfits and all(misfits) and any(_describe_misfit(call, signature) is None for signature in old):
+        return min(map(str, misfits))
+    return None
+
+
+def _describe_misfit(call: Call, signature: Signature) -> str | None:
+    count, names, parameters = call.positional, call.names, signature.parameters
+    count = max(0, count - (call.is_through_type and signature.has_receiver))
+    named = {one.name for one in parameters if one.by_name}
+    if call.language == "ruby" and names and not (named or signature.takes_any_name):  # they are passed as one hash
+        count, names = count + 1, frozenset()
+    if not signature.takes_any_name and (unknown := names - named):
+        return f"removed or renamed the parameter {quote_code(min(unknown))} of"
+    positional = [one for one in parameters if one.by_position]
+    if count > len(positional) and not signature.takes_rest:
+        return "removed a positional parameter from"
+    filled = positional[:count]
+    if any(one.by_name and one.name in names for one in filled):
+        return "reordered the parameters of"
+    required = [one for one in parameters if one.is_required]
+    # PHP, Ruby and Kotlin allow required parameters after optional ones, so arguments are counted instead of paired.
+    missing = [one for one in required if not (one.by_name and one.name in names)]
+    is_short = len(missing) > count or not all(one.by_position for one in missing)
+    return "added a required parameter to" if is_short and not call.is_spread else None
+
+
+def _find_parameters(node: Node) -> Node | None:
+    receiver = node.child_by_field_name("receiver")
+    own = (child for child in node.children if child.type in _PARAMETER_LISTS and child != receiver)
+    constructor = next((child for child in node.children if child.type == "primary_constructor"), None)
+    inner = constructor or node.child_by_field_name("declarator") or node.child_by_field_name("value")
+    return next(own, None) or (_find_parameters(inner) if inner else None)
+
+
+def _read_signature(declaration: MergeNode, parameter_list: Node) -> Signature:
+    language, parameters = declaration.language, list[Parameter]()
+    takes_rest = language in {"javascript", "php"} and _READS_ALL_ARGUMENTS.search(declaration.text) is not None
+    has_receiver, takes_any_name = declaration.raw.child_by_field_name("receiver") is not None, False
+    is_named_only = False
+    for place, nodes in enumerate(_split_parameters(parameter_list)):
+        text = b" ".join(node.text or b"" for node in nodes)
+        parts = [part for node in nodes for part in (node, *node.children)]
+        types = {part.type for part in parts}
+        if not place and (receiver := _RECEIVER.match(text)):
+            has_receiver = receiver[4] != b"cls" and language not in {"typescript", "tsx", "java"}
+        elif text == b"/":
+            parameters = [one._replace(by_name=False) for one in parameters]
+        elif types & (_REST_PARAMETERS | _KEYWORD_REST_PARAMETERS) or re.search(rb"\bvararg\s", text) or text == b"*":
+            is_rest = not types & _KEYWORD_REST_PARAMETERS or "forward_parameter" in types
+            takes_rest |= is_rest and (text != b"*" or language == "ruby")
+            takes_any_name |= bool(types & _KEYWORD_REST_PARAMETERS) or language not in {"python", "ruby"}
+            is_named_only = language == "python"
+        elif text != b"void":
+            parameters += _read_parameters(nodes, types, language, is_named_only=is_named_only)
+    return Signature(tuple(parameters), takes_rest, takes_any_name, has_receiver)
+
+
+def _split_parameters(parameter_list: Node) -> Iterator[list[Node]]:
+    """Yield the nodes of each parameter. In Kotlin and C#, its modifiers and default value are its siblings."""
+    nodes: list[Node] = []
+    for child in parameter_list.children:
+        if child.type in {",", ")"}:
+            yield from [nodes] if nodes else []
+            nodes = []
+        elif not (child.is_extra or child.type == "(" or child.type in _NOT_PARAMETERS):
+            nodes.append(child)
+    yield from [nodes] if nodes else []
+
+
+def _read_parameters(nodes: list[Node], types: set[str], language: str, *, is_named_only: bool) -> list[Parameter]:
+    node = next((one for one in nodes if "modifier" not in one.type), nodes[0])
+    is_keyword = node.type == "keyword_parameter"
+    is_optional = bool(types & {"=", "optional_parameter"} or (is_keyword and node.child_by_field_name("value")))
+    first = next((child for child in node.children if child.type == "identifier"), node)
+    words = (_WORD.search(name.text or b"") for name in node.children_by_field_name("name") or [first])  # `a, b int`
+    by_position, by_name = not (is_named_only or is_keyword), is_keyword or language != "ruby"
+    return [Parameter(word[0] if word else b"", not is_optional, by_position, by_name) for word in words]
+
+
+def _find_call(name: Node, language: str) -> Node | None:
+    """Return the call whose arguments follow a name, perhaps after type arguments."""
+    node = name
+    for _ in range(_CALLEE_DEPTH_MAX):
+        parent, following = node.parent, node.next_named_sibling
+        if parent is None or parent.type in _ARGUMENT_LISTS:
+            return None
+        if following and following.type == "type_arguments":
+            following = following.next_named_sibling
+        if following and following.type in {*_ARGUMENT_LISTS, "annotated_lambda"}:
+            return parent
+        if language == "ruby" and parent.child_by_field_name("method") == name and parent.type == "call":
+            return parent
+        if following and following.type != "type_argument_list":
+            return None
+        node = parent
+    return None
+
+
+def _list_arguments(call: Node) -> Iterator[Node]:
+    for child in call.named_children:
+        if child.type in _ARGUMENT_LISTS:
+            yield from (one for one in child.named_children if not (one.is_extra or one.type in _NOT_PARAMETERS))
+    # Kotlin passes a trailing lambda as the last argument.
+    nodes = (*call.named_children, call.next_named_sibling)
+    yield from (node for node in nodes if node and node.type == "annotated_lambda")
+
+
+def _read_keyword(argument: Node) -> bytes | None:
+    is_named = argument.type in {"keyword_argument", "pair"} or (
+        argument.type in {"argument", "value_argument"} and any(one.type in {":", "="} for one in argument.children)
+    )
+    word = _WORD.search(argument.text or b"") if is_named else None
+    return word[0] if word else None
