@@ -5,7 +5,7 @@ from pathlib import Path
 from tests.repositories import Repository
 
 from cortex.base.system import machine
-from cortex.requests import ForkTree, RunFlush, StartSession, WriteFile
+from cortex.requests import ForkTree, MergeSession, RunFlush, StartSession, UpdateSession, WriteFile
 
 
 def test_a_branch_gets_the_users_identity_and_no_unrelated_files(repository: Repository) -> None:
@@ -31,3 +31,13 @@ def test_an_edited_file_keeps_its_uncommitted_work_and_its_mode(repository: Repo
 
     assert ["run"] == repository.ask(RunFlush(tree="task", branch="topic")).uncommitted
     assert task.commit().git("ls-tree", "HEAD") == repository.git("ls-tree", "topic")
+
+
+def test_a_branch_has_a_sessions_merged_work_and_the_commits_that_it_followed(repository: Repository) -> None:
+    repository.commit().ask(StartSession(name="task", virtual=True))
+    repository.write({"a.txt": "a"}).commit().write({"todo.txt": "mine"}).ask(UpdateSession(session="task"))
+    repository.ask(WriteFile(tree="task", path="b.txt", content="b"))
+    repository.ask(MergeSession(session="task", keep_open=True))
+
+    assert ["todo.txt"] == repository.ask(RunFlush(tree="task", branch="topic")).left_out
+    assert "b.txt" == repository.git("diff", "--name-only", "main", "topic")

@@ -69,7 +69,7 @@ def test_only_calls_that_no_longer_fit_conflict(shop: Repository, *, session_cha
     changer.write(after)
     user.write(callers)
 
-    assert {(path, "reference") for path in callers if "broken" in path} == set(list_conflicts(merge(shop)))
+    assert set() == {(path, "reference") for path in callers if "broken" in path} ^ set(list_conflicts(merge(shop)))
 
 
 def test_a_call_that_does_not_fit_can_be_accepted(shop: Repository) -> None:

@@ -33,6 +33,7 @@ class FlushPlan:
         edited = {change.path for change in compare_files(self.source.base.files, self.source.content.files)}
         edited.update(self._marks)
         self._uncommitted = target.list_uncommitted() - self._marks.keys()
+        edited.update(path for path in self._uncommitted if self.source.was_merged_before(self.workspace.work_db, path))
         self._left_out = sorted(self._uncommitted - edited)
         for path in sorted(edited | target.list_inherited()):
             targets.check_path(path)

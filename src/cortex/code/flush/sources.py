@@ -21,7 +21,7 @@ from cortex.code.versions.model import StoredTree
 from cortex.code.versions.store import VirtualTree
 from cortex.code.workspaces import session_guards
 from cortex.code.workspaces.access import JobTarget
-from cortex.code.workspaces.session_rows import find_by_tree, find_session, list_resolutions
+from cortex.code.workspaces.session_rows import find_by_tree, find_session, list_merges, list_resolutions
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FOLLOW_CAUSE
 from cortex.db.connect import Tx
@@ -58,6 +58,17 @@ class FlushSource(NamedTuple):
             elif author := version.author or self.owner:
                 written.add((author, version.path))
         return [author for author, _ in Counter(author for author, _ in sorted(written)).most_common()]
+
+    def was_merged_before(self, db: Tx, path: str) -> bool:
+        """Check whether an earlier merge of this session wrote a file. Its base then has the session's own work."""
+        session = self.session
+        row = rows.find_tree(db, session.target) if session and list_merges(db, session) else None
+        if session is None or row is None:
+            return False
+        versions = rows.list_file_versions(db, row.id, path)
+        return any(
+            (one.cause, one.author) == ("merge", session.agent) for one in versions if one.at >= session.started_at
+        )
 
     def check_reads(self, workspace: Workspace, target: Tree) -> None:
         """Raise VersionConflict if a serializable session read a file that its origin has since changed."""

@@ -130,6 +130,8 @@ def _plan_update(
     if waiting := sorted(path for path in skipped if base.files.get(path) != ours.files.get(path)):
         notes.append(f"Not updated: {name_some(waiting)}.")
     ours.take_files(base, skipped)
+    if session.kind == "virtual" and target.root and not waiting:
+        ours.head = target.head._replace(branch=None)  # a flush to a new branch starts at this commit
     # Check references now. Once the base has advanced, a later merge cannot tell that a new use and a removal came from
     # different sides.
     applied = [file for file in merged.files if skipped.isdisjoint(file.list_paths())]
