@@ -88,7 +88,7 @@ def test_classes_properties_and_special_methods_have_callers() -> None:
 
     assert ["m.other certain instantiate"] == project.callers("m.Pen")
     assert ["m.Pen.write possible dispatch"] == project.callers("m.Quill.colour")
-    assert ["m.direct possible call", "m possible call"] == project.callers("m.Quill.__eq__")
+    assert ["m.direct possible instantiate", "m possible instantiate"] == project.callers("m.Quill.__eq__")
 
 
 def test_the_hierarchy_is_found_in_both_directions_and_through_aliases() -> None:

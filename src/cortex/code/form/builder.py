@@ -139,6 +139,7 @@ class FormBuilder:
         node: Node,
         keywords: Sequence[tuple[str, int]] = (),
         kind: ex.CallKind = "call",
+        type_arguments: Sequence[int] = (),
     ) -> int:
         """Add a call. Calling a class, `receiver("class")` or `receiver("super")` calls a constructor.
 
@@ -146,7 +147,10 @@ class FormBuilder:
         iterated, entered or raised. An `operator` call creates an edge only if its method is in the tree. Two kinds
         create no edge: `result` is the callee's return value, and `type_of` is any value of the callee's type.
         """
-        call = ex.CallExpr(callee, self.scope_index, node.start_point[0] + 1, tuple(arguments), tuple(keywords), kind)
+        line = node.start_point[0] + 1
+        call = ex.CallExpr(
+            callee, self.scope_index, line, tuple(arguments), tuple(keywords), kind, tuple(type_arguments)
+        )
         if keywords:
             return self._add(call, callee, [*arguments, *[value for _, value in keywords]])
         return self._add(call, callee, arguments)
@@ -190,6 +194,10 @@ class FormBuilder:
     def type_of(self, instance: int) -> int:
         """Add the type of a value, as bound to a type alias. Calling it returns the value."""
         return self._add(ex.TypeExpr(instance)) if instance else OPAQUE
+
+    def alias_parameter(self, position: int) -> int:
+        """Add a type parameter of the type alias that is being declared."""
+        return self._add(ex.TypeParameterExpr(ex.ALIAS_SCOPE, position, OPAQUE))
 
     def function_type(self, parameters: Sequence[int], result: int) -> int:
         """Add a function type. A lambda passed for this type receives these parameter values."""
@@ -278,6 +286,9 @@ class FormBuilder:
     def mention(self, key: str) -> None:
         """Make `TreeView.files_mentioning` find this file under a language-specific key."""
         self._lists.setdefault(key, [])
+
+    def mark_as_module(self) -> None:
+        self._lists[keys.MODULE_SYNTAX].append(OPAQUE)
 
     def share_scope(self, dotted_name: str = "") -> None:
         """Make the open scope part of a namespace that files share: a Java package, or the global names of C."""

@@ -26,6 +26,7 @@ LOCAL = " ."  # reads of a local variable
 STORE = " ="  # assignments to an attribute with this name, except on `this` or `self`
 ITEM_STORE = " ["  # assignments to an item of a container with this name
 IMPORTS = " imports"
+MODULE_SYNTAX = " module"  # marks a JavaScript file that imports or exports, so that its names are not global
 
 _WORD = re.compile(r"[\w$-]+")
 

@@ -19,6 +19,7 @@ ParameterKind = Literal["positional", "keyword", "rest", "keyword_rest", "receiv
 # extension:    a function that is called like a method of the type of its first parameter.
 # override:     declared to replace a method of a base, which may be outside the tree.
 # transparent:  a wrapper that is treated as the function that it wraps.
+# abstract:     a method of an interface that has no body, so that a lambda can implement it.
 # private:      declared with the language's narrowest visibility. `LanguageRules.can_access` says where that ends.
 # internal:     like `private`, but for the visibility of a package or crate.
 ScopeFlag = Literal[
@@ -32,6 +33,7 @@ ScopeFlag = Literal[
     "extension",
     "override",
     "transparent",
+    "abstract",
     "private",
     "internal",
 ]

@@ -31,12 +31,29 @@ LibraryResult = Literal[
     "first",  # the first item of a pair
     "second",
     "flat_mapped",  # like `mapped`, but flattened
+    "flattened",  # a list of the subject's elements, and of the elements of those that are lists
+    "mapped_flattened",  # `mapped` and then `flattened`
     "guarded",  # a container of the subject: `lock`
     "iterator",  # a pointer to an element
     "pointee",  # the target of a smart pointer or iterator; for other values, the subject itself
     "string",
     "number",
+    "boolean",
+    "character",
+    "long",
+    "double",
+    "promoted",  # the subject as an operand of arithmetic
+    "class",  # a description of the subject's class: `getClass`
+    "array",  # an array of the subject's elements
+    "cursor",  # an `Iterator` over the subject's elements
+    "stream",  # a `Stream` of the subject's elements
+    "strings",  # a list of strings: `split`
 ]
+
+# Costs of passing an argument to a parameter. The same type costs 0, and a base class its distance in the hierarchy.
+CONVERSION = 20
+UNDECIDED = 30
+MISMATCH = 1_000
 
 # How to interpret a generic library type's arguments. A `wrapper` is treated as its first argument. For a `function`,
 # the last argument is the result. For a `consumer`, all arguments are parameters.
@@ -67,6 +84,16 @@ class LanguageRules:
     overloads: ClassVar[bool] = False
     # A call with the wrong number of arguments does not compile.
     checks_argument_count: ClassVar[bool] = False
+    # A call whose only argument is another call may pass all of that call's results.
+    spreads_results: ClassVar[bool] = False
+    # A method that overrides another has that method's parameter defaults.
+    inherits_defaults: ClassVar[bool] = False
+    # The result of a library call counts as external if the call involves no type of the tree. See `foreign.py`.
+    tracks_outside_types: ClassVar[bool] = False
+    # `rate_conversion` returns MISMATCH only if the call cannot compile.
+    checks_argument_types: ClassVar[bool] = False
+    # A class has only the methods that it and its bases declare, and a bare name in a call means a method.
+    has_closed_classes: ClassVar[bool] = False
     # If several bases have a member, the nearest in the hierarchy wins, regardless of declaration order.
     nearest_base_wins: ClassVar[bool] = False
     # The lowering may use `extension`. If False, the resolver skips searching for extensions of each class.
@@ -95,6 +122,8 @@ class LanguageRules:
     default_export: ClassVar[str] = ""
     # A module that binds this name is imported as that value, as with `module.exports`.
     module_value: ClassVar[str] = ""
+    # The names of the object whose members are the global variables.
+    global_objects: ClassVar[frozenset[str]] = frozenset()
     # Once an external name has this many parts, its members count as unknown. They may hold objects from the tree.
     outside_name_parts_max: ClassVar[int] = 8
     # The methods that syntax calls implicitly. Keys: `call`, `subscript`, `iterate`, `next`, `enter` and `exit`.
@@ -185,9 +214,36 @@ class LanguageRules:
         """Check whether the file `user` may use a definition in the file `path`. This only limits matches by name."""
         return True
 
-    def accepts_type(self, declared: str, passed: str) -> bool:
-        """Check whether a parameter of one external type accepts an argument of another, to choose an overload."""
+    def is_type_checked(self, path: str) -> bool:
+        """Check whether a compiler checks this file's types, although the language does not require static types."""
+        return False
+
+    def is_outside_type(self, name: str) -> bool:
+        """Check whether an unbound name in an annotation is external, even if `global_name` does not know it."""
+        return False
+
+    def is_library_name(self, name: str) -> bool:
+        """Check whether an external name belongs to a library, instead of to code that the tree's build generates."""
         return True
+
+    def returns_outside_type(self, name: str) -> bool:
+        """Check whether an external function has an external result, whatever its receiver and arguments are."""
+        return False
+
+    def may_be_generic(self, name: str) -> bool:
+        """Check whether an external member may have its own type parameters. The name is empty if it is unknown."""
+        return True
+
+    def find_constant_type(self, name: str) -> str | None:
+        """Return the type of an external constant, or "" if that is unknown. Return None if the name is a type."""
+        return None
+
+    def is_nullable(self, type_name: str) -> bool:
+        return True
+
+    def rate_conversion(self, declared: str, passed: str) -> int:
+        """Return the cost of passing one external type to a parameter of another, to choose an overload."""
+        return CONVERSION
 
     def import_words(self, path: str) -> Sequence[str]:
         """List the words used to find imports of this file. Every such specifier has one among its last two words."""

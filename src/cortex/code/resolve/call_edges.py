@@ -16,7 +16,7 @@ from cortex.code.resolve.evaluate.overloads import is_overload_ambiguous
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
-from cortex.code.resolve.guesses import Use, may_refer_to
+from cortex.code.resolve.guesses import Use, is_unknown, is_unlikely, may_refer_to
 from cortex.code.resolve.hierarchy import list_overriders, may_dispatch
 
 # If more files than this define a name, a call on an unknown receiver gets one edge without a target.
@@ -69,6 +69,11 @@ class SiteLinker:
     def is_unresolved(self, targets: v.Values) -> bool:
         is_spelled = not isinstance(self.access, ex.CallExpr) or self.access.kind in ("call", "decorate")
         return is_spelled and not targets.isdisjoint(UNKNOWNS)
+
+    def is_unlikely(self, definition: Definition) -> bool:
+        if isinstance(self.access, ex.CallExpr):
+            return is_unlikely(self.solver, self.path, self.access.callee, self.access, definition)
+        return is_unlikely(self.solver, self.path, self.index, None, definition)
 
     def may_match_by_name(self, definition: Definition) -> bool:
         scope, call = self.solver.scope(definition), self.access if isinstance(self.access, ex.CallExpr) else None
@@ -132,7 +137,8 @@ def _link_possible_callees(call: SiteLinker, targets: v.Values) -> Iterator[Code
                 call.link(one, "possible", "dispatch") for one in overriders if may_dispatch(solver, target, one)
             )
     if isinstance(call.access, ex.CallExpr) and call.is_unresolved(targets):
-        candidates = _list_matches_by_name(call)
+        candidates = [one for one in _list_matches_by_name(call) if is_unknown(solver, call.path, targets, one)]
+        candidates = [one for one in candidates if not call.is_unlikely(one)]
         yield from (call.link(one, "possible") for one in candidates)
         if not candidates:
             yield call.link(

@@ -20,6 +20,7 @@ from cortex.code.resolve.evaluate.classes import list_ancestors, list_few_descen
 from cortex.code.resolve.evaluate.members import find_foreign_base
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
+from cortex.code.resolve.guesses import UNLIKELY_EDGES_MAX, is_unknown, may_accept_call, may_refer_to
 from cortex.code.resolve.handovers import is_handed_over, is_inert_use
 from cortex.code.resolve.hierarchy import list_overridden, may_dispatch, may_replace_member
 
@@ -48,6 +49,7 @@ class _CallerFinder:
         self._postponed_named: list[Site] = []
         self._postponed_indirect: list[Site] = []
         self._unresolved_indirect: list[Site] = []
+        self._unlikely: list[CodeEdge] = []
         self._top_level_targets: dict[tuple[str, str], v.Values] = {}
         self._has_callers = self._has_indirect_callers = False
 
@@ -95,9 +97,9 @@ class _CallerFinder:
             yield from _link_handovers(search, has_callers=self._has_callers)
         if self._has_callers or not search.guesses:
             return
-        for site in ([] if search.escapes else self._unresolved_indirect + search.doubtful_escapes)[
-            :FALLBACK_EDGES_MAX
-        ]:
+        yield from self._unlikely[:UNLIKELY_EDGES_MAX]
+        doubtful = [site for site in search.doubtful_escapes if _may_pass_on(solver, site, definition)]
+        for site in ([] if search.escapes else self._unresolved_indirect + doubtful)[:FALLBACK_EDGES_MAX]:
             yield SiteLinker(solver, site).link(definition, "possible", "callback")
         if "override" in solver.scope(definition).flags:
             yield from _link_outside_dispatch(solver, definition)
@@ -107,12 +109,28 @@ class _CallerFinder:
     def _link(self, call: SiteLinker, targets: v.Values) -> list[CodeEdge]:
         site = call.path, call.index
         edges = _link_candidate(call, targets, self.search)
+        if edges and not select_definition(targets, self.definition) and all(map(call.is_unlikely, self.search.named)):
+            self._unlikely += edges
+            return []
         self._has_callers |= bool(edges)
         if site in self.search.indirect:
             self._has_indirect_callers |= any(edge.certainty != "possible" for edge in edges)
             if site in self.search.flow.called and call.is_unresolved(targets):
                 self._unresolved_indirect.append(site)
         return edges
+
+
+def _may_pass_on(solver: Solver, site: Site, definition: Definition) -> bool:
+    """Check a read of a member of an unknown owner. With checked types it is mostly a field, and only a reference."""
+    (path, index), rules = site, solver.rules(site[0])
+    use = solver.form(path).expression(index)
+    return (
+        isinstance(use, ex.AttributeExpr)
+        and not rules.is_type_checked(path)
+        and (use.is_called or not rules.has_closed_classes)
+        and is_unknown(solver, path, solver.evaluate(path, index), definition)
+        and may_refer_to(solver, path, use, None, definition)
+    )
 
 
 def _link_outside_dispatch(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
@@ -132,7 +150,7 @@ def _link_instantiations(solver: Solver, method: Definition) -> Iterator[CodeEdg
     for cls in list_declaring_classes(solver, method):
         for subclass in (cls, *(list_few_descendants(solver, cls) or ())):
             for edge in find_caller_edges(solver, subclass):
-                yield replace(edge, target=target, certainty="possible", kind="call")
+                yield replace(edge, target=target, certainty="possible", kind="instantiate")
 
 
 def _link_handovers(search: CallSearch, *, has_callers: bool) -> Iterator[CodeEdge]:
@@ -150,11 +168,10 @@ def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> 
     solver, definition = call.solver, search.definition
     if entered := select_definition(targets, definition):
         return [call.link_entered(target) for target in entered]
-    if any(_may_run_instead(solver, target, definition) for target in targets):
+    if any(_may_run_instead(call, target, definition) for target in targets):
         return [call.link(definition, "possible", "dispatch")]
-    if (call.is_unresolved(targets) or _may_be_stored_externally(call, targets)) and any(
-        map(call.may_match_by_name, search.named)
-    ):
+    is_unresolved = call.is_unresolved(targets) and is_unknown(solver, call.path, targets, definition)
+    if (is_unresolved or _may_be_stored_externally(call, targets)) and any(map(call.may_match_by_name, search.named)):
         return [call.link(definition, "possible")]
     if (
         isinstance(call.callee, ex.AttributeExpr)
@@ -172,12 +189,15 @@ def _may_be_stored_externally(call: SiteLinker, targets: v.Values) -> bool:
     return not rules.static_types and any(map(rules.is_outside_class, owners))
 
 
-def _may_run_instead(solver: Solver, target: v.AbstractValue, method: Definition) -> bool:
+def _may_run_instead(call: SiteLinker, target: v.AbstractValue, method: Definition) -> bool:
+    solver = call.solver
     if isinstance(target, v.OutsideValue):
         base, _, name = target.name.rpartition(".")
         owners = list_declaring_classes(solver, method) if name == solver.scope(method).name else ()
-        return name not in solver.rules(method.path).constructors and any(
-            v.OutsideValue(base) in list_ancestors(solver, cls) for cls in owners
+        return (
+            name not in solver.rules(method.path).constructors
+            and any(v.OutsideValue(base) in list_ancestors(solver, cls) for cls in owners)
+            and (not isinstance(call.access, ex.CallExpr) or may_accept_call(solver, call.path, call.access, method))
         )
     return isinstance(target, v.FunctionValue) and (
         may_dispatch(solver, target, method) or _may_implement(solver, target, method)

@@ -16,7 +16,7 @@ CERTAINTIES: tuple[Certainty, ...] = ("certain", "argument", "possible", "outsid
 
 EdgeKind = Literal[
     "call",
-    "instantiate",  # the target is a class
+    "instantiate",  # the target is a class, or a method that may run implicitly on the new instance
     "property",  # a read or an assignment that runs the target
     "decorated",  # a call that reaches the target through its decorator's wrapper
     "callback",  # the target is passed on as a value

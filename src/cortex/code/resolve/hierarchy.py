@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from cortex.code.form import keys
-from cortex.code.form.expressions import AttributeExpr, DefinitionExpr
+from cortex.code.form.expressions import AttributeExpr, DefinitionExpr, SequenceExpr
 from cortex.code.resolve.edges import CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import classes
 from cortex.code.resolve.evaluate.call_sites import Definition, is_constructor, list_declaring_classes
@@ -85,7 +85,7 @@ def list_overriders(solver: Solver, method: Definition) -> tuple[FunctionValue, 
 def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> bool:
     """Check whether a call of the method `called` may run `method`, because the receiver may be of a subtype."""
     receiver = called.receiver
-    if solver.scope(called).name != solver.scope(method).name:
+    if solver.scope(called).name != solver.scope(method).name or _is_bound_early(solver, called):
         return False
     if isinstance(receiver, InstanceValue) and receiver.origin != "constructed":
         receiver = receiver.type
@@ -95,6 +95,24 @@ def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> b
         _has_same_shape(solver, called, method)
         and not is_constructor(solver, method)
         and _is_reached_through(solver, method, receiver)
+    )
+
+
+def _is_bound_early(solver: Solver, called: FunctionValue) -> bool:
+    return solver.rules(called.path).has_closed_classes and not {"static", "private"}.isdisjoint(
+        solver.scope(called).flags
+    )
+
+
+def is_accidental_match(solver: Solver, called: FunctionValue, method: Definition) -> bool:
+    """Check whether a class fits the receiver's interface only by having its one method, while others declare it."""
+    if not isinstance(called.receiver, InstanceValue):
+        return False
+    interface = called.receiver.type
+    if "structural" not in solver.scope(interface).flags or len(_list_method_names(solver, interface)) > 1:
+        return False
+    return bool(classes.list_subclasses(solver, interface)) and not any(
+        classes.list_common_descendants(solver, cls, interface) for cls in list_declaring_classes(solver, method)
     )
 
 
@@ -149,7 +167,7 @@ def _has_inherited_member(solver: Solver, subclass: ClassValue, base: ClassValue
 
 @structure_query
 def _list_satisfied_interfaces(solver: Solver, method: Definition) -> tuple[ClassValue, ...]:
-    """List the structural interfaces, and their subtypes, that a class satisfies by having this method."""
+    """List the structural interfaces that a class satisfies by having this method."""
     name = solver.scope(method).name
     if not solver.files_mentioning(keys.REQUIREMENT + name, method.path):
         return ()
@@ -158,9 +176,19 @@ def _list_satisfied_interfaces(solver: Solver, method: Definition) -> tuple[Clas
         for cls in list_declaring_classes(solver, method)
         for heir in (cls, *classes.list_descendants(solver, cls))
         if _has_inherited_member(solver, heir, cls, name)
-        for interface in _list_interfaces(solver, heir, name)
+        for base in _list_interfaces(solver, heir, name)
+        for interface in (base, *classes.list_descendants(solver, base))
+        if _may_hold(solver, interface, heir)
     )
-    return tuple(one for interface in interfaces for one in (interface, *classes.list_descendants(solver, interface)))
+    return tuple(interfaces)
+
+
+def _may_hold(solver: Solver, holder: ClassValue, cls: ClassValue) -> bool:
+    """Check whether a subtype of an interface that `cls` implements may forward the interface's methods to a `cls`."""
+    if "structural" in solver.scope(holder).flags:
+        return _is_implementation(solver, cls, holder)
+    # A Go struct can embed an interface. Elsewhere, a class that implements an interface has its own methods.
+    return solver.rules(holder.path).static_types
 
 
 def _has_same_shape(solver: Solver, one: Definition, other: Definition) -> bool:
@@ -168,10 +196,20 @@ def _has_same_shape(solver: Solver, one: Definition, other: Definition) -> bool:
     if ("setter" in first.flags) != ("setter" in second.flags):
         return False
     rules = solver.rules(one.path)
+    if rules.checks_argument_count and not rules.overloads:
+        return _describe_signature(solver, one) == _describe_signature(solver, other)
     return not (rules.overloads and rules.inherits_overloads) or classes.has_same_parameters(
         [solver.evaluate(one.path, parameter.declared) for parameter in first.parameters],
         [solver.evaluate(other.path, parameter.declared) for parameter in second.parameters],
     )
+
+
+def _describe_signature(solver: Solver, method: Definition) -> tuple[int, int]:
+    """Count a method's parameters and results."""
+    scope = solver.scope(method)
+    result = solver.form(method.path).expression(scope.declared_result)
+    results = len(result.items) if isinstance(result, SequenceExpr) and result.items else 1
+    return sum(one.kind != "receiver" for one in scope.parameters), results
 
 
 def _list_counterparts(solver: Solver, cls: ClassValue, method: Definition) -> list[FunctionValue]:

@@ -20,7 +20,7 @@ from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.names import NamedExpression, look_up
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
-from cortex.code.resolve.guesses import may_refer_to
+from cortex.code.resolve.guesses import UNLIKELY_EDGES_MAX, is_unknown, is_unlikely, may_accept_call, may_refer_to
 from cortex.code.resolve.hierarchy import may_dispatch, may_replace_member
 from cortex.code.units import UnitId
 
@@ -32,8 +32,20 @@ def find_reference_edges(
 ) -> Iterator[CodeEdge]:
     """Find the references to a function or class, or to a variable if `definition` is None."""
     if definition:
-        return _link_uses(solver, unit, definition, find_definition_uses(solver, definition, guesses=guesses))
+        return _link_definition_uses(solver, unit, definition, guesses)
     return _link_uses(solver, unit, None, _find_variable_uses(solver, unit))
+
+
+def _link_definition_uses(solver: Solver, unit: UnitId, definition: Definition, guesses: bool) -> Iterator[CodeEdge]:
+    unlikely: list[CodeEdge] = []
+    is_used = False
+    for edge in _link_uses(
+        solver, unit, definition, find_definition_uses(solver, definition, guesses=guesses), unlikely
+    ):
+        is_used |= edge.kind != "import"
+        yield edge
+    if not is_used:
+        yield from unlikely[:UNLIKELY_EDGES_MAX]
 
 
 def find_variable_calls(solver: Solver, unit: UnitId) -> Iterator[CodeEdge]:
@@ -51,7 +63,14 @@ def _find_variable_uses(solver: Solver, unit: UnitId) -> Iterator[Site]:
     return find_uses(solver, unit.path, name)
 
 
-def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses: Iterable[Site]) -> Iterator[CodeEdge]:
+def _link_uses(
+    solver: Solver,
+    unit: UnitId,
+    definition: Definition | None,
+    uses: Iterable[Site],
+    unlikely: list[CodeEdge] | None = None,
+) -> Iterator[CodeEdge]:
+    """Link the uses that refer to a symbol. Unlikely uses of a definition are added to `unlikely` instead."""
     declared = solver.form(unit.path).unit(unit.ordinal)
     # A local variable shadows an outer definition, so it does not need to be evaluated.
     is_shared = definition and not is_local(solver, definition) and not solver.rules(unit.path).static_types
@@ -70,7 +89,7 @@ def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses
             )
         certainty = certainties[bindings]
         if (
-            certainty == "certain"
+            certainty is not None
             and definition
             and (chosen := _link_overload(solver, (path, index), definition)) is not None
         ):
@@ -82,10 +101,19 @@ def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses
             and _is_doubtful(solver, (path, index), use, bindings, definition)
         ):
             certainty = "possible"
-        if certainty is not None:
-            yield CodeEdge(
-                solver.unit_id(path, use.scope), unit, use.line, certainty, _classify(solver, path, index, use)
-            )
+        if certainty is None:
+            continue
+        edge = CodeEdge(solver.unit_id(path, use.scope), unit, use.line, certainty, _classify(solver, path, index, use))
+        is_guess = certainty == "possible"
+        if (
+            is_guess
+            and unlikely is not None
+            and definition
+            and is_unlikely(solver, path, index, _find_call(solver, path, index), definition)
+        ):
+            unlikely.append(edge)
+        else:
+            yield edge
 
 
 def _link_overload(solver: Solver, use: Site, definition: Definition) -> list[CodeEdge] | None:
@@ -98,10 +126,13 @@ def _link_overload(solver: Solver, use: Site, definition: Definition) -> list[Co
         if isinstance(call, ex.CallExpr) and call.callee == index and call.kind == "call":
             targets = find_targets(solver, path, consumer)
             names = {solver.scope(one).name for one in targets if isinstance(one, v.FunctionValue)}
-            if solver.scope(definition).name in names:
-                return list(
-                    map(SiteLinker(solver, (path, consumer)).link_entered, select_definition(targets, definition))
-                )
+            linker = SiteLinker(solver, (path, consumer))
+            if entered := select_definition(targets, definition):
+                return list(map(linker.link_entered, entered))
+            if any(isinstance(one, v.FunctionValue) and may_dispatch(solver, one, definition) for one in targets):
+                return [linker.link(definition, "possible")]
+            if solver.scope(definition).name in names or not may_accept_call(solver, path, call, definition):
+                return []
     return None
 
 
@@ -110,7 +141,10 @@ def _is_doubtful(
 ) -> bool:
     path = site[0]
     if not bindings.isdisjoint(v.UNKNOWNS):
-        return definition is None or may_refer_to(solver, path, use, _find_call(solver, *site), definition)
+        return definition is None or (
+            is_unknown(solver, path, bindings, definition)
+            and may_refer_to(solver, path, use, _find_call(solver, *site), definition)
+        )
     return (
         definition is not None
         and isinstance(use, ex.AttributeExpr)

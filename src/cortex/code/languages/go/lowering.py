@@ -31,6 +31,10 @@ class GoLowering(ExpressionLowering):
     on_nil = on_true = on_false = ExpressionLowering.lower_null
     on_return_statement = ExpressionLowering.lower_return
 
+    def __init__(self, source: bytes) -> None:
+        super().__init__(source)
+        self._package_names: set[str] = set()
+
     # Types. A declaration becomes a symbol, and a use becomes a value of that type.
 
     def on_type_identifier(self, node: Node) -> int:
@@ -143,6 +147,7 @@ class GoLowering(ExpressionLowering):
         if name == ".":
             self.builder.import_all(package)
         else:
+            self._package_names.add(name)
             self.builder.bind(name, package, "file")
 
     def on_function_declaration(self, node: Node) -> None:
@@ -215,7 +220,9 @@ class GoLowering(ExpressionLowering):
 
     def on_selector_expression(self, node: Node) -> int:
         field = node.children[-1]
-        return self.builder.attribute(self.lower_field(node, "operand"), self.text(field), field)
+        member = self.builder.attribute(self.lower_field(node, "operand"), self.text(field), field)
+        is_package = self.field_text(node, "operand") in self._package_names
+        return member if is_package else self.builder.mark_owner(member, "value")
 
     def on_index_expression(self, node: Node) -> int:
         return self.builder.subscript(self.lower_field(node, "operand"), self.lower_field(node, "index"))
@@ -239,11 +246,11 @@ class GoLowering(ExpressionLowering):
     def on_call_expression(self, node: Node) -> int:
         function = node.children[0]
         callee = self.lower(function)
-        self.lower_field(node, "type_arguments")
+        types = self.lower_each(node.child_by_field_name("type_arguments"))
         arguments = self.lower_each(node.child_by_field_name("arguments"))
         if arguments and function.type == "identifier" and self.text(function) in ("new", "make"):
             return arguments[0]
-        return self.builder.call(callee, arguments, node.children[-1])
+        return self.builder.call(callee, arguments, node.children[-1], type_arguments=types)
 
     def on_type_conversion_expression(self, node: Node) -> int:
         """Lower a conversion, or a call such as `Generic[T](x)` or `table[key](x)` that the grammar parses as one."""

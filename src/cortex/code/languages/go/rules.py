@@ -2,11 +2,12 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import cached_property
 from posixpath import dirname
 
 from cortex.code.form import keys
+from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.library import index_results, split_names
 from cortex.code.languages.paths import count_shared_folders, join_path, list_ancestors
 from cortex.code.languages.rules import LanguageRules
@@ -25,6 +26,8 @@ _STANDARD_METHODS = split_names("""
     Error Unwrap Is As String GoString Format Read Write Close Len Less Swap Push Pop ServeHTTP RoundTrip Scan Value Set
     MarshalJSON UnmarshalJSON MarshalText UnmarshalText MarshalYAML UnmarshalYAML
 """)
+_GENERIC_PACKAGES = split_names("cmp iter maps slices unique weak")
+_GENERIC_FUNCTIONS = ("AsType", "OnceValue", "TypeAssert")
 
 
 class GoRules(LanguageRules):
@@ -33,6 +36,9 @@ class GoRules(LanguageRules):
     family = "go"
     constructors = ()
     static_types = True
+    checks_argument_count = True
+    spreads_results = True
+    tracks_outside_types = True
     nearest_base_wins = True
     exports_wildcards = False
     items_are_attributes = True
@@ -84,6 +90,19 @@ class GoRules(LanguageRules):
 
     def is_called_implicitly(self, name: str) -> bool:
         return name in _STANDARD_METHODS
+
+    def can_access(self, user: str, path: str, name: str, flags: Collection[ScopeFlag]) -> bool:
+        return name[:1].isupper() or dirname(user) == dirname(path)
+
+    def returns_outside_type(self, name: str) -> bool:
+        """Accept the functions of the standard library, except those that are generic."""
+        package, dot, member = name.partition(".")
+        is_standard_function = dot and member.isidentifier() and package not in _GENERIC_PACKAGES
+        return bool(is_standard_function) and not member.startswith(_GENERIC_FUNCTIONS)
+
+    def may_be_generic(self, name: str) -> bool:
+        """Only functions have type parameters. Their names have one part after the package, and methods have more."""
+        return sum(part[:1].isupper() for part in name.rpartition("/")[2].split(".")) == 1
 
     def _find_folder(self, path: str, specifier: str) -> str | None:
         if specifier.startswith("."):

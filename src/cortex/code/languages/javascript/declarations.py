@@ -1,13 +1,13 @@
 """Lowering of the types, imports, exports and declarations of JavaScript and TypeScript."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from tree_sitter import Node
 
 from cortex.code.form import keys
-from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.expressions import OPAQUE, SignatureExpr
 from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.comments import read_doc_comment
@@ -22,7 +22,20 @@ SEQUENCE_TYPES = frozenset(
 MAPPING_TYPES = frozenset({"Map", "ReadonlyMap", "WeakMap", "Record"})
 # These types are treated as their first type argument. A promise is treated as its awaited value.
 _WRAPPER_TYPES = frozenset(
-    {"Promise", "PromiseLike", "Awaited", "Readonly", "Partial", "Required", "NonNullable", "Pick", "Omit", "Exclude"}
+    {
+        "Promise",
+        "PromiseLike",
+        "Awaited",
+        "Readonly",
+        "Partial",
+        "Required",
+        "NonNullable",
+        "Pick",
+        "Omit",
+        "Exclude",
+        "Extract",
+        "NoInfer",
+    }
 )
 _PRIMITIVE_TYPES = frozenset({"string", "number", "boolean", "symbol", "bigint"})
 _EMPTY_TYPES = frozenset({"void", "never", "null", "undefined"})
@@ -39,6 +52,7 @@ _STATEMENTS = frozenset(
 )
 _METHOD_FLAGS: dict[str, ScopeFlag] = {"static": "class_method", "get": "property", "set": "setter"}
 _PROTOTYPE_OWNER = re.compile(rb"(?<![\w$.])([\w$]++)\.prototype\b")
+_INFERRED_TYPE = re.compile(r"\binfer\s+([\w$]+)")
 _ASSIGNS_TO_THIS = re.compile(rb"\bthis\.\w+ ?=[^=]")
 
 
@@ -56,6 +70,10 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         self.is_module = False
         # The meaning of `this`: "instance", "class", the name of a hidden variable, or "" if unknown.
         self.this = ""
+        # The type variables in scope that are not bound as names, each with its position in the enclosing type alias.
+        self._type_variables: dict[str, int | None] = {}
+        # The result types of the overload signatures above the next function.
+        self._overload_results: list[int] = []
         owners = _PROTOTYPE_OWNER.findall(source) if b".prototype" in source else ()
         self.constructor_functions = {name.decode() for name in owners}
 
@@ -92,6 +110,12 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     on_intersection_type = on_union_type
 
+    def on_conditional_type(self, node: Node) -> int:
+        self.lower_field(node, "left")
+        self.lower_field(node, "right")
+        with self._use_type_variables(dict.fromkeys(_INFERRED_TYPE.findall(self.field_text(node, "right")))):
+            return self.builder.union([self.lower_field(node, "consequence"), self.lower_field(node, "alternative")])
+
     def on_lookup_type(self, node: Node) -> int:
         owner, key = self.lower(node.named_child(0)), node.named_children[-1]
         if key.type == "literal_type" and not self.text(key).isdigit():
@@ -100,25 +124,51 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         return self.builder.subscript(owner, self.lower(key))
 
     def on_function_type(self, node: Node) -> int:
-        parameters = [
-            self.lower_field(one, "type") for one in list_code_children(node.child_by_field_name("parameters"))
-        ]
-        return self.builder.function_type(parameters, self.lower_field(node, "return_type"))
+        with self._use_type_variables(dict.fromkeys(self._list_type_parameters(node))):
+            parameters = [
+                self.lower_field(one, "type") for one in list_code_children(node.child_by_field_name("parameters"))
+            ]
+            return self.builder.function_type(parameters, self.lower_field(node, "return_type"))
 
     on_call_signature = on_construct_signature = on_function_type
 
     def on_object_type(self, node: Node) -> int:
         pairs = []
         for member in list_code_children(node):
+            if member.type == "index_signature":
+                return self._lower_index_signature(member)
             is_method = member.child_by_field_name("parameters")
             value = self.on_function_type(member) if is_method else self.lower_field(member, "type")
-            if member.type == "index_signature":
-                for clause in find_children(member, "mapped_type_clause"):
-                    self.lower_field(clause, "type")
-                    self.lower_field(clause, "alias")
-                return self.builder.collection("Record", value, OPAQUE)
             pairs.append((self.builder.constant("string", self.field_text(member, "name")), value))
         return self.builder.mapping("Object", pairs)
+
+    def _lower_index_signature(self, member: Node) -> int:
+        """Lower a record. A mapped type that only changes modifiers, `{ [K in keyof T]?: T[K] }`, is treated as `T`."""
+        clause = next(iter(find_children(member, "mapped_type_clause")), None)
+        if clause is None:
+            return self.builder.collection("Record", self.lower_field(member, "type"), OPAQUE)
+        key, source = self.field_text(clause, "name"), clause.child_by_field_name("type")
+        with self._use_type_variables({key: None}):
+            value = self.lower_field(member, "type")
+            self.lower_field(clause, "alias")
+        if source is not None and source.type == "index_type_query":
+            original = self.lower_last(source)
+            if self.field_text(member, "type").lstrip("?+-: ") == f"{self.text(source.children[-1])}[{key}]":
+                return original
+        else:
+            self.lower(source)
+        return self.builder.collection("Record", value, OPAQUE)
+
+    def _list_type_parameters(self, node: Node) -> list[str]:
+        return [self.field_text(one, "name") for one in list_code_children(node.child_by_field_name("type_parameters"))]
+
+    @contextmanager
+    def _use_type_variables(self, variables: Mapping[str, int | None]) -> Iterator[None]:
+        outer, self._type_variables = self._type_variables, {**self._type_variables, **variables}
+        try:
+            yield
+        finally:
+            self._type_variables = outer
 
     def on_type_parameters(self, node: Node) -> None:
         for parameter in find_children(node, "type_parameter"):
@@ -161,6 +211,9 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             return self.builder.constant(name)
         if name in _EMPTY_TYPES:
             return self.lower_null(node)
+        if name in self._type_variables:
+            position = self._type_variables[name]
+            return OPAQUE if position is None else self.builder.alias_parameter(position)
         return self.builder.instance(self.lower_dotted_name(name, node, is_type=True))
 
     # Imports, exports and destructuring patterns
@@ -171,6 +224,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         self.lower_children(node)
         if not self.is_module:
             return
+        self.builder.mark_as_module()
         # A name may be exported after its declaration, so visibility is set last.
         for name, bindings in self.builder.scope.bindings.items():
             if name not in self._visible_names:
@@ -333,7 +387,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     def on_function_declaration(self, node: Node) -> int:
         if self._is_overload(node):
-            self.on_function_type(node)
+            self._add_overload(node)
             return OPAQUE
         name = self.field_text(node, "name")
         value = self._lower_function_or_constructor(node, name, node, None)
@@ -344,7 +398,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     def on_method_definition(self, node: Node) -> None:
         if self._is_overload(node):
-            self.on_function_type(node)
+            self._add_overload(node)
             return
         name = self.read_unquoted(node.child_by_field_name("name"))
         flags = self.read_flags(node)
@@ -384,7 +438,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         for parameter in list_code_children(node.child_by_field_name("type_parameters")):
             self.lower_field(parameter, "constraint")
             self.lower_field(parameter, "value")
-        aliased, statement = self.builder.type_of(self.lower(value)), find_statement(node)
+        with self._use_type_variables({one: position for position, one in enumerate(self._list_type_parameters(node))}):
+            aliased, statement = self.builder.type_of(self.lower(value)), find_statement(node)
         with self.merge_bindings(self.text(name)):
             self._set_metadata(self.builder.variable("type", self.text(name), aliased, statement, name), statement)
 
@@ -392,6 +447,9 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         name, body = self.read_unquoted(node.child_by_field_name("name")), node.child_by_field_name("body")
         with self.builder.namespace(name, find_statement(node), body, shared=False) as value:
             self.lower_children(body)
+        if node.type == "module" and self.field_text(node, "name") != name and not self.is_module:
+            # A file that declares a module is what a path mapping for that module points to.
+            self.builder.import_all(value)
         outermost, *inner = name.split(".")
         for member in reversed(inner):
             value = self.builder.mapping("Object", [(self.builder.constant("string", member), value)])
@@ -441,7 +499,9 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         return node
 
     def read_flags(self, method: Node) -> list[ScopeFlag]:
-        return [_METHOD_FLAGS[keyword.type] for keyword in find_children(method, *_METHOD_FLAGS)]
+        flags = [_METHOD_FLAGS[keyword.type] for keyword in find_children(method, *_METHOD_FLAGS)]
+        is_private = "private" in map(self.text, find_children(method, "accessibility_modifier"))
+        return [*flags, "private"] if is_private else flags
 
     def lower_function(
         self,
@@ -476,12 +536,14 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     def _lower_signature(self, node: Node, passed: Sequence[int]) -> None:
         doc_types = read_doc_types(self.builder.unit.docstring)
+        overloads, self._overload_results = self._overload_results, []
         self.lower_field(node, "type_parameters")
         single = node.child_by_field_name("parameter")
         values = iter(passed)
         for parameter in [single] if single else list_code_children(node.child_by_field_name("parameters")):
             self._lower_parameter(parameter, doc_types, next(values, OPAQUE))
-        self.builder.declare_result(*self.lower_annotation(node, "return_type", doc_types.get("", "")))
+        result, text = self.lower_annotation(node, "return_type", doc_types.get("", ""))
+        self.builder.declare_result(self.builder.union(overloads) if overloads and not result else result, text)
 
     def _lower_parameter(self, node: Node, doc_types: dict[str, str], passed: int) -> None:
         builder = self.builder
@@ -495,12 +557,12 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             return
         for decorator in find_children(node, "decorator"):
             self.lower(decorator)
-        is_rest = pattern.type == "rest_pattern"
+        is_rest, is_optional = pattern.type == "rest_pattern", node.type == "optional_parameter"
         value = builder.parameter(
             name,
             "rest" if is_rest else "positional",
             declared=builder.element(declared) if is_rest and declared else declared or passed,
-            default=self.lower(default) if default else None,
+            default=self.lower(default) if default else self.lower_null(node) if is_optional else None,
             type_text=type_text,
             default_text=self.text(default),
         )
@@ -611,6 +673,11 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         unit.exported = not (is_local or unit.name.startswith("#") or "private" in modifiers)
         if decorators and decorators[0].start_byte < unit.start_byte:
             unit.start_byte, unit.line = decorators[0].start_byte, decorators[0].start_point[0] + 1
+
+    def _add_overload(self, node: Node) -> None:
+        signature = self.builder.expressions[self.on_function_type(node)]
+        assert isinstance(signature, SignatureExpr)
+        self._overload_results.append(signature.result)
 
     def _is_overload(self, node: Node) -> bool:
         following = find_statement(node).next_named_sibling if node.type in _SIGNATURES else None

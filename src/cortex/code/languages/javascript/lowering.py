@@ -5,7 +5,7 @@ import re
 from tree_sitter import Node
 
 from cortex.code.form import keys
-from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.expressions import OPAQUE, CallExpr, MappingExpr
 from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.languages.expression_lowering import LOGICAL_OPERATORS, ExpressionLowering, find_children
 from cortex.code.languages.javascript.declarations import (
@@ -26,6 +26,10 @@ _TEST_FUNCTION = re.compile(
 _DOTTED_NAME = re.compile(r"[\w$.]+")
 _EXPORTS = ("exports", "module.exports")
 _PROTOTYPE = ".prototype"
+_REACT_HOOKS = frozenset({"createContext", "useContext", "useMemo", "useRef", "useState"})
+_BROWSER_OBJECTS = frozenset(
+    {"console", "document", "history", "localStorage", "location", "navigator", "sessionStorage"}
+)
 _SETS_BASE = ("inherits", "util.inherits", "Object.setPrototypeOf")
 
 
@@ -65,6 +69,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         name = self.text(member)
         if name == "exports" and self.text(node) in _EXPORTS:
             return self.builder.name(MODULE_EXPORTS, node)
+        if name in _BROWSER_OBJECTS and self.field_text(node, "object") == "window":
+            return self.builder.constant(name)
         owner = self.lower_field(node, "object")
         return self.builder.instance(owner) if name == "prototype" else self.builder.attribute(owner, name, member)
 
@@ -134,10 +140,32 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         callee = self.source[start : min(function.end_byte, start + _CALLEE_BYTES_MAX)].decode(errors="replace")
         if arguments and (special := self._lower_special_call(node, callee, arguments)) is not None:
             return special
-        self.lower_field(node, "type_arguments")
+        types = self.lower_each(node.child_by_field_name("type_arguments"))
         if function.type == "member_expression" and callee not in _EXPORTS:
-            return self._call_method(function, arguments)
-        return self.builder.call(self.lower(function), [self.lower(argument) for argument in arguments], node)
+            value = self._call_method(function, arguments, types)
+        else:
+            called = self.lower(function)
+            value = self.builder.call(called, [self.lower(one) for one in arguments], node, type_arguments=types)
+        if callee == "Object.assign" and isinstance(call := self.builder.expressions[value], CallExpr):
+            # The result also has the members of the objects that are copied into it.
+            copied = [one for one in call.arguments[1:] if isinstance(self.builder.expressions[one], MappingExpr)]
+            return self.builder.union([value, *copied])
+        hook = callee.removeprefix("React.")
+        return self._add_hook_type(hook, value, types, node) if hook in _REACT_HOOKS else value
+
+    def _add_hook_type(self, hook: str, value: int, types: list[int], node: Node) -> int:
+        """Add the type that a React function returns. A context is treated as its value."""
+        builder, call = self.builder, self.builder.expressions[value]
+        first = call.arguments[0] if isinstance(call, CallExpr) and call.arguments else OPAQUE
+        if hook == "useContext":
+            return builder.declared(first, value)
+        if hook == "useMemo":
+            return builder.declared(types[0] if types else builder.call(first, [], node, kind="result"), value)
+        if not types:
+            return value
+        if hook == "useRef":
+            return builder.mapping("Object", [(builder.constant("string", "current"), types[0])])
+        return builder.sequence("Array", [types[0], OPAQUE]) if hook == "useState" else types[0]
 
     def on_new_expression(self, node: Node) -> int:
         builder, name = self.builder, self.field_text(node, "constructor")
@@ -268,10 +296,16 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         ]
         return self.builder.call(function, values, node)
 
-    def _call_method(self, function: Node, arguments: list[Node]) -> int:
+    def _call_method(self, function: Node, arguments: list[Node], types: list[int]) -> int:
         builder, member = self.builder, function.children[-1]
         owner, name = self.lower_field(function, "object"), self.text(member)
-        values = [self._lower_argument(argument, owner, name) for argument in arguments]
+        if name == "reduce" and len(arguments) == 2:
+            initial = self.lower(arguments[1])
+            # The first total is not always of the later ones' type, such as `null`.
+            total = builder.declared(types[0] if types else OPAQUE, initial if arguments[1].type != "null" else OPAQUE)
+            values = [self._lower_argument(arguments[0], owner, name, total), initial]
+        else:
+            values = [self._lower_argument(argument, owner, name) for argument in arguments]
         if name in ("call", "apply") and arguments:
             passed = values[1:] if name == "call" else [builder.spread(value) for value in values[1:]]
             if arguments[0].type in ("this", "null", "undefined"):
@@ -280,13 +314,13 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
             builder.call(owner, passed, member, kind="operator")
         elif values and name in ("push", "unshift", "add", "set"):
             builder.store_item(owner, values[0] if name == "set" else OPAQUE, values[-1])
-        return builder.call(builder.attribute(owner, name, member), values, member)
+        return builder.call(builder.attribute(owner, name, member), values, member, type_arguments=types)
 
-    def _lower_argument(self, node: Node, owner: int, method: str) -> int:
+    def _lower_argument(self, node: Node, owner: int, method: str, total: int = OPAQUE) -> int:
         if node.type not in FUNCTIONS or node.child_by_field_name("name") or method not in CALLBACK_METHODS:
             return self.lower(node)
         item = owner if method == "then" else self.builder.subscript(owner)
-        passed = {"reduce": [OPAQUE, item], "sort": [item, item]}.get(method, [item])
+        passed = {"reduce": [total, item, OPAQUE, owner], "sort": [item, item]}.get(method, [item, OPAQUE, owner])
         return self.lower_function(node, "lambda", "", node, passed=passed)
 
 

@@ -1,8 +1,9 @@
 """Name and module resolution rules for JavaScript and TypeScript."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from cortex.code.form import keys
+from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.javascript.declarations import DEFAULT_EXPORT, MODULE_EXPORTS
 from cortex.code.languages.javascript.module_finder import ModuleFinder
 from cortex.code.languages.library import index_results, split_names
@@ -21,6 +22,9 @@ _GLOBALS = split_names("""
     setInterval setTimeout structuredClone
     after afterAll afterEach before beforeAll beforeEach describe expect it jest test vi
 """)
+_TYPESCRIPT_SUFFIXES = (".ts", ".tsx", ".mts", ".cts")
+# Built-in types that say nothing about a value's class, or that derive it from their arguments.
+_DERIVED_TYPES = split_names("Parameters ConstructorParameters ThisParameterType OmitThisParameter Function Object")
 # Methods that the language, the browser, React or Angular calls.
 _HOOKS = frozenset({"toString", "toJSON", "valueOf", "render", "connectedCallback", "disconnectedCallback"})
 _HOOK_PREFIXES = ("[", "componentDid", "componentWill", "shouldComponent", "getDerivedState", "ngOn", "ngAfter")
@@ -31,13 +35,15 @@ class JavaScriptRules(LanguageRules):
 
     family = "javascript"
     items_are_attributes = True
+    tracks_outside_types = True
     default_export = DEFAULT_EXPORT
     module_value = MODULE_EXPORTS
     auto_import_modules = ("#imports", "#components")
+    global_objects = split_names("window globalThis global")
     outside_name_parts_max = 3
     library_results = index_results(
         {
-            "subject": """.bind .filter .slice .sort .toSorted .reverse .concat .catch .finally
+            "subject": """.bind .filter .slice .sort .toSorted .splice .toReversed .reverse .concat .catch .finally
                 Object.freeze Object.assign Promise.resolve Promise.all structuredClone""",
             "element": ".find .findLast .pop .shift .at",
             "item": ".get",
@@ -45,7 +51,11 @@ class JavaScriptRules(LanguageRules):
             "values": ".values Object.values",
             "pairs": ".entries Object.entries",
             "mapped": ".map",
-            "string": ".join .toString JSON.stringify String",
+            "mapped_flattened": ".flatMap",
+            "flattened": ".flat",
+            "string": """.join .toString .toLowerCase .toUpperCase .trim .substring .toFixed .padStart .padEnd
+                JSON.stringify String""",
+            "strings": "string.split str.split Object.keys",
         }
     )
     library_callers = split_names(
@@ -80,6 +90,22 @@ class JavaScriptRules(LanguageRules):
     def global_name(self, name: str) -> str | None:
         """Accept only known globals, because another script on the same page may declare any other name."""
         return name if name in _GLOBALS else None
+
+    def can_access(self, user: str, path: str, name: str, flags: Collection[ScopeFlag]) -> bool:
+        return user == path or not name.startswith("#")
+
+    def is_type_checked(self, path: str) -> bool:
+        return path.endswith(_TYPESCRIPT_SUFFIXES)
+
+    def is_outside_type(self, name: str) -> bool:
+        return name not in _DERIVED_TYPES and not self.tree.files_mentioning(keys.DEFINITION + name)
+
+    def returns_outside_type(self, name: str) -> bool:
+        return name.rpartition(".")[2] == "expect" or name.startswith(("document.", "Math.", "string.", "str."))
+
+    def is_library_name(self, name: str) -> bool:
+        """Exclude the functions that return any type."""
+        return not name.startswith(("JSON.parse", "Reflect.", "require", "jest.", "vi."))
 
     def import_words(self, path: str) -> Sequence[str]:
         aliases = [word for alias in self._finder.list_aliases(path) for word in keys.import_words(alias)]

@@ -23,11 +23,7 @@ class TypedBuilder(FormBuilder):
         keywords: Sequence[tuple[str, int]] = (),
         kind: ex.CallKind = "call",
     ) -> int:
-        index = self.call(self.mark_called(callee), arguments, node, keywords, kind)
-        call = self.expressions[index]
-        assert isinstance(call, ex.CallExpr)
-        call.type_arguments = tuple(type_arguments)
-        return index
+        return self.call(self.mark_called(callee), arguments, node, keywords, kind, type_arguments)
 
     def call_with_names(
         self, callee: int, passed: Sequence[tuple[str, int]], node: Node, type_arguments: Sequence[int] = ()
@@ -112,9 +108,6 @@ class TypedBuilder(FormBuilder):
     def lambda_receiver(self) -> int:
         """Add the `this` that the open lambda receives from the function that it is passed to."""
         return self._add(ex.ParameterExpr(self.scope_index, ex.LAMBDA_RECEIVER))
-
-    def alias_parameter(self, position: int) -> int:
-        return self._add(ex.TypeParameterExpr(ex.ALIAS_SCOPE, position, OPAQUE))
 
     def forward_members(self, target: int) -> None:
         """Look up members that the open type lacks in `target`, such as a companion object or a `Deref` target."""

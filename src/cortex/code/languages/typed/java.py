@@ -4,10 +4,12 @@ from typing import ClassVar
 
 from tree_sitter import Node
 
-from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.expressions import OPAQUE, AttributeExpr, CallExpr, NameExpr
 from cortex.code.form.lowering import list_code_children
+from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.expression_lowering import find_children
-from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
+from cortex.code.languages.typed.libraries import PROMOTED
+from cortex.code.languages.typed.lowering import TypedLowering
 from cortex.code.languages.typed.nodes import find_child, first_child, get_field, last_child
 
 _TYPE_KINDS = {
@@ -84,14 +86,22 @@ class JavaLowering(TypedLowering):
         body = get_field(node, "body")
         kind = "constructor" if node.type.endswith("constructor_declaration") else "method"
         is_compact = node.type == "compact_constructor_declaration"
-        with self.define_function(kind, node, get_field(node, "name"), body):
+        with self.define_function(kind, node, get_field(node, "name"), body, self._read_flags(node)):
             self.lower_field(node, "type_parameters")
             self.lower(get_field(node.parent.parent if is_compact and node.parent else node, "parameters"))
             self.declare_result(get_field(node, "type"))
             self.lower(find_child(node, "throws"))
             if kind == "constructor" and not find_child(body, "explicit_constructor_invocation"):
-                self.builder.call_base_constructor(node)
+                self.builder.call_base_constructor(body or node)
             self.lower_children(body)
+
+    def _read_flags(self, method: Node) -> list[ScopeFlag]:
+        modifiers = self.read_modifiers(method)
+        if "private" in modifiers:
+            return ["private"]
+        if self.builder.unit.kind == "interface":
+            return [] if get_field(method, "body") else ["abstract"]
+        return ["internal"] if self.exporting_modifiers.isdisjoint(modifiers) else []
 
     def on_formal_parameter(self, node: Node) -> None:
         if self.builder.scope.kind == "function":
@@ -181,6 +191,12 @@ class JavaLowering(TypedLowering):
             return self.define_anonymous_class(name, [self.builder.instance(created, types)], body)
         return value
 
+    def on_binary_expression(self, node: Node) -> int:
+        value = super().on_binary_expression(node)
+        if isinstance(self.builder.expressions[value], NameExpr | AttributeExpr | CallExpr):
+            return self.builder.attribute(value, PROMOTED, node)
+        return value
+
     def on_array_access(self, node: Node) -> int:
         return self.builder.subscript(self.lower_field(node, "array"), self.lower_field(node, "index"))
 
@@ -199,6 +215,9 @@ class JavaLowering(TypedLowering):
     def on_decimal_integer_literal(self, node: Node) -> int:
         return self.builder.constant("long" if self.text(node).endswith(("l", "L")) else "int")
 
+    def on_decimal_floating_point_literal(self, node: Node) -> int:
+        return self.builder.constant("float" if self.text(node).endswith(("f", "F")) else "double")
+
     def _add_dimensions(self, node: Node, element: int) -> int:
         for _ in range(self.field_text(node, "dimensions").count("[")):
             element = self.builder.array_of(element)
@@ -211,7 +230,6 @@ class JavaLowering(TypedLowering):
     on_local_variable_declaration = on_constant_declaration = on_field_declaration
     on_record_pattern_component = on_type_pattern
     on_hex_integer_literal = on_decimal_integer_literal
-    on_decimal_floating_point_literal = lower_literal("double")
     on_generic_type = on_scoped_type_identifier = TypedLowering.lower_named_type
     on_integral_type = on_floating_point_type = on_boolean_type = on_void_type = TypedLowering.lower_builtin_type
     on_wildcard = on_annotated_type = on_unary_expression = on_update_expression = TypedLowering.lower_last

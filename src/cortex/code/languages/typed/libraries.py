@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from cortex.code.languages.library import split_names
 from cortex.code.languages.rules import LibraryResult, LibraryShape
 
 
@@ -16,10 +17,21 @@ class StandardLibrary(NamedTuple):
     other_callers: str
 
 
+# The name of a special member: the value of a number after Java has unboxed and widened it for arithmetic.
+PROMOTED = "<promoted>"
+# Common classes of the JDK that a file uses without an import, or through a wildcard import.
+JAVA_CLASSES = split_names(
+    """Appendable Arrays BigDecimal BigInteger BufferedReader Byte ByteBuffer CharSequence Collections Date Exception
+    File Files IOException InputStream Locale Matcher Math Number Objects OutputStream Path Paths Pattern PrintWriter
+    Process Random Reader Runtime RuntimeException Short StringBuffer StringBuilder StringWriter System Thread Throwable
+    URI URL UUID Writer"""
+)
+
 JVM = StandardLibrary(
     types={
         "list": """List ArrayList LinkedList Set HashSet LinkedHashSet TreeSet SortedSet EnumSet Collection Iterable
-            Iterator Queue Deque ArrayDeque PriorityQueue Stack Stream Optional Future CompletableFuture ThreadLocal
+            Iterator ListIterator Enumeration Queue Deque ArrayDeque PriorityQueue Stack Stream Optional Future
+            CompletableFuture ThreadLocal
             AtomicReference WeakReference ImmutableList ImmutableSet Array Sequence MutableList MutableSet
             MutableCollection listOf mutableListOf emptyList setOf mutableSetOf arrayListOf filterIsInstance""",
         "map": """Map HashMap LinkedHashMap TreeMap SortedMap EnumMap ConcurrentMap ConcurrentHashMap ImmutableMap
@@ -29,10 +41,13 @@ JVM = StandardLibrary(
         "consumer": "Consumer BiConsumer Predicate BiPredicate UnaryOperator",
     },
     results={
-        "subject": """.stream .parallelStream .filter .filterNot .filterNotNull .sorted .sortedBy .distinct .limit .skip
-            .peek .findFirst .findAny .iterator .reversed .subList .take .drop .onEach .orEmpty .toMutableMap
-            java.util.Objects.requireNonNull java.util.Arrays.stream requireNotNull checkNotNull Objects.requireNonNull
-            Arrays.stream""",
+        "subject": """.append .filter .filterNot .filterNotNull .sorted .sortedBy .distinct .limit .skip
+            .peek .findFirst .findAny .reversed .subList .take .drop .onEach .orEmpty .toMutableMap
+            java.util.Objects.requireNonNull requireNotNull checkNotNull Objects.requireNonNull""",
+        "stream": ".stream .parallelStream java.util.Arrays.stream Arrays.stream",
+        "cursor": ".iterator .listIterator",
+        "array": ".toArray",
+        "class": ".getClass",
         "one_element": """.next .orElse .orElseGet .orElseThrow .poll .pop .getFirst .getLast .first .last .single .find
             .firstOrNull .lastOrNull .singleOrNull .maxByOrNull .minByOrNull .removeLast .removeFirst""",
         "one_value": ".get .getOrDefault .getOrNull .getOrPut .getOrElse .computeIfAbsent",
@@ -46,8 +61,14 @@ JVM = StandardLibrary(
             .asList .singletonList listOf mutableListOf listOfNotNull setOf arrayOf sequenceOf""",
         "mapped": ".map .mapNotNull .thenApply",
         "flat_mapped": ".flatMap .thenCompose",
-        "string": ".toString .substring .trim .joinToString String.format String.valueOf",
-        "number": ".size .length .indexOf .hashCode",
+        "string": """.toString .substring .trim .toLowerCase .toUpperCase .joinToString String.format String.valueOf
+            String.join string.replace String.replace Class.getName Class.getSimpleName Class.getCanonicalName""",
+        "number": """.size .length .indexOf .lastIndexOf .hashCode .intValue .shortValue .byteValue .ordinal .compareTo
+            Integer.parseInt""",
+        "boolean": ".equals .isEmpty .contains .containsKey .startsWith .endsWith .booleanValue .hasNext",
+        "character": ".charAt",
+        "long": ".longValue Long.parseLong System.currentTimeMillis System.nanoTime",
+        "double": ".doubleValue Double.parseDouble",
     },
     properties={
         "values": "values",
@@ -55,6 +76,8 @@ JVM = StandardLibrary(
         "elements": "entries",
         "first": "key first",
         "second": "value second",
+        "number": "length",
+        "promoted": PROMOTED,
     },
     element_callers=""".forEach .map .flatMap .filter .anyMatch .allMatch .noneMatch .peek .ifPresent .removeIf
         .mapToInt .mapToLong .mapToDouble .thenApply .thenAccept .thenCompose .mapNotNull .filterNot .any .all .none

@@ -1,17 +1,19 @@
 """Name resolution rules for Java, Kotlin, C#, C and C++."""
 
 import posixpath
+import re
 from collections.abc import Collection, Sequence
 from typing import ClassVar
 
 from cortex.code.form import keys
 from cortex.code.form.encoding import Form
 from cortex.code.form.expressions import ImportExpr
-from cortex.code.languages.library import index_results
+from cortex.code.form.scopes import ScopeFlag
+from cortex.code.languages.library import index_results, split_names
 from cortex.code.languages.paths import count_shared_folders, join_path
-from cortex.code.languages.rules import LanguageRules
+from cortex.code.languages.rules import CONVERSION, MISMATCH, LanguageRules
 from cortex.code.languages.tree_view import TreeView
-from cortex.code.languages.typed import libraries
+from cortex.code.languages.typed import java_types, libraries
 from cortex.code.languages.typed.libraries import StandardLibrary
 from cortex.code.languages.typed.lowering import CONSTRUCTOR
 
@@ -29,6 +31,10 @@ _BUILTIN_TYPES = index_results(
     }
 )
 _WIDENING = ("char", "int", "long", "float", "double")
+_JAVA_PACKAGE = re.compile(r"(?:[a-z_]\w*\.)*")
+_JAVA_LIMITS = split_names("MAX_VALUE MIN_VALUE NaN POSITIVE_INFINITY NEGATIVE_INFINITY")
+# Assertion libraries take any value, and return their own wrapper for it.
+_JAVA_ASSERTIONS = ("assertThat", "assertWithMessage")
 
 
 class TypedRules(LanguageRules):
@@ -61,6 +67,12 @@ class TypedRules(LanguageRules):
     def literal_type_name(self, type_name: str) -> str:
         return _BUILTIN_TYPES.get(type_name, type_name)
 
+    def rate_conversion(self, declared: str, passed: str) -> int:
+        declared, passed = self.literal_type_name(declared), self.literal_type_name(passed)
+        if declared == passed:
+            return 0
+        return CONVERSION if self.accepts_type(declared, passed) else MISMATCH
+
     def accepts_type(self, declared: str, passed: str) -> bool:
         if declared in _WIDENING and passed in _WIDENING:
             return _WIDENING.index(passed) < _WIDENING.index(declared)
@@ -82,6 +94,9 @@ class JvmRules(TypedRules):
 
     family = "jvm"
     library = libraries.JVM
+    tracks_outside_types = True
+    checks_argument_types = True
+    has_closed_classes = True
     vague_types = frozenset({"Object", "Any"})
     protocols: ClassVar = {"call": ("invoke",), "iterate": ("iterator",), "next": ("next",)}
     invoking_methods = frozenset({"invoke", "apply", "accept", "test", "get", "call"})
@@ -103,11 +118,45 @@ class JvmRules(TypedRules):
     def is_outside_class(self, name: str) -> bool:
         return super().is_outside_class(name.rpartition(".")[2])
 
+    def can_access(self, user: str, path: str, name: str, flags: Collection[ScopeFlag]) -> bool:
+        return user == path or "private" not in flags
+
+    def is_library_name(self, name: str) -> bool:
+        """Treat a class as generated if it is in a package of the tree. An unimported one may be too."""
+        package = _JAVA_PACKAGE.match(name)
+        if package and package[0] and name[package.end() :][:1].isupper():
+            return not self.tree.files_mentioning(keys.NAMESPACE + package[0][:-1])
+        first = name.partition(".")[0]
+        return first in libraries.JAVA_CLASSES or first in self.library_types or first in _BUILTIN_TYPES
+
+    def returns_outside_type(self, name: str) -> bool:
+        return name.rpartition(".")[2].startswith(_JAVA_ASSERTIONS)
+
+    def find_constant_type(self, name: str) -> str | None:
+        owner, _, last = name.rpartition(".")
+        owner = keys.get_last_word(owner)
+        if not owner[:1].isupper() or not (last.isupper() or last[:1].islower() or last in _JAVA_LIMITS):
+            return None
+        return self.literal_type_name(owner) if last in _JAVA_LIMITS and owner in _BUILTIN_TYPES else ""
+
+    def is_nullable(self, type_name: str) -> bool:
+        return not java_types.is_primitive(type_name)
+
+    def rate_conversion(self, declared: str, passed: str) -> int:
+        # Kotlin's `Int` and `Char` are Java's primitive types.
+        declared, passed = (name.lower() if name in ("Int", "Char") else name for name in (declared, passed))
+        return java_types.rate_conversion(declared, passed)
+
 
 class KotlinRules(JvmRules):
     """Rules for Kotlin, which can also call extension functions without a receiver."""
 
     implicit_extensions = True
+    inherits_defaults = True
+    tracks_outside_types = False
+    checks_argument_types = False
+    has_closed_classes = False
+    rate_conversion = TypedRules.rate_conversion
 
 
 class CSharpRules(TypedRules):
@@ -115,6 +164,7 @@ class CSharpRules(TypedRules):
 
     family = "dotnet"
     library = libraries.DOTNET
+    inherits_defaults = True
     nested_namespaces = True
     vague_types = frozenset({"Object", "dynamic"})
     protocols: ClassVar = {"iterate": ("GetEnumerator",)}

@@ -32,6 +32,10 @@ def evaluate_call(solver: Solver, path: str, index: int, call: ex.CallExpr) -> V
             for one in callees
         )
     callees = choose_overloads(solver, path, call, callees)
+    if solver.rules(path).is_type_checked(path) and any(
+        isinstance(one, v.SignatureValue) and v.is_specific(one.result) for one in callees
+    ):
+        callees -= UNKNOWNS
     wrapped = [one for one in callees if isinstance(one, v.FunctionValue) and one.role != "direct"]
     if wrapped and solver.level:
         # A wrapper is shared by many functions, so following its parameter would mix up their results.

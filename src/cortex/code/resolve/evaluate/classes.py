@@ -34,8 +34,10 @@ def list_types(values: Values) -> list[AbstractValue]:
                 types.add(one.type)
             elif isinstance(one, CONTAINERS):
                 types.add(OutsideValue(one.type))
+            elif isinstance(one, OutsideValue):
+                types.add(OutsideValue(one.name))
             else:
-                types.add(one if isinstance(one, ClassValue | OutsideValue) else ANYTHING)
+                types.add(one if isinstance(one, ClassValue) else ANYTHING)
     return sorted(types, key=repr)
 
 

@@ -2,7 +2,9 @@
 
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.classes import list_ancestors
 from cortex.code.resolve.evaluate.functions import run_protocol
+from cortex.code.resolve.evaluate.generics import specialise
 from cortex.code.resolve.evaluate.literals import ITEMS_MAX, ItemKey, may_match, read_literal
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
@@ -32,8 +34,12 @@ def _find_underlying(solver: Solver, owner: v.AbstractValue) -> Values:
     """Find the container types that an instance's type is based on, as in Go's `type Jobs []Job`."""
     if not isinstance(owner, v.InstanceValue):
         return NOTHING
-    bases = solver.evaluate_all(owner.type.path, solver.scope(owner.type).bases)
-    return frozenset(base for base in bases if isinstance(base, v.CollectionValue))
+    bases = [
+        solver.evaluate_all(cls.path, solver.scope(cls).bases)
+        for cls in list_ancestors(solver, owner.type)
+        if isinstance(cls, v.ClassValue)
+    ]
+    return specialise(solver, frozenset(one for one in unite(bases) if isinstance(one, v.CollectionValue)), owner, {})
 
 
 def read_elements(solver: Solver, owners: Values, position: int | None = None) -> Values:
@@ -52,7 +58,11 @@ def _read_element(solver: Solver, owner: v.AbstractValue, position: int | None) 
         return owner.keys
     if isinstance(owner, (*v.CONTAINERS, v.UnknownValue)):
         return _read_item(solver, owner, position)
-    return run_protocol(solver, owner, "next") or UNKNOWN
+    return (
+        run_protocol(solver, owner, "next")
+        or read_elements(solver, _find_underlying(solver, owner), position)
+        or UNKNOWN
+    )
 
 
 def read_slice(solver: Solver, owner: v.AbstractValue, start: int | None, stop: int | None) -> Values:

@@ -7,6 +7,7 @@ from cortex.code.resolve.evaluate.bindings import find_latest_store
 from cortex.code.resolve.evaluate.calls import evaluate_call
 from cortex.code.resolve.evaluate.classes import find_owners
 from cortex.code.resolve.evaluate.containers import read_elements, read_items, read_slice
+from cortex.code.resolve.evaluate.foreign import forget_origin
 from cortex.code.resolve.evaluate.functions import is_final, read_bindings
 from cortex.code.resolve.evaluate.generics import find_receivers, instantiate
 from cortex.code.resolve.evaluate.library import read_library_property
@@ -84,10 +85,16 @@ def _evaluate_definition(solver: Solver, path: str, _index: int, definition: ex.
 
 def _evaluate_instance(solver: Solver, path: str, _index: int, instance: ex.InstanceExpr) -> Values:
     types = solver.evaluate(path, instance.type)
-    if solver.rules(path).library_types:
-        return apply_type_arguments(
-            solver, path, types, tuple(solver.evaluate(path, one) for one in instance.arguments)
-        )
+    rules = solver.rules(path)
+    if len(types) > 1 and rules.is_type_checked(path):
+        # A variable may share its name with a type.
+        types = frozenset(one for one in types if isinstance(one, v.ClassValue | v.AliasValue)) or types
+    takes_arguments = rules.tracks_outside_types and any(
+        isinstance(one, v.AliasValue | v.OutsideValue) for one in types
+    )
+    if rules.library_types or takes_arguments:
+        arguments = tuple(solver.evaluate(path, one) for one in instance.arguments)
+        return apply_type_arguments(solver, path, types, arguments)
     is_generic = any(isinstance(one, v.ClassValue) and solver.scope(one).type_parameters for one in types)
     arguments = tuple(solver.evaluate(path, one) for one in instance.arguments) if is_generic else ()
     return instantiate(solver, path, types, arguments)
@@ -102,7 +109,8 @@ def _evaluate_signature(solver: Solver, path: str, _index: int, signature: ex.Si
 def _evaluate_declared(solver: Solver, path: str, _index: int, expression: ex.DeclaredExpr) -> Values:
     declared = solver.evaluate(path, expression.declared)
     if not is_final(solver, path, declared):
-        return (declared - UNKNOWNS) | solver.evaluate(path, expression.value)
+        value = solver.evaluate(path, expression.value)
+        return (declared - UNKNOWNS) | (value if declared == only(v.FOREIGN) else forget_origin(value))
     if solver.rules(path).overloads:
         return declared | _find_created_subclasses(solver, path, expression.value, declared)
     if solver.rules(path).static_types and any(isinstance(one, v.InstanceValue) for one in declared):

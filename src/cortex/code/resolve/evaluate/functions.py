@@ -3,6 +3,7 @@
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import find_reaching_bindings
+from cortex.code.resolve.evaluate.foreign import forget_origin
 from cortex.code.resolve.evaluate.generics import specialise
 from cortex.code.resolve.evaluate.members import find_defined_member
 from cortex.code.resolve.evaluate.solver import Solver, structure_query, value_query
@@ -87,7 +88,7 @@ def find_own_result(solver: Solver, path: str, scope_index: int) -> Values:
         return declared or UNKNOWN
     handed_back = dict(list_returned_parameters(solver, path, scope_index))
     returned = solver.evaluate_all(path, [one for one in scope.returns if one not in handed_back])
-    return widen(returned | (declared - UNKNOWN))
+    return widen((forget_origin(returned) if declared else returned) | (declared - UNKNOWN))
 
 
 def is_final(solver: Solver, path: str, declared: Values) -> bool:

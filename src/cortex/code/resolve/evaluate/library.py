@@ -4,9 +4,11 @@ from collections.abc import Callable
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.keys import get_last_word
 from cortex.code.languages.rules import LibraryResult
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.containers import read_elements, read_items
+from cortex.code.resolve.evaluate.foreign import forget_origin, has_foreign_result, passes_own_type
 from cortex.code.resolve.evaluate.functions import find_result, read_bindings, run_protocol
 from cortex.code.resolve.evaluate.literals import list_keys
 from cortex.code.resolve.evaluate.members import find_members
@@ -14,8 +16,23 @@ from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.type_arguments import build_library_type
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, collect, only, unite
 
+_PROMOTIONS = dict.fromkeys(("byte", "short", "char", "character", "integer"), "int") | {
+    name: name for name in ("long", "float", "double")
+}
+
 
 def find_library_result(
+    solver: Solver, path: str, call: ex.CallExpr, callee: v.OutsideValue | v.UnknownValue
+) -> Values:
+    result = _find_described_result(solver, path, call, callee)
+    if result.isdisjoint(v.UNKNOWNS):
+        return result
+    if has_foreign_result(solver, path, call, callee):
+        return result - UNKNOWN | only(v.FOREIGN)
+    return forget_origin(result) if result == only(callee) else result
+
+
+def _find_described_result(
     solver: Solver, path: str, call: ex.CallExpr, callee: v.OutsideValue | v.UnknownValue
 ) -> Values:
     results = solver.rules(path).library_results
@@ -30,7 +47,11 @@ def find_library_result(
     method = solver.form(path).expression(call.callee)
     if isinstance(method, ex.AttributeExpr) and (result := results.get("." + method.name)):
         return _RESULTS[result](_LibraryCall(solver, path, call, (method.owner, *call.arguments))) or UNKNOWN
-    return only(callee) if not name or solver.rules(path).is_outside_class(name) else UNKNOWN
+    if name and not solver.rules(path).is_outside_class(name):
+        return UNKNOWN
+    if name and solver.rules(path).tracks_outside_types and passes_own_type(solver, path, call):
+        return only(v.OutsideValue(name, holds_own_type=True))
+    return only(callee)
 
 
 def read_library_property(solver: Solver, path: str, member: ex.AttributeExpr) -> Values:
@@ -74,6 +95,11 @@ class _LibraryCall:
         results |= {v.InstanceValue(one, "constructed") for one in functions if isinstance(one, v.ClassValue)}
         return collect("list", results or UNKNOWN | (functions & only(v.PARAMETER)))
 
+    def flatten(self, elements: Values | None = None) -> Values:
+        elements = self.read_elements() if elements is None else elements
+        lists = frozenset(one for one in elements if isinstance(one, v.CONTAINERS) and one.type in ("Array", "list"))
+        return collect("list", elements - lists | read_elements(self.solver, lists) or UNKNOWN)
+
     def dereference(self) -> Values:
         return unite(
             [
@@ -84,6 +110,12 @@ class _LibraryCall:
             ]
         )
 
+    def promote_number(self) -> Values:
+        names = {one: get_last_word(_name_type(one)).lower() for one in self.read_operand(0)}
+        return frozenset(
+            v.ConstantValue(_PROMOTIONS[name]) if name in _PROMOTIONS else one for one, name in names.items()
+        )
+
     def build_dictionary(self) -> Values:
         entries = [
             collect("dict", self.solver.evaluate(self.path, value), only(v.ConstantValue("str", name)))
@@ -92,6 +124,10 @@ class _LibraryCall:
         ]
         copies = frozenset(one for one in self.read_operand(0) if isinstance(one, v.CONTAINERS) and one.type == "dict")
         return copies.union(*entries) or collect("dict", UNKNOWN, UNKNOWN)
+
+
+def _name_type(value: v.AbstractValue) -> str:
+    return value.name if isinstance(value, v.OutsideValue) else value.type if isinstance(value, v.ConstantValue) else ""
 
 
 def _collect_tuples(*columns: Values) -> Values:
@@ -114,6 +150,8 @@ _RESULTS: dict[LibraryResult, Callable[[_LibraryCall], Values]] = {
     "flat_mapped": lambda call: collect(
         "list", read_elements(call.solver, read_elements(call.solver, call.map_elements()))
     ),
+    "flattened": _LibraryCall.flatten,
+    "mapped_flattened": lambda call: call.flatten(read_elements(call.solver, call.map_elements())),
     "guarded": lambda call: collect("list", call.read_operand(0)) | UNKNOWN,
     "iterator": lambda call: collect("pointer", call.read_elements()),
     "pointee": _LibraryCall.dereference,
@@ -131,4 +169,14 @@ _RESULTS: dict[LibraryResult, Callable[[_LibraryCall], Values]] = {
     "super": lambda call: frozenset(v.SuperValue(one) for one in call.read_operand(0) if isinstance(one, v.ClassValue)),
     "string": lambda _: only(v.ConstantValue("str")),
     "number": lambda _: only(v.ConstantValue("int")),
+    "boolean": lambda _: only(v.ConstantValue("bool")),
+    "character": lambda _: only(v.ConstantValue("char")),
+    "long": lambda _: only(v.ConstantValue("long")),
+    "double": lambda _: only(v.ConstantValue("double")),
+    "promoted": _LibraryCall.promote_number,
+    "class": lambda call: only(v.TupleValue("Class", (call.read_operand(0),))),
+    "array": lambda call: collect("array", call.read_elements() or UNKNOWN),
+    "cursor": lambda call: collect("Iterator", call.read_elements() or UNKNOWN),
+    "stream": lambda call: collect("Stream", call.read_elements() or UNKNOWN),
+    "strings": lambda _: collect("list", only(v.ConstantValue("str"))),
 }

@@ -14,6 +14,7 @@ from cortex.code.resolve.evaluate.classes import (
     list_few_descendants,
     list_types,
 )
+from cortex.code.resolve.evaluate.foreign import may_hold_own_type
 from cortex.code.resolve.evaluate.generics import specialise
 from cortex.code.resolve.evaluate.modules import find_module_member, find_namespace_member
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
@@ -102,7 +103,8 @@ def _find_builtin_member(
     if owner == v.NULL:
         return NOTHING
     is_undescribed = rules.library_types and keys.get_last_word(owner.type) not in rules.library_types
-    if is_undescribed and isinstance(owner, v.CollectionValue) and owner.elements <= v.UNKNOWNS:
+    may_wrap = is_undescribed and not rules.tracks_outside_types
+    if may_wrap and isinstance(owner, v.CollectionValue) and owner.elements <= v.UNKNOWNS:
         # An external generic type that no library table describes may return or wrap one of its type arguments.
         return UNKNOWN
     if (
@@ -141,11 +143,12 @@ def _find_outside_member(solver: Solver, owner: v.AbstractValue, type_name: str,
         ]
         if extensions:
             return frozenset(extensions)
-    parts = type_name.split(".")
+    parts, rules = type_name.split("."), solver.rules(path)
+    holds_own_type = rules.tracks_outside_types and may_hold_own_type(only(owner))
     # Limit the length, because a loop such as `node = node.parent` would create ever longer names.
-    if len(parts) >= solver.rules(path).outside_name_parts_max or name in parts[2:]:
-        return UNKNOWN
-    return only(v.OutsideValue(f"{type_name}.{name}"))
+    if len(parts) >= rules.outside_name_parts_max or name in parts[2:]:
+        return only(v.FOREIGN) if rules.tracks_outside_types and not holds_own_type else UNKNOWN
+    return only(v.OutsideValue(f"{type_name}.{name}", holds_own_type))
 
 
 def _find_object_member(solver: Solver, owner: _Object, name: str, path: str) -> Values:

@@ -111,7 +111,9 @@ def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Va
             # A function runs later, so it sees the final state of its enclosing scopes.
             position = END_OF_FILE
         scope_index, block = scope.parent, scope.block
-    return variables or _find_global(solver, path, use.name)
+    bindings = variables or _find_global(solver, path, use.name)
+    is_outside = use.is_type and bindings == UNKNOWN and solver.rules(path).is_outside_type(use.name)
+    return only(v.OutsideValue(use.name)) if is_outside else bindings
 
 
 def _add_rebound(solver: Solver, bindings: Values, name: str, position: int) -> Values:

@@ -1,28 +1,33 @@
 """Overload resolution by the number and types of a call's arguments."""
 
+from collections.abc import Iterator
+
 from cortex.code.form import expressions as ex
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.form.keys import get_last_word
-from cortex.code.languages.rules import LanguageRules
+from cortex.code.languages.rules import CONVERSION, MISMATCH, UNDECIDED, LanguageRules
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import count_bound_parameters, match_arguments
 from cortex.code.resolve.evaluate.classes import list_ancestors, list_types
+from cortex.code.resolve.evaluate.members import find_foreign_base
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import Values
 
-# Costs of passing an argument. The same type costs 0, and a base class costs its distance in the hierarchy.
+# Costs that add to those of `LanguageRules.rate_conversion`.
 _NESTED_MAX = 9
-CONVERSION = 20
-_UNDECIDED = 30
 _REST = 40
 _EXTENSION = 200
-MISMATCH = 1_000
 _WRONG_COUNT = 100_000
+_IMPLIED_BASES = frozenset({"Enum", "Record", "Comparable", "Serializable", "Annotation"})
 
 
 def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Values) -> Values:
     """Drop the functions that match a call less well than another function of the same name."""
-    if (len(callees) < 2 and call.kind != "operator") or not solver.rules(path).overloads:
+    if not solver.rules(path).overloads:
+        return callees
+    callees = frozenset(_check_argument_count(solver, path, call, callees))
+    if len(callees) < 2 and call.kind != "operator":
         return callees
     callees = select_by_arity(solver, callees, len(call.type_arguments))
     groups: dict[tuple[str, v.AbstractValue | None], list[v.FunctionValue]] = {}
@@ -34,11 +39,40 @@ def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Valu
         best = min(costs.values())
         if call.kind == "operator" and group[0].receiver is None:
             # A free operator function is a candidate for every use of that operator, so an operand must match exactly.
-            best = min(best, _UNDECIDED + _NESTED_MAX)
+            best = min(best, UNDECIDED + _NESTED_MAX)
         elif call.kind == "operator" and len(group) == 1 and not _may_have_other_arity(solver, group[0]):
             best = min(best, _WRONG_COUNT - 1)
         callees -= {function for function in group if costs[function] > best}
     return callees
+
+
+def _check_argument_count(solver: Solver, path: str, call: ex.CallExpr, callees: Values) -> Iterator[v.AbstractValue]:
+    """If no function accepts the number of arguments, the call's target is one that the resolver does not see."""
+    functions = [one for one in callees if isinstance(one, v.FunctionValue)]
+    name = find_last_name(solver.form(path).expression, call.callee)
+    # A macro may change the number of arguments, and a function that is stored in a variable may be bound.
+    if (
+        call.kind != "call"
+        or solver.rules(path).has_prototypes
+        or any(solver.scope(one).name != name or may_take_arguments(solver, path, call, one) for one in functions)
+    ):
+        yield from callees
+        return
+    for callee in callees:
+        if not isinstance(callee, v.FunctionValue):
+            yield callee
+        elif not any(isinstance(one, v.ClassValue) for one in callees):
+            receiver = callee.receiver
+            base = (
+                find_foreign_base(solver, receiver.type)
+                if isinstance(receiver, v.InstanceValue | v.SuperValue)
+                else None
+            )
+            yield (
+                v.OutsideValue(f"{base.name}.{name}", holds_own_type=True)
+                if isinstance(base, v.OutsideValue)
+                else v.ANYTHING
+            )
 
 
 def list_parameter_types(solver: Solver, function: v.FunctionValue) -> list[Values]:
@@ -55,12 +89,22 @@ def may_take_arguments(solver: Solver, path: str, call: ex.CallExpr, function: v
         owner_kind = callee.owner_kind if isinstance(callee := read(call.callee), ex.AttributeExpr) else ""
         supplied = {"value": [1], "path": [0], "": [0, 1]}[owner_kind]
     required = sum(one.kind in ("positional", "receiver") and one.default is None for one in parameters)
-    if solver.rules(function.path).has_prototypes or any(
-        isinstance(read(one), ex.SpreadExpr) for one in call.arguments
+    rules, arguments = solver.rules(function.path), [read(one) for one in call.arguments]
+    if (
+        rules.has_prototypes
+        or (rules.inherits_defaults and "override" in scope.flags)
+        or any(isinstance(one, ex.SpreadExpr) for one in arguments)
+        or (rules.spreads_results and count == 1 and isinstance(arguments[0], ex.CallExpr))
     ):
         required = 0
     has_rest = any(one.kind == "rest" for one in parameters)
     return any(required <= count + extra and (has_rest or count + extra <= len(parameters)) for extra in supplied)
+
+
+def may_take_types(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> bool:
+    """Check whether the types of a call's arguments may fit a function's parameters."""
+    is_checked = solver.rules(path).checks_argument_types and solver.rules(function.path).checks_argument_types
+    return not is_checked or _rate_function(solver, path, call, function) < MISMATCH
 
 
 def is_overload_ambiguous(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool:
@@ -97,8 +141,15 @@ def _rate_function(solver: Solver, path: str, call: ex.CallExpr, function: v.Fun
         receivers = solver.evaluate(function.path, parameters[0].declared)
         cost += _EXTENSION + _rate_values(solver, path, receivers, v.only(function.receiver))
     for argument, position in matches:
-        declared = solver.evaluate(function.path, parameters[position or 0].declared)
-        cost += _rate_values(solver, path, declared, solver.evaluate(path, argument))
+        parameter, passed = parameters[position or 0], solver.evaluate(path, argument)
+        declared = solver.evaluate(function.path, parameter.declared)
+        as_item = _rate_values(solver, path, declared, passed)
+        arrays = [one for one in passed if isinstance(one, v.CollectionValue) and one.type == "array"]
+        if parameter.kind == "rest" and arrays and len(matches) == len(parameters):
+            # An array can be passed in place of the variable arguments, as if the parameter were declared as one.
+            as_array = _rate_values(solver, path, declared, v.unite([one.elements for one in arrays]))
+            as_item = min(as_item, min(as_array, _NESTED_MAX) - _REST if as_array < MISMATCH else MISMATCH)
+        cost += as_item
     return cost
 
 
@@ -108,7 +159,7 @@ def _rate_values(solver: Solver, path: str, declared: Values, passed: Values) ->
         for wanted in declared
         for one in passed
     ]
-    return min(costs, default=_UNDECIDED)
+    return min(costs, default=UNDECIDED)
 
 
 def _count_differences(declared: v.AbstractValue, passed: v.AbstractValue, depth: int) -> int:
@@ -139,43 +190,66 @@ def _list_type_arguments(value: v.AbstractValue) -> tuple[Values, ...]:
 def rate_argument(solver: Solver, path: str, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
     if declared == passed and not isinstance(passed, v.UnknownValue):
         return 0
-    if isinstance(passed, v.ClassValue) and not isinstance(declared, v.SignatureValue):
-        passed = v.InstanceValue(passed, "constructed")
+    rules = solver.rules(path)
+    passed = _read_passed_type(rules, declared, passed)
     if (
         isinstance(passed, v.TypeVariableValue)
         and not passed.bound
         and not isinstance(declared, v.TypeVariableValue | v.UnknownValue)
     ):
-        return _UNDECIDED + 1
+        return UNDECIDED + 1
+    if passed == v.NULL and isinstance(declared, v.ConstantValue) and not rules.is_nullable(declared.type):
+        return MISMATCH
     undecided = (v.UnknownValue, v.TypeVariableValue)
     if isinstance(declared, undecided) or isinstance(passed, undecided) or passed == v.NULL:
-        return _UNDECIDED
+        # A generic library method may still return whatever type the parameter has.
+        return UNDECIDED + (passed == v.FOREIGN and isinstance(declared, v.InstanceValue))
     if isinstance(passed, v.InstanceValue):
-        ancestors = list_ancestors(solver, passed.type)
-        wanted = (
-            declared if isinstance(declared, v.ConstantValue | v.SignatureValue) else list_types(v.only(declared))[0]
-        )
-        return ancestors.index(wanted) if wanted in ancestors else MISMATCH
+        return _rate_instance(solver, rules, declared, passed)
     if isinstance(passed, v.FunctionValue | v.SignatureValue):
-        if not isinstance(declared, v.SignatureValue):
-            return CONVERSION if isinstance(declared, v.InstanceValue) else _UNDECIDED
-        parameters = solver.scope(passed).parameters if isinstance(passed, v.FunctionValue) else passed.parameters
-        return CONVERSION * abs(len(parameters) - len(declared.parameters))
-    return _rate_outside_argument(solver.rules(path), declared, passed)
+        return _rate_callable(solver, declared, passed)
+    return _rate_outside_argument(rules, declared, passed)
+
+
+def _read_passed_type(rules: LanguageRules, declared: v.AbstractValue, passed: v.AbstractValue) -> v.AbstractValue:
+    if isinstance(passed, v.ClassValue) and not isinstance(declared, v.SignatureValue):
+        return v.InstanceValue(passed, "constructed")
+    if isinstance(passed, v.OutsideValue) and (constant := rules.find_constant_type(passed.name)) is not None:
+        return v.ConstantValue(constant) if constant else v.FOREIGN
+    return passed
+
+
+def _rate_callable(solver: Solver, declared: v.AbstractValue, passed: v.FunctionValue | v.SignatureValue) -> int:
+    if not isinstance(declared, v.SignatureValue):
+        return CONVERSION if isinstance(declared, v.InstanceValue) else UNDECIDED
+    parameters = solver.scope(passed).parameters if isinstance(passed, v.FunctionValue) else passed.parameters
+    return CONVERSION * abs(len(parameters) - len(declared.parameters))
+
+
+def _rate_instance(solver: Solver, rules: LanguageRules, declared: v.AbstractValue, passed: v.InstanceValue) -> int:
+    ancestors = list_ancestors(solver, passed.type)
+    wanted = declared if isinstance(declared, v.ConstantValue | v.SignatureValue) else list_types(v.only(declared))[0]
+    if wanted in ancestors:
+        return ancestors.index(wanted)
+    if not rules.checks_argument_types:
+        return MISMATCH
+    if v.ANYTHING in ancestors or isinstance(declared, v.SignatureValue):
+        return UNDECIDED + 1
+    costs = [_rate_outside_argument(rules, declared, one) for one in ancestors if isinstance(one, v.OutsideValue)]
+    # An enum or a record has a library class as its base without naming it.
+    return min(costs, default=CONVERSION if _name_outside_type(declared) in _IMPLIED_BASES else MISMATCH)
 
 
 def _rate_outside_argument(rules: LanguageRules, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
-    declared_name, passed_name = _name_outside_type(rules, declared), _name_outside_type(rules, passed)
+    declared_name, passed_name = _name_outside_type(declared), _name_outside_type(passed)
     if not declared_name or not passed_name:
-        return MISMATCH
-    if declared_name == passed_name:
-        return 0
-    if not rules.accepts_type(declared_name, passed_name):
-        return MISMATCH
-    return CONVERSION + (isinstance(declared, v.CONTAINERS) != isinstance(passed, v.CONTAINERS))
+        is_functional = rules.checks_argument_types and isinstance(declared, v.SignatureValue)
+        return UNDECIDED + 1 if is_functional and isinstance(passed, v.OutsideValue) else MISMATCH
+    cost = rules.rate_conversion(declared_name, passed_name)
+    return cost + (cost == CONVERSION and isinstance(declared, v.CONTAINERS) != isinstance(passed, v.CONTAINERS))
 
 
-def _name_outside_type(rules: LanguageRules, value: v.AbstractValue) -> str:
+def _name_outside_type(value: v.AbstractValue) -> str:
     if isinstance(value, v.ConstantValue | v.LiteralValue | v.CollectionValue | v.TupleValue):
-        return rules.literal_type_name(get_last_word(value.type))
-    return rules.literal_type_name(get_last_word(value.name)) if isinstance(value, v.OutsideValue) else ""
+        return get_last_word(value.type)
+    return get_last_word(value.name) if isinstance(value, v.OutsideValue) else ""

@@ -6,6 +6,7 @@ from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import infer_type_arguments, list_arguments, match_arguments, read_argument
+from cortex.code.resolve.evaluate.bindings import get_definition_flags
 from cortex.code.resolve.evaluate.call_sites import (
     CallSearch,
     is_constructor,
@@ -15,6 +16,7 @@ from cortex.code.resolve.evaluate.call_sites import (
 )
 from cortex.code.resolve.evaluate.classes import list_few_descendants
 from cortex.code.resolve.evaluate.containers import read_elements
+from cortex.code.resolve.evaluate.foreign import forget_origin
 from cortex.code.resolve.evaluate.functions import evaluate_bindings, is_final
 from cortex.code.resolve.evaluate.generics import find_receivers, specialise
 from cortex.code.resolve.evaluate.members import find_defined_member
@@ -39,7 +41,7 @@ def evaluate_parameter(solver: Solver, path: str, _index: int, expression: ex.Pa
         else _infer_from_callee(solver, function, expression.position)
     )
     if parameter.kind in ("rest", "keyword_rest"):
-        if is_final(solver, path, declared):
+        if is_final(solver, path, declared) or (declared == UNKNOWN and solver.rules(path).checks_argument_types):
             return (
                 v.collect("array" if solver.rules(path).overloads else "tuple", declared)
                 if parameter.kind == "rest"
@@ -65,7 +67,7 @@ def _find_passed(solver: Solver, function: v.FunctionValue, position: int) -> Va
         passed += [
             _read_passed(solver, (path, index), one, position) for one in entered if isinstance(one, v.FunctionValue)
         ] or [UNKNOWN]
-    return widen(unite(passed))
+    return widen(forget_origin(unite(passed)))
 
 
 def _read_passed(solver: Solver, site: Site, function: v.FunctionValue, position: int) -> Values:
@@ -177,9 +179,7 @@ def _read_parameter_type(solver: Solver, expected: v.AbstractValue, position: in
         )
     if not isinstance(expected, v.InstanceValue):
         return NOTHING
-    names = [
-        name for name, bindings in solver.scope(expected.type).bindings.items() if bindings[0].visibility == "scope"
-    ]
+    names = _list_abstract_names(solver, expected.type)
     members = find_defined_member(solver, expected, names[0], expected.type.path) if len(names) == 1 else NOTHING
     declared = [
         solver.evaluate(method.path, parameter.declared)
@@ -190,3 +190,14 @@ def _read_parameter_type(solver: Solver, expected: v.AbstractValue, position: in
         ]
     ]
     return specialise(solver, unite(declared), expected, {})
+
+
+def _list_abstract_names(solver: Solver, interface: v.ClassValue) -> list[str]:
+    """List the names that a lambda must implement: an interface's only member, or else its abstract methods."""
+    form, members = solver.form(interface.path), solver.scope(interface).bindings
+    names = [name for name, bindings in members.items() if bindings[0].visibility == "scope"]
+    if len(names) == 1:
+        return names
+    return [
+        name for name in names if any("abstract" in get_definition_flags(form, one.expression) for one in members[name])
+    ]

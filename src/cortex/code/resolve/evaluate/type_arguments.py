@@ -4,6 +4,7 @@ from cortex.code.form import expressions as ex
 from cortex.code.form.keys import get_last_word
 from cortex.code.languages.rules import LibraryShape
 from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.foreign import may_hold_own_type
 from cortex.code.resolve.evaluate.generics import instantiate, specialise
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.values import UNKNOWN, Values, only, unite
@@ -32,6 +33,8 @@ def _apply(solver: Solver, path: str, generic: v.AbstractValue, arguments: tuple
         return specialise(solver, generic.instances, None, filled)
     if isinstance(generic, v.OutsideValue):
         shape = solver.rules(path).library_types.get(get_last_word(generic.name))
+        if arguments and shape is None and solver.rules(path).tracks_outside_types:
+            return only(v.OutsideValue(generic.name, any(map(may_hold_own_type, arguments))))
         if arguments or shape == "consumer":
             return build_library_type(generic.name, shape, arguments)
     return instantiate(solver, path, only(generic), arguments)

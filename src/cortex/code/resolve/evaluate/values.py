@@ -19,15 +19,23 @@ Values = frozenset[AbstractValue]
 
 
 class UnknownValue(AbstractValue, frozen=True):
-    """An unknown value. If it comes from a parameter, a higher solver level may resolve it."""
+    """An unknown value. If it comes from a parameter, a higher solver level may resolve it.
+
+    A foreign one has a type that is outside the tree, and no type argument from the tree.
+    """
 
     from_parameter: bool
+    is_foreign: bool = False
 
 
 class OutsideValue(AbstractValue, frozen=True):
-    """A module, function, class or instance that the tree does not define."""
+    """A module, function, class or instance that the tree does not define.
+
+    With `holds_own_type`, it or its owner may have a type argument from the tree, so it may yield the tree's objects.
+    """
 
     name: str
+    holds_own_type: bool = False
 
 
 class ConstantValue(AbstractValue, frozen=True):
@@ -140,10 +148,11 @@ class BindingValue(AbstractValue, frozen=True):
 
 ANYTHING = UnknownValue(from_parameter=False)
 PARAMETER = UnknownValue(from_parameter=True)
+FOREIGN = UnknownValue(from_parameter=False, is_foreign=True)
 NULL = ConstantValue("null")
 NOTHING: Values = frozenset()
 UNKNOWN: Values = frozenset([ANYTHING])
-UNKNOWNS: Values = frozenset([ANYTHING, PARAMETER])
+UNKNOWNS: Values = frozenset([ANYTHING, PARAMETER, FOREIGN])
 CONTAINERS = (LiteralValue, CollectionValue, TupleValue)
 
 

@@ -2,11 +2,12 @@
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
+from cortex.code.languages.rules import CONVERSION, MISMATCH
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.classes import find_owners, find_scopes_by_key, list_ancestors, list_types
 from cortex.code.resolve.evaluate.members import find_foreign_base
 from cortex.code.resolve.evaluate.modules import find_namespace_member
-from cortex.code.resolve.evaluate.overloads import CONVERSION, MISMATCH, rate_argument
+from cortex.code.resolve.evaluate.overloads import rate_argument
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
 
