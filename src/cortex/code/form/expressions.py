@@ -14,6 +14,13 @@ OPAQUE = 0
 LAMBDA_RECEIVER = -1
 # The scope of a `TypeParameterExpr` that belongs to a type alias.
 ALIAS_SCOPE = 0
+# The position of a `TypeParameterExpr` for a trait's associated type is this plus the ordinal of its symbol.
+ASSOCIATED_TYPE = 1000
+# The positions of an `ElementExpr` for the output of a future, and for the error of a `Result`.
+AWAITED = -1
+FAILURE = -2
+# This plus a position is the name under which a class binds the default of a type parameter.
+DEFAULT_TYPE = "<default>"
 # The keyword for a trailing lambda. Such a lambda follows a call's parentheses and goes to the last parameter.
 TRAILING_ARGUMENT = "<last>"
 # The name of a special member. If a class lacks a member, the lookup continues on this special member's value.

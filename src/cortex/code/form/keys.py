@@ -27,6 +27,7 @@ STORE = " ="  # assignments to an attribute with this name, except on `this` or 
 ITEM_STORE = " ["  # assignments to an item of a container with this name
 IMPORTS = " imports"
 MODULE_SYNTAX = " module"  # marks a JavaScript file that imports or exports, so that its names are not global
+WILDCARDS = " wildcards"
 
 _WORD = re.compile(r"[\w$-]+")
 

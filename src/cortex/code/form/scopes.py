@@ -22,6 +22,9 @@ ParameterKind = Literal["positional", "keyword", "rest", "keyword_rest", "receiv
 # abstract:     a method of an interface that has no body, so that a lambda can implement it.
 # private:      declared with the language's narrowest visibility. `LanguageRules.can_access` says where that ends.
 # internal:     like `private`, but for the visibility of a package or crate.
+# trait:        a class that only declares what other types implement.
+# reference:    an extension for references to a type, which are otherwise treated as the type itself.
+# macro:        a function whose body is code for the places that invoke it.
 ScopeFlag = Literal[
     "static",
     "class_method",
@@ -36,6 +39,9 @@ ScopeFlag = Literal[
     "abstract",
     "private",
     "internal",
+    "trait",
+    "reference",
+    "macro",
 ]
 
 # A name is visible to its whole scope and other files (scope), only in its file (file), or only in its block (block).

@@ -98,6 +98,8 @@ class LanguageRules:
     nearest_base_wins: ClassVar[bool] = False
     # The lowering may use `extension`. If False, the resolver skips searching for extensions of each class.
     has_extensions: ClassVar[bool] = True
+    # An extension may name its type by an alias.
+    extends_aliases: ClassVar[bool] = False
     # A name can be used above its definition.
     hoisting: ClassVar[bool] = True
     # Declared types are trusted. Results are not inferred from bodies, and subclasses are not searched for members.
@@ -112,6 +114,8 @@ class LanguageRules:
     has_prototypes: ClassVar[bool] = False
     # Names that a module imports with `import_all` are re-exported.
     exports_wildcards: ClassVar[bool] = True
+    # If several wildcard imports provide a public definition, all count, because conditions choose among them.
+    merges_wildcards: ClassVar[bool] = False
     # The variable that lists the names that `import_all` imports. Without it, names starting with _ are skipped.
     export_list: ClassVar[str] = ""
     # `import_all` replaces the names that were bound above it.

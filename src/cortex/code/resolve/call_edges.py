@@ -13,6 +13,7 @@ from cortex.code.resolve.evaluate.call_sites import (
 )
 from cortex.code.resolve.evaluate.classes import find_scopes_by_key
 from cortex.code.resolve.evaluate.overloads import is_overload_ambiguous
+from cortex.code.resolve.evaluate.rust.guesses import is_dispatched
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
@@ -66,6 +67,11 @@ class SiteLinker:
             certainty = "argument"
         return self.link(target, certainty, _ROLE_KINDS.get(role, "call"))
 
+    def link_guess(self, target: Definition) -> CodeEdge:
+        is_rust = self.solver.rules(self.path).family == "rust" and isinstance(self.access, ex.CallExpr)
+        is_dispatch = is_rust and is_dispatched(self.solver, self.path, self.solver.call(self.path, self.index).callee)
+        return self.link(target, "possible", "dispatch" if is_dispatch else "call")
+
     def is_unresolved(self, targets: v.Values) -> bool:
         is_spelled = not isinstance(self.access, ex.CallExpr) or self.access.kind in ("call", "decorate")
         return is_spelled and not targets.isdisjoint(UNKNOWNS)
@@ -81,7 +87,9 @@ class SiteLinker:
             self.name == scope.name
             and isinstance(self.callee, Use)
             and _is_access_compatible(scope.flags, self.access)
-            and may_refer_to(self.solver, self.path, self.callee, call, definition)
+            and may_refer_to(
+                self.solver, (self.path, call.callee if call else self.index), self.callee, call, definition
+            )
         )
 
 
@@ -139,7 +147,7 @@ def _link_possible_callees(call: SiteLinker, targets: v.Values) -> Iterator[Code
     if isinstance(call.access, ex.CallExpr) and call.is_unresolved(targets):
         candidates = [one for one in _list_matches_by_name(call) if is_unknown(solver, call.path, targets, one)]
         candidates = [one for one in candidates if not call.is_unlikely(one)]
-        yield from (call.link(one, "possible") for one in candidates)
+        yield from (call.link_guess(one) for one in candidates)
         if not candidates:
             yield call.link(
                 None, "possible", name=find_last_name(solver.form(call.path).expression, call.access.callee) or "?"

@@ -129,7 +129,7 @@ def _may_pass_on(solver: Solver, site: Site, definition: Definition) -> bool:
         and not rules.is_type_checked(path)
         and (use.is_called or not rules.has_closed_classes)
         and is_unknown(solver, path, solver.evaluate(path, index), definition)
-        and may_refer_to(solver, path, use, None, definition)
+        and may_refer_to(solver, site, use, None, definition)
     )
 
 
@@ -172,7 +172,7 @@ def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> 
         return [call.link(definition, "possible", "dispatch")]
     is_unresolved = call.is_unresolved(targets) and is_unknown(solver, call.path, targets, definition)
     if (is_unresolved or _may_be_stored_externally(call, targets)) and any(map(call.may_match_by_name, search.named)):
-        return [call.link(definition, "possible")]
+        return [call.link_guess(definition)]
     if (
         isinstance(call.callee, ex.AttributeExpr)
         and call.may_match_by_name(definition)

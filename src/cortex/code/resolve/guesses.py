@@ -11,7 +11,8 @@ from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import Definition, is_local, list_declaring_classes
 from cortex.code.resolve.evaluate.exposure import may_be_property
 from cortex.code.resolve.evaluate.overloads import may_take_arguments, may_take_types
-from cortex.code.resolve.evaluate.solver import Solver
+from cortex.code.resolve.evaluate.rust.guesses import may_mean
+from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.hierarchy import is_accidental_match, may_dispatch
 
 # A query that finds only unlikely uses reports this many, to show that the symbol is not safe to delete.
@@ -27,8 +28,9 @@ def is_unknown(solver: Solver, path: str, values: v.Values, definition: Definiti
     return not (values - {v.FOREIGN}).isdisjoint(v.UNKNOWNS)
 
 
-def may_refer_to(solver: Solver, path: str, use: Use, call: ex.CallExpr | None, definition: Definition) -> bool:
+def may_refer_to(solver: Solver, site: Site, use: Use, call: ex.CallExpr | None, definition: Definition) -> bool:
     """Check whether an unresolved use of a definition's name may mean that definition. `call` calls the use."""
+    path, index = site
     scope, rules = solver.scope(definition), solver.rules(path)
     if is_local(solver, definition):
         return path == definition.path and isinstance(use, ex.NameExpr)
@@ -50,6 +52,8 @@ def may_refer_to(solver: Solver, path: str, use: Use, call: ex.CallExpr | None, 
         and rules.has_closed_classes
         and _is_of_other_class(solver, path, use, definition)
     ):
+        return False
+    if rules.family == "rust" and not may_mean(solver, path, index, definition):
         return False
     if isinstance(use, ex.AttributeExpr) and rules.module_value and not is_member:
         return may_be_property(solver, path, use, definition)

@@ -143,7 +143,7 @@ def _is_doubtful(
     if not bindings.isdisjoint(v.UNKNOWNS):
         return definition is None or (
             is_unknown(solver, path, bindings, definition)
-            and may_refer_to(solver, path, use, _find_call(solver, *site), definition)
+            and may_refer_to(solver, site, use, _find_call(solver, *site), definition)
         )
     return (
         definition is not None

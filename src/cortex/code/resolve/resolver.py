@@ -18,6 +18,7 @@ from cortex.code.resolve.caller_edges import find_caller_edges
 from cortex.code.resolve.edges import CERTAINTIES, CallGraph, Certainty, CodeEdge, EdgeList
 from cortex.code.resolve.evaluate.call_sites import Definition
 from cortex.code.resolve.evaluate.evaluators import EVALUATORS
+from cortex.code.resolve.evaluate.rust.evaluators import RUST_EVALUATORS
 from cortex.code.resolve.evaluate.solver import ResolutionTimeout, RulesLookup, Solver
 from cortex.code.resolve.evaluate.static.namesakes import find_declared_function
 from cortex.code.resolve.evaluate.values import FunctionValue
@@ -29,6 +30,7 @@ GRAPH_LEVEL = 3
 DEEP_GRAPH_FILES_MAX = 300
 FOLLOWING_GRAPH_FILES_MAX = 1_000
 _RECENT_UNITS_MAX = 50
+_EVALUATORS_BY_FAMILY = {"": EVALUATORS, "rust": RUST_EVALUATORS}
 _NO_UNIT = UnitId("", 0)
 # The edge kinds that the call graph includes: those from call expressions to functions.
 _GRAPH_KINDS = frozenset({"call", "callback", "dispatch", "overload"})
@@ -48,7 +50,7 @@ class Resolver:
         rules_for: RulesLookup = registry.find_language_rules,
         cache: ResolverCache = PROCESS_CACHE,
     ) -> None:
-        self._solver = Solver(tree, rules_for, EVALUATORS, cache)
+        self._solver = Solver(tree, rules_for, _EVALUATORS_BY_FAMILY, cache)
         self._lock = threading.Lock()
         # The symbols whose callers were requested most recently. They guide background work and never affect results.
         self.recent_units: deque[UnitId] = deque(maxlen=_RECENT_UNITS_MAX)

@@ -120,40 +120,6 @@ DOTNET = StandardLibrary(
     other_callers="Task.Run .Aggregate .GetOrAdd .Sort",
 )
 
-RUST = StandardLibrary(
-    types={
-        "wrapper": """Box Arc Rc Pin Cow RefCell Mutex RwLock Ref RefMut MutexGuard RwLockReadGuard RwLockWriteGuard
-            Lazy LazyLock Future AsRef Into collect""",
-        "list": "Vec VecDeque HashSet BTreeSet BinaryHeap Option Result Iterator IntoIterator Iter parse downcast_ref",
-        "map": "HashMap BTreeMap IndexMap",
-    },
-    results={
-        "subject": """.clone .to_owned .to_vec .as_ref .as_mut .as_deref .as_slice .as_str .borrow .borrow_mut .cloned
-            .copied .ok .ok_or .ok_or_else .or .or_else .map_err .context .with_context .take .skip .rev .filter .chain
-            .peekable .by_ref .collect .entry Box.new Box.pin std::sync.Arc.new std::sync.Arc.clone std::rc.Rc.new
-            std::rc.Rc.clone std::sync.Mutex.new std::sync.RwLock.new std::cell.RefCell.new std.mem.take
-            std.sync.Arc.new std.rc.Rc.new""",
-        "one_element": ".unwrap .expect .unwrap_or .unwrap_or_else .unwrap_or_default",
-        "one_value": ".or_insert .or_insert_with .or_default",
-        "elements": """.iter .iter_mut .into_iter .drain .next .peek .find .first .last .last_mut .pop .pop_front
-            .min_by .max_by .min_by_key .max_by_key""",
-        "values": ".get .get_mut .values .values_mut .into_values",
-        "keys": ".keys",
-        "guarded": ".lock .read .write",
-        "numbered": ".enumerate",
-        "zipped": ".zip",
-        "mapped": ".map",
-        "flat_mapped": ".and_then .filter_map .flat_map .find_map",
-        "string": ".to_string String.new String.from",
-        "number": ".len",
-    },
-    properties={},
-    element_callers=""".map .and_then .filter .filter_map .flat_map .find .find_map .for_each .try_for_each .any .all
-        .position .retain .inspect .take_while .skip_while .map_or .is_some_and .sort_by_key .min_by_key .max_by_key""",
-    other_callers=""".map_err .unwrap_or_else .ok_or_else .or_else .or_insert_with .with_context .fold .sort_by .then
-        .spawn""",
-)
-
 CPP = StandardLibrary(
     types={
         "wrapper": "function atomic",

@@ -5,21 +5,30 @@ from typing import ClassVar
 
 from tree_sitter import Node
 
-from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.expressions import AWAITED, DEFAULT_TYPE, FAILURE, OPAQUE, ConstantExpr
 from cortex.code.form.lowering import list_code_children
 from cortex.code.form.scopes import FormScope, ScopeFlag
 from cortex.code.languages.expression_lowering import find_children
-from cortex.code.languages.typed.lowering import TypedLowering, extend_unit
+from cortex.code.languages.typed import rust_library
+from cortex.code.languages.typed.lowering import TypedLowering, extend_unit, lower_literal
 from cortex.code.languages.typed.nodes import find_child, first_child, get_field, last_child
 from cortex.code.languages.typed.reparsing import FragmentParser
+from cortex.code.languages.typed.rust_builder import RustBuilder
+from cortex.code.languages.typed.rust_rules import MOVES_CODE
 from cortex.code.units import Unit
 
-_WRAPPING_VARIANTS = {"Some": "Option", "Ok": "Result"}
+# The type of each standard variant, the number of its type arguments, and the position of the variant's value.
+_WRAPPING_VARIANTS = {"Some": ("Option", 1, 0), "Ok": ("Result", 2, 0), "Err": ("Result", 2, 1)}
+_ARITHMETIC = frozenset({"+", "-", "*", "/"})
 # The arguments of these macros look like code but are not executed in place.
 _QUOTING_MACROS = frozenset({"quote", "quote_spanned", "parse_quote", "stringify", "cfg"})
+# The function that each of these derive macros generates.
+_DERIVED = {"Default": "default", "Clone": "clone", "Parser": "parse"}
 _TYPE_KINDS = {"enum_item": "enum", "trait_item": "trait"}
 _PATH_ROOTS = frozenset({"crate", "$crate", "self", "super"})
 _MODULE_PATH = re.compile(r"(?:\$?crate|self|super|std|core|alloc)(?:::[a-z_]\w*)*|::\w+")
+_PATH_ATTRIBUTE = re.compile(r"\bpath *=")
+_PARENTHESIS = re.compile(rb"\$?\(|([;}\]]\s*\)[*+?])|\)")
 # Attributes such as `#[serde(default = "port")]` name functions in strings.
 _FUNCTION_IN_STRING = re.compile(r'\b(?:default|\w*with|\w+_if) *= *"(\w+)"')
 
@@ -36,7 +45,13 @@ class RustLowering(TypedLowering):
 
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
-        self._fragments = FragmentParser(source, "rust")
+        self.builder: RustBuilder = RustBuilder(source)
+        # The imports and modules inside functions, by scope and name. A variable of the same name does not hide them.
+        self._local_modules: dict[tuple[int, str], int] = {}
+        self._macros: dict[str, FormScope] = {}
+        # The latest glob import under `#[cfg]` in each scope.
+        self._conditional_globs: dict[int, int] = {}
+        self._fragments = FragmentParser(_unwrap_repetitions(source), "rust")
         # The inline and imported modules that this file can refer to by name.
         self._named_modules = {name.decode() for name in re.findall(rb"\bmod +(\w+) *\{", source)}
 
@@ -46,33 +61,74 @@ class RustLowering(TypedLowering):
         return (get_field(node, "value"), get_field(node, "field")) if node.type == "field_expression" else (None, None)
 
     def on_field_expression(self, node: Node) -> int:
-        owner, name = self.lower_field(node, "value"), self.field_text(node, "field")
-        member = self.lower_path(get_field(node, "field"), owner)
-        return self.builder.declared(member, self.builder.element(owner, int(name[:3]))) if name.isdecimal() else member
+        owner, name = self.lower_field(node, "value"), get_field(node, "field")
+        return self.builder.field(owner, self.text(name), name or node)
 
     def on_call_expression(self, node: Node) -> int:
         function, arguments = get_field(node, "function"), get_field(node, "arguments")
         if function and function.type == "identifier" and (wrapper := _WRAPPING_VARIANTS.get(self.text(function))):
-            return self.builder.collection(wrapper, self.builder.join(self.lower_each(arguments)))
+            (name, count, position), value = wrapper, self.builder.join(self.lower_each(arguments))
+            return self.builder.sequence(name, [value if one == position else OPAQUE for one in range(count)])
         types = self.lower_type_arguments(function)
         if function and function.type == "generic_function":
             function = first_child(function)
         callee = self.lower(function)
-        return self.builder.invoke(callee, self.lower_each(arguments), self.find_last_part(function) or node, types)
+        if function and function.type == "parenthesized_expression":
+            # `(self.handler)()` calls a field, not a method.
+            return self.builder.call(callee, self.lower_each(arguments), node)
+        passed = self.lower_each(arguments)
+        if arguments and (arguments.has_error or find_child(arguments, "attribute_item")):
+            # With `#[cfg]` or a macro's `$($item),*`, the number of arguments is unknown.
+            passed = [self.builder.spread(self.builder.sequence("tuple", passed))]
+        return self.builder.invoke(callee, passed, self.find_last_part(function) or node, types)
+
+    def _is_default_call(self, node: Node | None) -> bool:
+        return node is not None and node.type == "call_expression" and self.text(node) == "Default::default()"
+
+    def _call_default(self, instance: int, node: Node) -> int:
+        """Lower `Default::default()` where the expected type is known."""
+        return self.builder.invoke(self.builder.path_member(self.builder.type_of(instance), "default", node), [], node)
+
+    def on_binary_expression(self, node: Node) -> int:
+        operator = self.field_text(node, "operator")
+        if operator not in _ARITHMETIC:
+            return super().on_binary_expression(node)
+        left, right = self.lower_field(node, "left"), self.lower_field(node, "right")
+        if isinstance(self.builder.expressions[left], ConstantExpr):
+            return right
+        return self.builder.declared(self.builder.call_operator(left, self.operators[operator], [right], node), left)
+
+    def on_range_expression(self, node: Node) -> int:
+        return self.builder.sequence("Range", self.lower_each(node)[-1:] or [self.builder.constant("int")])
+
+    def on_await_expression(self, node: Node) -> int:
+        return self.builder.element(self.lower_last(node), AWAITED)
+
+    def on_string_literal(self, node: Node) -> int:
+        is_bytes = self.source.startswith(b"b", node.start_byte)
+        return self.builder.array_of(self.builder.constant("u8")) if is_bytes else self.builder.constant("string")
+
+    def on_char_literal(self, node: Node) -> int:
+        return self.builder.constant("u8" if self.source.startswith(b"b", node.start_byte) else "char")
 
     def on_macro_invocation(self, node: Node) -> int:
         name = self.read_simple_name(get_field(node, "macro"))
         qualifier = get_field(get_field(node, "macro"), "path")
         macro = (
-            self.builder.attribute(self.lower_path(qualifier), name + "!", node)
+            self.builder.path_member(self._lower_qualifier(qualifier), name + "!", node)
             if qualifier
             else self.builder.name(name + "!", node)
         )
-        self.builder.invoke(macro, [], node)
+        result = self.builder.invoke(macro, [], node)
         value = OPAQUE if name in _QUOTING_MACROS else self.lower_tokens(find_child(node, "token_tree"))
-        if name == "format":
-            return self.builder.constant("string")
-        return value if name == "vec" else OPAQUE
+        if name in self._macros and self.builder.scope.kind in ("module", "namespace"):
+            self.builder.copy_definitions(self._macros[name])
+        if name == "include":
+            self.builder.mention(MOVES_CODE)
+        if name == "vec":
+            is_array = self.source.endswith(b"]", 0, node.end_byte)
+            return self.builder.sequence("Vec", [self.builder.element(value) if value and is_array else OPAQUE])
+        return self.builder.constant(rust_library.MACRO_RESULTS[name]) if name in rust_library.MACRO_RESULTS else result
 
     def lower_tokens(self, tokens: Node | None) -> int:
         """Lower a macro's tokens as code. With their brackets, most parse as a tuple, an array or a block."""
@@ -96,6 +152,8 @@ class RustLowering(TypedLowering):
                 self.declare_pattern_parameter(parameter)
             self.declare_result(get_field(node, "return_type"))
             self.lower_body(body)
+            if not self.builder.scope.returns and body and self.text(last_child(body)).endswith(";"):
+                self.builder.add_return(self.builder.constant("unit"))
         return function
 
     def declare_pattern_parameter(self, node: Node) -> None:
@@ -106,15 +164,27 @@ class RustLowering(TypedLowering):
             self._declare_pattern(pattern, value)
 
     def on_let_declaration(self, node: Node) -> None:
-        value, declared = self.lower_field(node, "value"), self.lower_type_field(node)
+        declared, written = self.lower_type_field(node), get_field(node, "value")
+        is_default = declared and self._is_default_call(written)
+        value = self._call_default(declared, written or node) if is_default else self.lower(written)
         self.lower_field(node, "alternative")
-        if "_>" not in self.field_text(node, "type"):
-            value = self.builder.declared(declared, value)
+        value = self.builder.declared(declared, value)
         pattern, before = get_field(node, "pattern"), node.prev_sibling
         if pattern and before and before.type == "attribute_item" and self.text(pattern) in self.builder.scope.bindings:
             # Under `#[cfg]`, this is an alternative to the earlier declaration.
             value = self.builder.join([self.lower_name(pattern), value])
         self._declare_pattern(pattern, value)
+
+    def assign_variable(self, name_node: Node, value: int) -> None:
+        if variable := self.builder.find_variable(self.text(name_node)):
+            # A variable of an inner block may have used the name since, with another type.
+            self._variable_types[variable[0], self.text(name_node)] = variable[1]
+            super().assign_variable(name_node, value)
+        else:
+            self.lower_name(name_node)
+
+    def _is_conditional(self, node: Node) -> bool:
+        return any(self.text(one).startswith("#[cfg(") for one in self._find_attribute_items(node))
 
     def _declare_pattern(self, node: Node | None, value: int) -> None:
         if node is None:
@@ -124,8 +194,9 @@ class RustLowering(TypedLowering):
                 self.declare_local(node, value)
             case "tuple_pattern":
                 for position, part in enumerate(_list_patterns(node)):
+                    # After `..`, the positions are unknown.
+                    value = OPAQUE if part.type == "remaining_field_pattern" else value
                     self._declare_pattern(part, self.builder.element(value, position))
-
             case "tuple_struct_pattern" | "struct_pattern":
                 self._declare_fields(node, value)
             case (
@@ -137,7 +208,8 @@ class RustLowering(TypedLowering):
                 | "slice_pattern"
             ):
                 for part in list_code_children(node):
-                    self._declare_pattern(part, self.builder.element(value) if node.type == "slice_pattern" else value)
+                    is_element = node.type == "slice_pattern" and not self.text(part).endswith("..")
+                    self._declare_pattern(part, self.builder.element(value) if is_element else value)
             case _:
                 self.lower(node)
 
@@ -145,20 +217,21 @@ class RustLowering(TypedLowering):
         """Declare the variables of a struct pattern. Enum variant fields are bound under names like `Circle.radius`."""
         path, parts = get_field(pattern, "type"), _list_patterns(pattern)[1:]
         if self.text(path) in _WRAPPING_VARIANTS and parts:
-            self._declare_pattern(parts[0], self.builder.element(value))
+            self._declare_pattern(parts[0], self.builder.element(value, FAILURE if self.text(path) == "Err" else None))
             return
         named, qualifier = self.lower_path(path), get_field(path, "path")
         names_enum = self.read_simple_name(qualifier)[:1].isupper()
-        enum = self.builder.instance(self.lower_path(qualifier)) if names_enum else value
+        # The type arguments are left open, as in `Poll<_>`.
+        owner = self.builder.instance(self.lower_path(qualifier) if names_enum else named, [OPAQUE])
+        variant, has_gap = self.read_simple_name(path), False
         for position, part in enumerate(parts):
             name = get_field(part, "name") if part.type == "field_pattern" else None
             key, field = self.text(name) or str(position), OPAQUE
-            if self.text(path) != "Err":
-                # A bare name refers to a struct or an imported enum variant.
-                of_struct = OPAQUE if names_enum else self.builder.attribute(self.builder.instance(named), key, part)
-                field = self.builder.declared(
-                    of_struct, self.builder.attribute(enum, f"{self.read_simple_name(path)}.{key}", part)
-                )
+            has_gap |= part.type == "remaining_field_pattern"
+            if not has_gap:
+                # A bare name refers to a struct or an imported enum variant. Only the value has the type arguments.
+                declared = self.builder.field(owner, f"{variant}.{key}" if names_enum else key, part)
+                field = self.builder.declared(declared, self.builder.field_type(value, f"{variant}.{key}", part))
             self._declare_pattern(get_field(part, "pattern") or name or part, field)
 
     def on_if_expression(self, node: Node) -> int:
@@ -188,9 +261,14 @@ class RustLowering(TypedLowering):
     def on_struct_expression(self, node: Node) -> int:
         value = self.builder.invoke(self.lower_path(get_field(node, "name")), [], node)
         for field in list_code_children(get_field(node, "body")):
-            stored = self.lower(last_child(field))
-            if field.type != "base_field_initializer":
-                self.builder.store(value, self.text(get_field(field, "field") or last_child(field)), stored, field)
+            written, is_base = last_child(field), field.type == "base_field_initializer"
+            name = "" if is_base else self.text(get_field(field, "field") or written)
+            if self._is_default_call(written):
+                stored = self._call_default(value if is_base else self.builder.field_type(value, name, field), field)
+            else:
+                stored = self.lower(written)
+            if not is_base:
+                self.builder.store(value, name, stored, field)
         return value
 
     def on_try_expression(self, node: Node) -> int:
@@ -198,7 +276,10 @@ class RustLowering(TypedLowering):
 
     def on_index_expression(self, node: Node) -> int:
         owner, *keys = self.lower_each(node)
-        return owner if find_child(node, "range_expression") else self.builder.read_item(owner, "index", keys, node)
+        if find_child(node, "range_expression"):
+            return owner
+        item = self.builder.subscript(owner, self.builder.join(keys))
+        return self.builder.declared(self.builder.call_operator(owner, "index", keys, node), item)
 
     def on_array_expression(self, node: Node) -> int:
         return self.builder.array_of(self.builder.join(self.lower_each(node)[:1]))
@@ -221,17 +302,21 @@ class RustLowering(TypedLowering):
     def on_scoped_identifier(self, node: Node) -> int:
         qualifier = get_field(node, "path")
         return (
-            self.lower_path(get_field(node, "name"), self.lower_path(qualifier)) if qualifier else self.lower_path(node)
+            self.lower_path(get_field(node, "name"), self._lower_qualifier(qualifier))
+            if qualifier
+            else self.lower_path(node)
         )
 
     on_let_condition = on_let_declaration
     on_array_type = on_array_expression
     on_trait_bounds = on_bounded_type
     on_generic_function = on_scoped_identifier
+    on_raw_string_literal = on_string_literal
+    on_unit_expression = on_unit_type = on_never_type = lower_literal("unit")
     on_self = TypedLowering.lower_name
     on_block = TypedLowering.lower_value_block
     on_while_expression = on_loop_expression = TypedLowering.lower_loop
-    on_reference_expression = on_unary_expression = on_await_expression = on_else_clause = TypedLowering.lower_last
+    on_reference_expression = on_unary_expression = on_else_clause = TypedLowering.lower_last
     on_unsafe_block = on_async_block = on_dynamic_type = on_abstract_type = TypedLowering.lower_last
     on_generic_type = on_scoped_type_identifier = TypedLowering.lower_named_type
     on_reference_type = on_pointer_type = on_type_binding = on_higher_ranked_trait_bound = (
@@ -275,15 +360,54 @@ class RustLowering(TypedLowering):
             text = self.text(node)
             if node.type == "bracketed_type":
                 inner = first_child(node)
-                return self.builder.class_of(self.lower_type(get_field(inner, "type") or inner))
+                return self.builder.type_of(self.lower_type(get_field(inner, "type") or inner))
             if text == "Self" or _MODULE_PATH.fullmatch(text):
                 return self._lower_segments(text.removeprefix("::").split("::"), node)
-        return super().lower_path(node, owner)
+            if qualifier := get_field(node, "path"):
+                return self.lower_path(get_field(node, "name"), self._lower_qualifier(qualifier))
+        member = super().lower_path(node, owner)
+        return member if owner is None else self.builder.mark_owner(member, "path")
+
+    def _lower_qualifier(self, node: Node) -> int:
+        """Lower the part of a path before its last `::`, which is never a variable or a function."""
+        if node.type == "generic_type":
+            return self.builder.type_of(self.lower_type(node))
+        name = self.text(node)
+        if node.type == "metavariable" and self.on_metavariable(node):
+            return self.builder.receiver("class")
+        if node.type == "identifier" and name[:1].islower():
+            return self._name_module(name, node)
+        return self.builder.mark_type(self.lower_path(node))
+
+    def _name_module(self, name: str, node: Node) -> int:
+        index = self.builder.scope_index
+        while self.builder.scopes[index].kind not in ("module", "namespace"):
+            if name in self.builder.scopes[index].bindings:
+                return self._local_modules.get((index, name)) or self._name_hidden_module(name, node, index)
+            index = self.builder.scopes[index].parent or 0
+        return self.builder.type_name(name, node)
+
+    def _name_hidden_module(self, name: str, node: Node, index: int) -> int:
+        while index := self.builder.scopes[index].parent or 0:
+            if self.builder.scopes[index].kind == "function" and (index, name) in self._local_modules:
+                return self._local_modules[index, name]
+        return self.builder.outer_name(name, node)
+
+    def _bind_import(self, name: str, value: int) -> None:
+        self._local_modules[self.builder.scope_index, name] = value
+        self.builder.bind(name, value)
 
     def on_identifier(self, node: Node) -> int:
         return self.builder.receiver("class") if self.text(node) == "Self" else self.lower_name(node)
 
+    def on_metavariable(self, node: Node) -> int:
+        """Lower `$name` as `Self` inside `impl $name`. Any other argument of a macro is unknown."""
+        owner = self.builder.scopes[self.builder.find_enclosing_type() or 0]
+        return owner.extends if owner.name == self.text(node) else OPAQUE
+
     def on_type_identifier(self, node: Node) -> int:
+        if self.text(node) == "_":
+            return OPAQUE
         if self.text(node) != "Self":
             return self.lower_named_type(node)
         return self.builder.scopes[self.builder.find_enclosing_type() or 0].extends or self.builder.receiver()
@@ -299,11 +423,11 @@ class RustLowering(TypedLowering):
         elif head == "Self":
             value = self.builder.receiver("class")
         elif head[:1].isupper() or head in self._named_modules:
-            value = self.builder.name(head, node)
+            value = self.builder.name(head, node) if head[:1].isupper() else self._name_module(head, node)
         else:
             return self._import([head.removeprefix("$"), *segments[1:]], node)
         for segment in segments[1:]:
-            value = self.builder.attribute(value, segment, node)
+            value = self.builder.path_member(value, segment, node)
         return value
 
     def _import(self, segments: list[str], node: Node) -> int:
@@ -321,7 +445,12 @@ class RustLowering(TypedLowering):
         return modules
 
     def on_use_declaration(self, node: Node) -> None:
+        builder, count = self.builder, len(self.builder.scope.wildcards)
         self._use(get_field(node, "argument") or node, [])
+        if len(builder.scope.wildcards) > count and self._is_conditional(node):
+            # The conditions choose among these imports, so none hides another.
+            options = [self._conditional_globs.get(builder.scope_index, OPAQUE), builder.scope.wildcards[-1]]
+            builder.scope.wildcards[-1] = self._conditional_globs[builder.scope_index] = builder.join(options)
 
     def _use(self, node: Node, prefix: list[str]) -> None:
         path = {"use_list": None, "use_wildcard": first_child(node)}.get(node.type, node)
@@ -337,8 +466,8 @@ class RustLowering(TypedLowering):
             self.builder.import_all(self._lower_segments(segments, node))
         elif segments:
             name = self.field_text(node, "alias") or segments[-1]
-            self.builder.bind(name, self._lower_segments(segments, node))
-            if segments[0] in ("crate", "super") and name not in segments[:-1]:
+            self._bind_import(name, self._lower_segments(segments, node))
+            if len(segments) > 1 and name not in segments[:-1]:
                 self._named_modules.add(name)
 
     def on_extern_crate_declaration(self, node: Node) -> None:
@@ -352,33 +481,54 @@ class RustLowering(TypedLowering):
             for attribute in self.find_annotations(node):
                 if self.text(first_child(attribute)) == "path":
                     specifier = self.field_text(attribute, "value").strip('"')
+                if _PATH_ATTRIBUTE.search(self.text(attribute)):
+                    self.builder.mention(MOVES_CODE)
             module = self.builder.import_module(specifier, node, types_only=True)
         else:
             with self.builder.namespace(name, node, body, shared=False) as module:
                 self.describe(self.builder.unit, node)
                 self.lower_children(body)
-        self.builder.bind(name, module)
+        self._bind_import(name, module)
 
     def on_struct_item(self, node: Node) -> None:
         body = get_field(node, "body")
         with self.define_type(_TYPE_KINDS.get(node.type, "struct"), node, get_field(node, "name"), body):
+            if node.type == "trait_item":
+                self.builder.scope.flags = ("trait",)
+            self.builder.scope.flags += tuple(self._list_visibility_flags(node))
             self.declare_type_parameters(self._read_generics(node))
+            for position, parameter in enumerate(find_children(get_field(node, "type_parameters"), "type_parameter")):
+                if default := get_field(parameter, "default_type"):
+                    self.builder.bind(f"{DEFAULT_TYPE}{position}", self.lower_type(default), "file")
             for base in filter(None, self.lower_each(get_field(node, "bounds"))):
                 self.builder.add_base(base)
             derived = " ".join(self.builder.unit.decorators)
-            for trait, function in (("Default", "default"), ("Clone", "clone"), ("Parser", "parse")):
+            for trait, function in _DERIVED.items():
                 if trait in derived:
                     self.builder.bind(function, self.builder.generated_function(self.builder.own_instance()))
             self.lower(body)
+            if "Deref" in derived:
+                members = [
+                    one[-1] for name, one in self.builder.scope.bindings.items() if name not in _DERIVED.values()
+                ]
+                self.builder.forward_members(
+                    self.builder.join([one.expression for one in members if one.visibility == "scope"])
+                )
 
     def on_ordered_field_declaration_list(self, node: Node, prefix: str = "") -> None:
-        for position, field in enumerate(node.children_by_field_name("type")):
+        position, start = -1, node.start_byte
+        for field in node.children_by_field_name("type"):
+            # A field under `#[cfg(not(...))]` usually replaces the one before it.
+            position += position < 0 or b"#[cfg(not(" not in self.source[start : field.start_byte]
             self.builder.bind(f"{prefix}{position}", self.lower_type(field))
+            start = field.end_byte
 
     def on_enum_variant(self, node: Node) -> None:
         body, prefix, value = get_field(node, "body"), self.field_text(node, "name") + ".", self.builder.own_instance()
         if body is not None:
-            value = self.builder.generated_function(value)
+            value = self.builder.variant_constructor(
+                list(map(self.lower_type, body.children_by_field_name("type"))), value
+            )
             self.on_ordered_field_declaration_list(body, prefix)
             for field in find_children(body, "field_declaration"):
                 self.builder.bind(prefix + self.field_text(field, "name"), self.lower_type_field(field))
@@ -389,21 +539,40 @@ class RustLowering(TypedLowering):
         self.declare(node, get_field(node, "name"), self.lower_type_field(node), self.lower_field(node, "value"), kind)
 
     def on_type_item(self, node: Node) -> None:
-        aliased = get_field(node, "type") or get_field(node, "bounds")
+        aliased = get_field(node, "type")
         self.declare_alias(node, get_field(node, "name"), aliased, self._read_generics(node))
         if self.field_text(node, "name") == "Target" and self.builder.scope.kind == "extension":
             self.builder.forward_members(self.lower_type(aliased))
 
+    def on_associated_type(self, node: Node) -> None:
+        variable = self.builder.associated_type(self.lower_field(node, "bounds"))
+        self.declare(node, get_field(node, "name"), OPAQUE, self.builder.type_of(variable), "type")
+
     def on_impl_item(self, node: Node) -> None:
         target, trait = get_field(node, "type"), get_field(node, "trait")
+        is_reference = target is not None and target.type == "reference_type"
         while target is not None and target.type in ("reference_type", "dynamic_type"):
             target = get_field(target, "type") or get_field(target, "trait")
         with self.builder.extension(self.read_simple_name(target), OPAQUE):
             self.declare_type_parameters(self._read_generics(node))
-            self.builder.scope.extends = self.lower_type(target)
+            self.builder.scope.flags = ("reference",) if is_reference else ()
+            self.builder.scope.extends = self._lower_impl_target(target)
             if trait is not None:
                 self.builder.add_base(self.lower_type(trait))
             self.lower_field(node, "body")
+
+    def _lower_impl_target(self, target: Node | None) -> int:
+        if target is not None and target.type == "metavariable":
+            # The scope keeps apart the macros of a file that use the same variable name.
+            return self.builder.sequence(f"{self.text(target)}@{self.builder.scope.parent}", [OPAQUE])
+        if self.read_simple_name(target) in rust_library.POINTERS:
+            inner = last_child(get_field(target, "type_arguments"))
+            self.builder.extend_also(self.read_simple_name(get_field(inner, "trait") or inner))
+        return self.lower_type(target)
+
+    def _list_visibility_flags(self, node: Node) -> list[ScopeFlag]:
+        modifier = self.read_modifiers(node)[0]
+        return [] if modifier == "pub" else ["internal"] if modifier else ["private"]
 
     def on_function_item(self, node: Node) -> None:
         owner, body = self.builder.scope, get_field(node, "body")
@@ -412,25 +581,38 @@ class RustLowering(TypedLowering):
         implements_trait = owner.kind == "extension" and bool(owner.bases)
         # A trait can be implemented for an external type, so its methods must be findable by name alone.
         flags: list[ScopeFlag] = ["static"] if receiver is None else ["extension"] if implements_trait else []
-        if implements_trait:
-            flags.append("override")
+        if owner.kind != "class":
+            flags += ["override"] if implements_trait else self._list_visibility_flags(node)
         with self.define_function(self.function_kind, node, get_field(node, "name"), body, flags):
             self.builder.unit.exported |= implements_trait
+            if implements_trait or owner.kind == "class" or (owner.kind == "extension" and self.builder.is_in_macro()):
+                self.builder.list_by_name()
             self.declare_type_parameters(self._read_generics(node))
             if receiver is not None:
                 self.declare_parameter(receiver, None, "receiver", declared=owner.extends)
             for parameter in parameters[receiver is not None :]:
                 self.declare_pattern_parameter(parameter)
+            if (listed := get_field(node, "parameters")) and (
+                listed.has_error or len(list_code_children(listed)) != len(parameters)
+            ):
+                self.builder.accept_any_arguments()
             self.declare_result(get_field(node, "return_type"))
             if body is not None:
                 self.lower_return(body)
+            name, function = self.builder.scope.name, self.builder.scope.start
+        if owner.kind == "function" and len(owner.bindings.get(name, ())) > 1 and self._is_conditional(node):
+            self.builder.bind(name, self.builder.join([owner.bindings[name][-2].expression, function]))
 
     def on_macro_definition(self, node: Node) -> None:
         name = get_field(node, "name")
-        with self.builder.function("macro", self.text(name), node, name, find_child(node, "{", "(")) as macro:
+        with self.builder.function(
+            "macro", self.text(name), node, name, find_child(node, "{", "("), ["macro"]
+        ) as macro:
             self.describe(self.builder.unit, node)
-            for rule in find_children(node, "macro_rule"):
-                self.lower_tokens(get_field(rule, "right"))
+            values = [self.lower_tokens(get_field(rule, "right")) for rule in find_children(node, "macro_rule")]
+            if len(values) == 1:
+                self.builder.add_return(values[0])
+            self._macros[self.text(name)] = self.builder.scope
         self.builder.bind(self.text(name) + "!", macro)
 
     def _read_generics(self, node: Node) -> dict[str, list[Node]]:
@@ -444,8 +626,20 @@ class RustLowering(TypedLowering):
 
     on_enum_item = on_union_item = on_trait_item = on_struct_item
     on_static_item = on_field_declaration = on_const_item
-    on_associated_type = on_type_item
     on_function_signature_item = on_function_item
+
+
+def _unwrap_repetitions(source: bytes) -> bytes:
+    """Blank the `$( ... )*` around a macro's items, statements and attributes, so that they parse as code."""
+    if b"$(" not in source:
+        return source
+    text, opened = bytearray(source), list[re.Match[bytes]]()
+    for mark in _PARENTHESIS.finditer(source):
+        if mark[0].endswith(b"("):
+            opened.append(mark)
+        elif opened and (start := opened.pop())[0] == b"$(" and mark[1]:
+            text[start.start() : start.end()] = text[mark.end() - 2 : mark.end()] = b"  "
+    return bytes(text)
 
 
 def _list_patterns(node: Node | None) -> list[Node]:

@@ -22,6 +22,7 @@ from cortex.code.resolve.evaluate.flow import ValueFlow
 from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.members import find_members
 from cortex.code.resolve.evaluate.modules import list_aliases
+from cortex.code.resolve.evaluate.overloads import may_take_arguments
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver, structure_query
 from cortex.code.resolve.evaluate.targets import find_constructors
 from cortex.code.resolve.evaluate.values import Values
@@ -273,6 +274,8 @@ class CallSearch:
                 continue
             consumers = [(index, form.expression(index)) for index in form.list_consumers(use)]
             calls = [index for index, one in consumers if isinstance(one, ex.CallExpr) and one.callee == use]
+            if _is_excluded_by_syntax(solver, path, use, calls, definition):
+                continue
             yield from ((path, index) for index in ([use] if is_accessor else calls))
             if (
                 consumers
@@ -330,6 +333,17 @@ class CallSearch:
         for path in files[:FOLLOWED_FILES_MAX] if self.thorough else ():
             for kind in kinds:
                 yield from ((path, index) for index in _list_object_calls(self.solver, path, kind))
+
+
+def _is_excluded_by_syntax(solver: Solver, path: str, use: int, calls: list[int], definition: Definition) -> bool:
+    """Check whether a member access cannot mean a function, whatever its owner is. This saves evaluating the owner."""
+    access = solver.form(path).expression(use) if solver.rules(path).family == "rust" else None
+    if not isinstance(access, ex.AttributeExpr) or not isinstance(definition, v.FunctionValue):
+        return False
+    if access.owner_kind == "value" and (not access.is_called or "static" in solver.scope(definition).flags):
+        # A field that holds the function is found by following the function's value.
+        return True
+    return bool(calls) and not may_take_arguments(solver, path, solver.call(path, calls[0]), definition)
 
 
 def _list_family(solver: Solver, method: Definition) -> list[v.ClassValue]:

@@ -74,8 +74,9 @@ def find_owners(solver: Solver, path: str, scope_index: int) -> tuple[ClassValue
 @structure_query
 def list_parts(solver: Solver, cls: ClassValue) -> tuple[ScopeValue, ...]:
     """List the scopes that define a class's members: its bodies and its extensions."""
-    key = keys.EXTENSION + solver.scope(cls).name
-    extensions = find_scopes_by_key(solver, key, cls.path) if solver.rules(cls.path).has_extensions else ()
+    rules, name = solver.rules(cls.path), solver.scope(cls).name
+    names = list_aliases(solver, cls.path, name) if rules.extends_aliases else (name,) * rules.has_extensions
+    extensions = [one for alias in names for one in find_scopes_by_key(solver, keys.EXTENSION + alias, cls.path)]
     return (
         *_list_partial_definitions(solver, ScopeValue(cls.path, cls.scope)),
         *[one for one in extensions if cls in find_owners(solver, one.path, one.scope)],

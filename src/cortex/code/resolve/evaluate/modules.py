@@ -33,7 +33,7 @@ def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: s
     while pending:
         current = pending.popleft()
         if own := _find_own_member(solver, current, name):
-            bindings |= own
+            bindings |= _choose_exports(solver, own, pending, name) if pending else own
             pending.clear()
         for exported in list_rebinding_modules(solver, own) if own else _find_wildcard_exports(solver, current):
             if exported not in seen and not is_hidden_from_wildcard(solver, exported, name):
@@ -44,6 +44,20 @@ def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: s
     if isinstance(module, ModuleValue) and (submodule := module.rules.find_submodule(module.module, name)) is not None:
         return only(ModuleValue(module.rules, submodule))
     return find_unimported(solver, module.rules, module.module, name) if isinstance(module, ModuleValue) else NOTHING
+
+
+def _choose_exports(solver: Solver, first: Values, others: Sequence[ModuleValue | ScopeValue], name: str) -> Values:
+    """Choose among the modules that wildcard imports reach. With `merges_wildcards`, all public definitions count."""
+    if not (others[0].rules if isinstance(others[0], ModuleValue) else solver.rules(others[0].path)).merges_wildcards:
+        return first
+    public = frozenset(
+        one
+        for one in first.union(*[_find_own_member(solver, module, name) for module in others])
+        if isinstance(one, BindingValue)
+        and isinstance(get_assigned_expression(solver.form(one.path), one.expression), ex.DefinitionExpr)
+        and "private" not in get_definition_flags(solver.form(one.path), one.expression)
+    )
+    return max(first, public)
 
 
 def list_rebinding_modules(solver: Solver, bindings: Values, position: int = END_OF_FILE) -> list[ModuleValue]:

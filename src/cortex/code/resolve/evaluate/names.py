@@ -16,6 +16,7 @@ from cortex.code.resolve.evaluate.modules import (
     is_hidden_from_wildcard,
     list_rebinding_modules,
 )
+from cortex.code.resolve.evaluate.rust.members import look_up_member
 from cortex.code.resolve.evaluate.shared_variables import apply_call_order
 from cortex.code.resolve.evaluate.solver import Solver, value_query
 from cortex.code.resolve.evaluate.static.extensions import find_by_arguments, find_extension_functions
@@ -35,6 +36,10 @@ def look_up(solver: Solver, path: str, index: int, expression: NamedExpression) 
         bindings = _look_up_name(solver, path, index, expression)
         if bindings == UNKNOWN and expression.is_called and solver.rules(path).searches_argument_namespaces:
             bindings = find_by_arguments(solver, path, index, expression.name) or bindings
+    elif solver.rules(path).family == "rust":
+        bindings = look_up_member(solver, path, index)
+        if len(bindings) == 1:
+            return bindings
     else:
         owners = solver.evaluate(path, expression.owner)
         bindings = find_members(solver, owners, expression.name, path)

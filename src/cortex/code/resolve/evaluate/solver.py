@@ -94,10 +94,12 @@ class Solver:
 
     `level` is how many times the running query may follow a parameter to its arguments. A query calls others only at
     the same or a lower level, so no cycle spans levels. The evaluators are passed in because they depend on this
-    module.
+    module. They are keyed by language family, and those of "" are the default.
     """
 
-    def __init__(self, tree: TreeView, rules_for: RulesLookup, evaluators: Evaluators, cache: ResolverCache) -> None:
+    def __init__(
+        self, tree: TreeView, rules_for: RulesLookup, evaluators: Mapping[str, Evaluators], cache: ResolverCache
+    ) -> None:
         self.cache = cache
         self.table = MemoTable()
         self.level = 0
@@ -185,7 +187,8 @@ class Solver:
         if index == OPAQUE:
             return UNKNOWN
         expression = self.form(path).expression(index)
-        return widen(self._evaluators[type(expression)](self, path, index, expression))
+        evaluators = self._evaluators.get(self.rules(path).family) or self._evaluators[""]
+        return widen(evaluators[type(expression)](self, path, index, expression))
 
     def evaluate_all(self, path: str, indexes: list[int] | tuple[int, ...]) -> Values:
         return unite([self.evaluate(path, index) for index in indexes])

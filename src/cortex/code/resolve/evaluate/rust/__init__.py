@@ -1,0 +1,1 @@
+"""Type inference for Rust, which replaces the general evaluators of members, calls and containers."""

@@ -1,0 +1,206 @@
+"""The evaluators that differ for Rust."""
+
+from cortex.code.form import expressions as ex
+from cortex.code.languages.typed import rust_library as library
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.evaluators import EVALUATORS
+from cortex.code.resolve.evaluate.functions import evaluate_bindings
+from cortex.code.resolve.evaluate.generics import instantiate
+from cortex.code.resolve.evaluate.names import look_up
+from cortex.code.resolve.evaluate.parameters import evaluate_parameter
+from cortex.code.resolve.evaluate.rust import types as t
+from cortex.code.resolve.evaluate.rust.calls import Call, fill_holes, infer_closure_parameter, read_position
+from cortex.code.resolve.evaluate.rust.generics import (
+    Substitution,
+    dereference,
+    find_associated_type,
+    find_elements,
+    list_contents,
+    read_member_type,
+    select_index_result,
+)
+from cortex.code.resolve.evaluate.rust.impls import list_trait_names
+from cortex.code.resolve.evaluate.rust.members import GuessValue, find_candidates, find_owner_types, name_generated_type
+from cortex.code.resolve.evaluate.rust.variables import refine_variable
+from cortex.code.resolve.evaluate.solver import Evaluators, Solver
+from cortex.code.resolve.evaluate.static.extensions import find_stored_functions
+from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
+
+_TUPLE_ITEMS_MAX = 16
+
+
+def _evaluate_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Values:
+    bindings = look_up(solver, path, index, use)
+    values = evaluate_bindings(solver, bindings)
+    if use.is_type:
+        return values
+    if use.is_called:
+        return _make_callable(values)
+    if bindings == only(v.OutsideValue(use.name)):
+        # Any other unbound name is a variable that a macro declares.
+        return (
+            t.make_generic("Option", NOTHING)
+            if use.name == "None"
+            else bindings
+            if use.name in library.PRELUDE
+            else UNKNOWN
+        )
+    return refine_variable(solver, path, index, bindings, t.merge(values))
+
+
+def _make_callable(values: Values) -> Values:
+    return frozenset(v.ANYTHING if isinstance(one, t.UntrackedValue) else one for one in values)
+
+
+def _evaluate_attribute(solver: Solver, path: str, index: int, access: ex.AttributeExpr) -> Values:
+    if access.owner_kind == "value" and not access.is_called:
+        return _read_field(solver, find_candidates(solver, path, index))
+    bindings = look_up(solver, path, index, access)
+    values = []
+    for one in bindings:
+        found = evaluate_bindings(solver, only(one))
+        if isinstance(one, v.BindingValue) and one.receiver and not any(isinstance(f, v.FunctionValue) for f in found):
+            found = _read_associated(solver, path, access, one)
+        values.append(found)
+    return _make_callable(unite(values)) if access.is_called else unite(values)
+
+
+def _read_associated(solver: Solver, path: str, access: ex.AttributeExpr, member: v.BindingValue) -> Values:
+    """Read a constant, variant, associated type or derived function."""
+    if isinstance(member.receiver, v.InstanceValue):
+        return only(v.SignatureValue((), only(member.receiver), generated=True))
+    owners = [one for one in find_owner_types(solver, path, access) if isinstance(one, v.InstanceValue)]
+    return unite([read_member_type(solver, (member.path, member.expression), one) for one in owners]) or UNKNOWN
+
+
+def _read_field(solver: Solver, candidates: Values) -> Values:
+    values = []
+    for one in candidates:
+        field = one.binding if isinstance(one, GuessValue) else one
+        if not isinstance(field, v.BindingValue) or field.receiver is None:
+            values.append(only(one))
+            continue
+        declared = read_member_type(solver, (field.path, field.expression), field.receiver)
+        if any(isinstance(value, v.SignatureValue) for value in declared):
+            declared |= find_stored_functions(solver, field.path, field.expression)
+        values.append(declared if field is one else t.make_untracked(list_contents(solver, declared)))
+    if any(isinstance(one, GuessValue) for one in candidates) and UNKNOWN in values:
+        return UNKNOWN
+    return t.merge(unite(values))
+
+
+def _evaluate_instance(solver: Solver, path: str, _index: int, instance: ex.InstanceExpr) -> Values:
+    arguments = tuple(solver.evaluate(path, one) for one in instance.arguments)
+    types = name_generated_type(solver, path, instance.type)
+    instances = unite([_apply_arguments(solver, path, one, arguments) for one in types]) or UNKNOWN
+    return instances if ex.OPAQUE in instance.arguments else frozenset(_add_defaults(solver, one) for one in instances)
+
+
+def _add_defaults(solver: Solver, value: v.AbstractValue) -> v.AbstractValue:
+    if not isinstance(value, v.InstanceValue):
+        return value
+    scope = solver.scope(value.type)
+    for position in range(len(value.arguments), scope.type_parameters):
+        defaults = scope.bindings.get(f"{ex.DEFAULT_TYPE}{position}")
+        default = read_member_type(solver, (value.type.path, defaults[0].expression), value) if defaults else UNKNOWN
+        value = v.InstanceValue(value.type, value.origin, (*value.arguments, default))
+    return value
+
+
+def _apply_arguments(solver: Solver, path: str, generic: v.AbstractValue, arguments: tuple[Values, ...]) -> Values:
+    if isinstance(generic, v.AliasValue):
+        substitution = Substitution(solver)
+        substitution.types = {("", ex.ALIAS_SCOPE, position): one for position, one in enumerate(arguments)}
+        has_parameters = any(one.path == "" for one in _list_variables(generic.instances, 0))
+        return substitution.apply(generic.instances) if has_parameters else generic.instances
+    if isinstance(generic, v.TupleValue):
+        return only(generic)
+    if not isinstance(generic, v.OutsideValue) or not arguments:
+        return instantiate(solver, path, only(generic), arguments)
+    name = t.get_name(generic)
+    if name in library.POINTERS:
+        return arguments[0]
+    # An alias such as `io::Result<T>` supplies an error type of its own crate.
+    error = [only(v.OutsideValue("Error"))] if name == "Result" and len(arguments) == 1 else []
+    return t.make_generic(generic.name, *arguments, *error)
+
+
+def _list_variables(values: Values, depth: int) -> list[v.TypeVariableValue]:
+    variables = [one for one in values if isinstance(one, v.TypeVariableValue)]
+    for one in values if depth <= v.TYPE_DEPTH_MAX else ():
+        inner = (*one.parameters, one.result) if isinstance(one, v.SignatureValue) else t.get_arguments(one)
+        variables += _list_variables(unite(inner), depth + 1)
+    return variables
+
+
+def _evaluate_parameter(solver: Solver, path: str, index: int, parameter: ex.ParameterExpr) -> Values:
+    scope = solver.form(path).scope(parameter.scope)
+    declared = scope.parameters[parameter.position].declared
+    if declared:
+        values = solver.evaluate(path, declared)
+        # Only a function argument is worth following to the callers, because it has no declared target.
+        return values if values == UNKNOWN else evaluate_parameter(solver, path, index, parameter)
+    if scope.name.startswith("<"):
+        return infer_closure_parameter(solver, path, parameter)
+    is_receiver = scope.parameters[parameter.position].kind == "receiver"
+    return evaluate_parameter(solver, path, index, parameter) if is_receiver else UNKNOWN
+
+
+def _evaluate_element(solver: Solver, path: str, _index: int, element: ex.ElementExpr) -> Values:
+    owners = solver.evaluate(path, element.owner)
+    if element.position is None:
+        return find_elements(solver, owners) or UNKNOWN
+    if element.position == ex.AWAITED:
+        return unite([_await(solver, one) for one in owners])
+    return read_position(solver, owners, 1 if element.position == ex.FAILURE else element.position)
+
+
+def _await(solver: Solver, value: v.AbstractValue) -> Values:
+    """Find a future's output. The result of an `async` function is already treated as its output."""
+    if isinstance(value, v.InstanceValue) and "Future" in list_trait_names(solver, only(value)):
+        return find_associated_type(solver, value, "Output") or UNKNOWN
+    if isinstance(value, v.TypeVariableValue) and value.bound:
+        return t.make_untracked(list_contents(solver, only(value)))
+    return only(value)
+
+
+def _evaluate_subscript(solver: Solver, path: str, _index: int, subscript: ex.SubscriptExpr) -> Values:
+    items = []
+    for owner in solver.evaluate(path, subscript.owner):
+        for one in dereference(solver, owner) or only(owner):
+            if t.get_family(one) == "List":
+                items.append(select_index_result(t.get_arguments(one)[0], solver.evaluate(path, subscript.key)))
+            elif t.get_family(one) == "Map":
+                items.append(t.get_arguments(one)[1])
+            else:
+                items.append(t.make_untracked(list_contents(solver, only(one))))
+    return t.merge(unite(items)) or UNKNOWN
+
+
+def _evaluate_declared(solver: Solver, path: str, _index: int, expression: ex.DeclaredExpr) -> Values:
+    declared = solver.evaluate(path, expression.declared)
+    if any(isinstance(one, v.SignatureValue | v.FunctionValue) for one in declared):
+        return declared | solver.evaluate(path, expression.value)
+    return fill_holes(solver, declared, solver.evaluate(path, expression.value)) if t.has_holes(declared) else declared
+
+
+def _evaluate_tuple(solver: Solver, path: str, _index: int, sequence: ex.SequenceExpr) -> Values:
+    if len(sequence.items) > _TUPLE_ITEMS_MAX:
+        return UNKNOWN
+    return t.make_generic(sequence.type, *[solver.evaluate(path, one) if one else NOTHING for one in sequence.items])
+
+
+RUST_EVALUATORS: Evaluators = {
+    **EVALUATORS,
+    ex.NameExpr: _evaluate_name,
+    ex.AttributeExpr: _evaluate_attribute,
+    ex.InstanceExpr: _evaluate_instance,
+    ex.ParameterExpr: _evaluate_parameter,
+    ex.ElementExpr: _evaluate_element,
+    ex.SubscriptExpr: _evaluate_subscript,
+    ex.DeclaredExpr: _evaluate_declared,
+    ex.SequenceExpr: _evaluate_tuple,
+    ex.SpreadExpr: lambda *_: UNKNOWN,
+    ex.CallExpr: lambda solver, path, index, call: Call(solver, path, call).find_result(index),
+    ex.UnionExpr: lambda solver, path, _index, one: t.merge(solver.evaluate_all(path, one.options)),
+}
