@@ -1966,6 +1966,9 @@ class Methods:
         take: Literal["ours", "theirs", "base", "proposal", "text", "accept"] | None = None,
         text: str | None = None,
         clean: bool | None = None,
+        commit: bool | None = None,
+        branch: str | None = None,
+        message: str | None = None,
     ) -> "SessionStep":
         """Work in isolation from other agents, then merge.
 
@@ -2037,7 +2040,7 @@ class Methods:
         return await self.call(_make_request("session.extend", locals()))
 
     async def session_update(self, session: str | None = None, *, workspace: str | None = None) -> "SessionDetails":
-        """Bring the target's changes into a session. Files that would conflict stay as they are."""
+        """Bring the target's changes into a session, with git if they are committed. Conflicting files are skipped."""
         return await self.call(_make_request("session.update", locals()))
 
     async def session_preview(
@@ -2069,8 +2072,12 @@ class Methods:
         keep_open: bool | None = None,
         lessons: list[str] | None = None,
         lock_tokens: list[int] | None = None,
+        commit: bool | None = None,
+        branch: str | None = None,
+        message: str | None = None,
+        stop_at_warnings: bool | None = None,
     ) -> "SessionMerge":
-        """Merge a session into its target's files, all or nothing. No commit is created."""
+        """Merge a session into its target's files, all or nothing. With `commit`, its commits arrive too."""
         return await self.call(_make_request("session.merge", locals()))
 
     async def session_resolve(
@@ -2102,7 +2109,7 @@ class Methods:
         older_than_days: int | None = None,
         force: bool | None = None,
     ) -> "SessionCleanup":
-        """Remove the folders of ended sessions, unless they contain files with no other copy."""
+        """End sessions that were merged elsewhere. Remove ended sessions' folders and branches if nothing is lost."""
         return await self.call(_make_request("session.clean", locals()))
 
     async def flush_preview(

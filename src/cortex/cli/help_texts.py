@@ -138,7 +138,7 @@ EXAMPLES = {
     "session start": ('refunds --purpose "Add partial refunds"',),
     "session status": ("refunds",),
     "session preview": ("refunds",),
-    "session merge": ("refunds", "refunds --check test"),
+    "session merge": ("refunds", "refunds --commit --check test", "refunds --branch add-refunds"),
     "lock take": ('src/pay.py --reason "Renaming the payment functions"',),
     "command set": ('test "pytest -q"',),
     "ledger verify": ("", "--incremental"),

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
@@ -61,7 +62,13 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         follow_project(settings)
     if operation.name in ("node.status", "activity.list"):
         require_memory(settings, options)
-    result = _dispatch(settings, operation, request, stream)
+    if operation.name == "session.merge":
+        from cortex.cli.session_merge import merge_after_warnings  # no other command needs it
+
+        send = partial(_dispatch, settings, operation, stream=stream)
+        result = merge_after_warnings(send, request, as_json=options.json)
+    else:
+        result = _dispatch(settings, operation, request, stream)
     code = print_result(result, as_json=options.json, to_stderr=stream.used)
     if not options.json:
         terminal.note(

@@ -31,6 +31,8 @@ class Job(Request[R], frozen=True, kw_only=True):
     writes: ClassVar[bool] = False
     # The fields whose text is stored and shown to others. A job with a secret in one of them is refused.
     free_text: ClassVar[tuple[str, ...]] = ()
+    # True if the job needs the caller's environment. The worker has that of whichever process started it.
+    needs_environment: ClassVar[bool] = False
 
 
 class WorkspaceJob(Job[R], frozen=True, kw_only=True):
@@ -60,6 +62,8 @@ class JobCaller(Struct, frozen=True, kw_only=True):
     api_key: str | None = None
     key_agent: str | None = None
     is_admin: bool = False
+    # The caller's environment variables. They are sent only with a job that runs programs for the caller.
+    environ: dict[str, str] | None = None
 
     @property
     def may_read_secrets(self) -> bool:
@@ -79,6 +83,7 @@ class CodeSettings(Struct, frozen=True, kw_only=True):
     file_kb: int
     deadline_ms: int
     versions_mb: int = 500
+    commit_merges: str = "off"
 
 
 @functools.cache

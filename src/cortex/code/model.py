@@ -123,7 +123,10 @@ class CodeSession(Struct, frozen=True, kw_only=True):
 
 
 class SessionMergeRecord(Struct, frozen=True, kw_only=True):
-    """A completed merge. `overwritten` lists the files in which `force` replaced changes of the target."""
+    """A completed merge. `overwritten` lists the files in which `force` replaced changes of the target.
+
+    A merge with commits put `branch` at `commit`. `merged_commit` is the session's last commit, if none was held back.
+    """
 
     at: str
     author: str
@@ -135,3 +138,6 @@ class SessionMergeRecord(Struct, frozen=True, kw_only=True):
     checked_by: str | None = None
     decisions: list[ConflictResolution] = []
     overwritten: list[str] = []
+    commit: str | None = None
+    branch: str | None = None
+    merged_commit: str | None = None

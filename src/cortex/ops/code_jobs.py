@@ -2,14 +2,15 @@
 
 import asyncio
 import contextvars
+import re
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Any, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
+from cortex.base.system.invocation import ENVIRON
 from cortex.code.jobs import Job, JobCaller, find_result_type
 from cortex.code.worker.client import CodeClient
 from cortex.errors import Unavailable
@@ -70,7 +71,11 @@ async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T])
         raise Unavailable("code memory is turned off", "set code.enabled (CORTEX_CODE_ENABLED) to on")
     cancelled = threading.Event()
     client, caller = open_client(ctx), describe_caller(ctx.caller)
-    run = partial(client.run, caller=caller, progress=ctx.progress, is_cancelled=cancelled.is_set)
+
+    def run(job: Job[Any]) -> Any:
+        sender = structs.replace(caller, environ=_read_environment()) if job.needs_environment else caller
+        return client.run(job, caller=sender, progress=ctx.progress, is_cancelled=cancelled.is_set)
+
     try:
         return await asyncio.get_running_loop().run_in_executor(_threads, contextvars.copy_context().run, work, run)
     finally:
@@ -102,6 +107,11 @@ def describe_caller(caller: Caller) -> JobCaller:
         key_agent=caller.grant.agent,
         is_admin=caller.grant.allows("admin"),
     )
+
+
+def _read_environment() -> dict[str, str]:
+    """Return the variables that can be sent to the worker. Messages cannot carry bytes that are not UTF-8."""
+    return {name: value for name, value in ENVIRON.items() if not re.search("[\ud800-\udfff]", name + value)}
 
 
 def _refuse_secrets(job: Job[Any]) -> None:

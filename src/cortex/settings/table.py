@@ -132,6 +132,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     code_file_kb: int = 1_024
     code_versions_mb: int = 500
     code_deadline_ms: int = 5_000
+    code_commit_merges: Literal["on", "off"] = "off"
     resident: Literal["auto", "on", "off"] = "auto"
 
     @property
@@ -337,6 +338,8 @@ SETTINGS: tuple[Setting, ...] = (
             "The disk space for each workspace's file versions."),
     Setting("code.deadline_ms", "config", value_types.CODE_DEADLINE, 5_000,
             "The time after which a code query returns a partial result."),
+    Setting("code.commit_merges", "config", value_types.SWITCH, "off",
+            "Make `--commit` the default of `cortex session merge`."),
     Setting("resident", "config", value_types.AUTO_SWITCH, "auto",
             "Speed up commands with a background process. `auto` means on, except under `CI` and in edge mode."),
 )  # fmt: skip

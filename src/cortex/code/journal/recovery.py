@@ -14,6 +14,7 @@ import msgspec
 
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import sync_folder
+from cortex.code.journal.branch_moves import recover_move
 from cortex.code.journal.staging import StagedWrite
 from cortex.code.storage import hold_lock
 from cortex.code.work_file import read_content
@@ -39,6 +40,7 @@ def recover_write(folder: Path, db: Tx) -> None:
     if (folder / JOURNAL_NAME).exists():
         with lock_folders(folder, db):
             pass
+    recover_move(folder, db)
 
 
 def save_journal(folder: Path, write: StagedWrite) -> None:

@@ -1,26 +1,35 @@
 """Merging a session: planning, running the project's check on the result, and writing it atomically."""
 
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, nullcontext, suppress
+from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, Literal, NamedTuple
 
 from msgspec.structs import replace
 
 from cortex.base import times
 from cortex.code.commands import runs, scratch
 from cortex.code.context import JobContext
+from cortex.code.journal import recovery
 from cortex.code.merge.worktree.decisions import MergeDecisions
+from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.model import CodeSession, ConflictResolution, SessionMergeRecord
 from cortex.code.sessions import ending, flush_marks, following, opening, owners, planning, reports, scripts, sides
+from cortex.code.sessions.commits.committer import Committer, wants_commits
 from cortex.code.sessions.jobs import MergeJob, MergeSession
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.results import MergeCheck, SessionCollision, SessionMerge
 from cortex.code.sessions.tracking import track_ignored
+from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
+from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import name_some
+from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_guards, session_rows
+from cortex.code.workspaces.access import find_target
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import WriteBatch
 from cortex.code.writing.fencing import check_locks
@@ -32,30 +41,80 @@ from cortex.errors import LockConflict, SyncConflict, Unavailable, VersionConfli
 ATTEMPTS_MAX = 4
 
 
+@dataclass
+class _MergeRun:
+    """The state of one merge job between its attempts. `checks` has the results by the revision that was checked."""
+
+    job: MergeSession
+    committer: Committer | None
+    checks: dict[str, MergeCheck] = field(default_factory=dict)
+
+    @property
+    def commits(self) -> Committer | None:
+        return self.committer if self.committer and self.committer.is_active else None
+
+
+class _Attempt(NamedTuple):
+    """The outcome of one attempt. `pending` must happen without the workspace lock, before the next attempt."""
+
+    plan: MergePlan
+    report: SessionMerge
+    pending: Literal["commits", "check"] | None = None
+
+
 def merge_session(ctx: JobContext, job: MergeSession) -> SessionMerge:
-    """Merge a session. No lock is held during a check, so the plan is then recomputed and must be unchanged."""
-    checks: dict[str, MergeCheck] = {}
+    """Merge a session. No lock is held during hooks or a check, so the plan is then recomputed and must be the same."""
+    record = find_target(ctx, job).record
+    ending.finish_interrupted(ctx, record)
+    run = _MergeRun(job, Committer(ctx, job) if wants_commits(ctx, job) else None)
+    with ending.lock_commits(ctx, record) if run.committer else nullcontext():
+        report = _run_attempts(ctx, run)
+        notes = ending.release_folder(ctx, record, report.session) if report.session.ended_at else []
+        ending.forget_ending(ctx, record, report.session)
+    if run.commits and report.merged:
+        notes += run.commits.finish()
+    return replace(report, notes=report.notes + notes)
+
+
+def _run_attempts(ctx: JobContext, run: _MergeRun) -> SessionMerge:
+    counts: Counter[str] = Counter()
     while True:
         with ExitStack() as scratch_folders:
-            with opening.open_session(ctx, job) as (workspace, session):
-                job, record = replace(job, session=session.name), workspace.record
-                plan, report = _merge_if_ready(ctx, workspace, session, job, checks)
-                if not report.ok or report.check or job.check_with is None:
-                    break
-                if len(checks) == ATTEMPTS_MAX:
-                    raise VersionConflict(f"the files changed during each of {len(checks)} checks", "merge again")
-                run_check = _prepare_check(ctx, workspace, plan, job.check_with, scratch_folders)
-            checks[plan.result.revision] = run_check()
-    if report.session.ended_at:
-        return replace(report, notes=report.notes + ending.release_folder(ctx, record, report.session))
-    return report
+            with opening.open_session(ctx, run.job) as (workspace, session):
+                run.job = replace(run.job, session=session.name)
+                plan, report, pending = _merge_if_ready(ctx, workspace, session, run)
+                if pending is None:
+                    return report
+                if counts[pending] == ATTEMPTS_MAX:
+                    what = "checks" if pending == "check" else "attempts to commit"
+                    raise VersionConflict(f"the files changed during each of {ATTEMPTS_MAX} {what}", "merge again")
+                counts[pending] += 1
+                if run.commits and pending == "commits":
+                    step = run.commits.create
+                else:
+                    step = _prepare_check(ctx, workspace, plan, run, scratch_folders)
+            step()
 
 
 def make_plan(
     ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeJob[Any], *tried: ConflictResolution
 ) -> MergePlan:
     session_guards.require_open(session)
-    into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
+    return _plan_into(ctx, workspace, session, job, tried, _open_into(ctx, workspace, job))
+
+
+def _open_into(ctx: JobContext, workspace: Workspace, job: MergeJob[Any]) -> Tree | None:
+    return opening.open_named_target(ctx, workspace, job.into) if job.into else None
+
+
+def _plan_into(
+    ctx: JobContext,
+    workspace: Workspace,
+    session: CodeSession,
+    job: MergeJob[Any],
+    tried: Sequence[ConflictResolution],
+    into: Tree | None,
+) -> MergePlan:
     decisions = MergeDecisions(
         job.strategy, ctx.caller.actor, [*session_rows.list_resolutions(workspace.work_db, session), *tried]
     )
@@ -72,55 +131,106 @@ def preview_plan(
         report = replace(report, ok=False, notes=[*report.notes, f"{error}."])
     collisions, notes = reports.find_collisions(ctx, workspace, plan.trees)
     omitted = report.omitted + len(collisions[job.limit :])
-    return replace(report, collisions=collisions[: job.limit], omitted=omitted, notes=report.notes + notes)
+    return _add_warnings(replace(report, omitted=omitted, notes=report.notes + notes), plan, collisions[: job.limit])
 
 
-def _merge_if_ready(
-    ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeSession, checks: dict[str, MergeCheck]
-) -> tuple[MergePlan, SessionMerge]:
+def _add_warnings(report: SessionMerge, plan: MergePlan, collisions: list[SessionCollision]) -> SessionMerge:
+    """Add the collisions, and list them as warnings together with the notes on the plan."""
+    of_plan = [note for note in report.notes if note in plan.notes or note.startswith("Overwrites ")]
+    return replace(report, collisions=collisions, warnings=[*(f"{one.message}." for one in collisions), *of_plan])
+
+
+def _merge_if_ready(ctx: JobContext, workspace: Workspace, session: CodeSession, run: _MergeRun) -> _Attempt:
     """Try to merge, and start over if the target is edited between the plan and the write."""
+    # Another merge may have been killed while this one waited for the lock.
+    recovery.recover_write(workspace.folder, workspace.work_db)
     for _ in range(ATTEMPTS_MAX - 1):
         with suppress(VersionConflict, SyncConflict, ChangedMeanwhile):
-            return _attempt_merge(ctx, workspace, session, job, checks)
-    return _attempt_merge(ctx, workspace, session, job, checks)
+            return _attempt_merge(ctx, workspace, session, run)
+    return _attempt_merge(ctx, workspace, session, run)
 
 
-def _attempt_merge(
-    ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeSession, checks: dict[str, MergeCheck]
-) -> tuple[MergePlan, SessionMerge]:
+def _attempt_merge(ctx: JobContext, workspace: Workspace, session: CodeSession, run: _MergeRun) -> _Attempt:
+    job = run.job
     collisions: list[SessionCollision] = []
     notes: list[str] = []
     if not job.preview:  # search for collisions first, since that refreshes the trees that a plan reads
         session_guards.require_running(session_rows.read_again(workspace.work_db, session))
-        into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
-        trees = sides.open_sides(workspace, session, into)
+        trees = sides.open_sides(workspace, session, _open_into(ctx, workspace, job))
         collisions, notes = workspace.retry(lambda: reports.find_collisions(ctx, workspace, trees, only_target=True))
-    plan = workspace.retry(lambda: make_plan(ctx, workspace, session, job))
-    _check_expected_revisions(plan, job)
-    report = (
-        preview_plan(ctx, workspace, plan, job) if job.preview else reports.describe_plan(workspace, plan, job.limit)
-    )
-    if check := checks.get(plan.result.revision):
-        report = replace(report, check=check, ok=report.ok and check.passed)
+    plan = _plan_run(ctx, workspace, session, run)
     if job.preview:
-        return plan, report
-    is_ready = report.ok and (check is not None or job.check_with is None)
-    if report.ok:
+        report = preview_plan(ctx, workspace, plan, job)
+    else:
+        report = reports.describe_plan(workspace, plan, job.limit)
+        report = _add_warnings(replace(report, notes=report.notes + notes), plan, collisions[: job.limit])
+    if report.ok and not job.preview:
         _check_owner(ctx, workspace, plan, job)
-    if is_ready:
-        batch = _make_batch(ctx, plan, job)._replace(record=partial(_record_merge, ctx, workspace, plan, job))
-        write_files(workspace, plan.target, batch)
-        report = _track_ignored(workspace, plan, report)
-        notes += following.update_following_folders(ctx, workspace, sides.name_target(workspace, plan.target))
+        if job.stop_at_warnings and report.warnings:
+            return _Attempt(plan, replace(report, ok=False))
+    attempt = _apply_gates(ctx, workspace, plan, run, report) if report.ok else _Attempt(plan, report)
+    report = attempt.report
+    if job.preview or attempt.pending == "commits" or report.commit_failure:
+        return attempt
+    if report.ok and not attempt.pending:
+        report = _write_merge(ctx, workspace, plan, run, report)
     else:
         session_rows.update_session(workspace.work_db, session, state="merging")
-    return plan, replace(
-        report,
-        merged=is_ready,
-        session=session_rows.read_again(workspace.work_db, session),
-        collisions=collisions[: job.limit],
-        notes=report.notes + notes,
-    )
+    return attempt._replace(report=replace(report, session=session_rows.read_again(workspace.work_db, session)))
+
+
+def _apply_gates(
+    ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _MergeRun, report: SessionMerge
+) -> _Attempt:
+    """Add the outcomes of git's hooks and of the check. Hooks come first, since they may change the files to check."""
+    name = run.job.check_with
+    if name:
+        runs.get_command(workspace.work_db, ctx.caller, name)  # refuse an unknown check before any hook runs
+    if run.commits:
+        report = run.commits.describe(workspace, report)
+        if run.commits.needs_commits and (name or not run.job.preview):
+            return _Attempt(plan, report, "commits")
+    if not (name and report.ok):
+        return _Attempt(plan, report)
+    check = run.checks.get(_choose_checked_tree(workspace, plan, run).revision)
+    return _Attempt(plan, replace(report, check=check, ok=check.passed)) if check else _Attempt(plan, report, "check")
+
+
+def _plan_run(ctx: JobContext, workspace: Workspace, session: CodeSession, run: _MergeRun) -> MergePlan:
+    job, committer = run.job, run.committer
+    session_guards.require_open(session)
+    plan_into = partial(_plan_into, ctx, workspace, session, job, ())
+    make = partial(committer.make_plan, workspace, session, plan_into=plan_into) if committer else plan_into
+    plan = workspace.retry(lambda: make(_open_into(ctx, workspace, job)))
+    _check_expected_revisions(plan, job)
+    if run.commits and not plan.decisions.open:
+        plan = run.commits.draft(workspace, plan)
+    return plan
+
+
+def _choose_checked_tree(workspace: Workspace, plan: MergePlan, run: _MergeRun) -> Tree:
+    return run.commits.build_checked_tree(workspace, plan) if run.commits else plan.result
+
+
+def _write_merge(
+    ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _MergeRun, report: SessionMerge
+) -> SessionMerge:
+    ctx.check_cancelled()
+    batch = _make_batch(ctx, plan, run.job)._replace(record=partial(_record_merge, ctx, workspace, plan, run))
+    if run.commits is None:
+        write_files(workspace, plan.target, batch)
+        report = _track_ignored(workspace, plan, report)
+    else:
+        with run.commits.move_branch(workspace, plan):
+            if run.job.branch:
+                with transaction(workspace.work_db) as tx:
+                    batch.record(tx)
+            else:
+                write_files(workspace, plan.target, batch)
+        report = run.commits.describe_outcome(plan, report)
+    target = sides.name_target(workspace, plan.target)
+    notes = [] if run.job.branch else following.update_following_folders(ctx, workspace, target)
+    return replace(report, merged=True, notes=report.notes + notes)
 
 
 def _track_ignored(workspace: Workspace, plan: MergePlan, report: SessionMerge) -> SessionMerge:
@@ -156,9 +266,9 @@ def _make_batch(ctx: JobContext, plan: MergePlan, job: MergeJob[Any]) -> WriteBa
     return WriteBatch(writes, author, "merge", plan.target_revision, tokens, source=plan.trees.tree)
 
 
-def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeSession, tx: Tx) -> None:
+def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _MergeRun, tx: Tx) -> None:
     """Record the merge. This runs in the transaction that commits the files."""
-    session, tree = plan.session, plan.trees.tree
+    job, session, tree = run.job, plan.session, plan.trees.tree
     if session.kind == "virtual" and sides.get_stored_tree(workspace, session.name).revision != tree.revision:
         raise VersionConflict(f"{session.name} was written to during its merge", "merge again")
     record = SessionMergeRecord(
@@ -173,8 +283,19 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: M
         decisions=[replace(resolution, text=None) for resolution in plan.decisions.applied],
         overwritten=plan.overwritten,
     )
+    offered = DraftTree(plan.offered)
+    if run.commits:
+        merged_commit = tree.head.commit if session.folder and run.commits.is_complete else None
+        branch = job.branch or plan.target.head.branch
+        record = replace(record, commit=run.commits.tip, branch=branch, merged_commit=merged_commit)
+        # A later merge then starts after the commits that this one has brought.
+        offered.head = GitHead(None, merged_commit or offered.head.commit)
+    if job.branch:
+        record = replace(record, target=job.branch, revision_after=plan.target_revision)
     session_rows.insert_merge(tx, session, record)
     if not job.keep_open:
+        if run.commits:
+            ending.remember_ending(workspace, session)
         ending.end_session(workspace, session, plan.trees, "merged")
         return
     session_rows.clear_merge_state(tx, session)
@@ -182,26 +303,28 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: M
     session_rows.update_session(tx, session, state="active")
     # After a merge into another tree, the session's own target still lacks the work.
     if sides.name_target(workspace, plan.target) == session.target:
-        sides.save_snapshot(workspace, session, "base", plan.offered)
+        sides.save_snapshot(workspace, session, "base", offered)
         session_rows.update_session(tx, session, target_branch=plan.target.head.branch)
 
 
 def _prepare_check(
-    ctx: JobContext, workspace: Workspace, plan: MergePlan, name: str, scratch_folders: ExitStack
-) -> Callable[[], MergeCheck]:
+    ctx: JobContext, workspace: Workspace, plan: MergePlan, merge: _MergeRun, scratch_folders: ExitStack
+) -> Callable[[], None]:
     """Export the merge result to a temporary folder, and return a function that runs the check command there."""
+    name, result = str(merge.job.check_with), _choose_checked_tree(workspace, plan, merge)
     command, record = runs.get_command(workspace.work_db, ctx.caller, name), workspace.record
     folder = scratch_folders.enter_context(scratch.make_scratch_folder())
-    left_out = scratch.export_files(folder, plan.result.files, plan.result.read)
+    left_out = scratch.export_files(folder, result.files, result.read)
     git = plan.target.git if isinstance(plan.target, DiskTree) else None
     local = find_local_files(git) if git else None
     originals = [tree.root for tree in (plan.target, plan.trees.tree) if tree.root]
-    place = runs.RunPlace(folder, plan.session.name, plan.result.revision, left_out, originals)
+    place = runs.RunPlace(folder, plan.session.name, result.revision, left_out, originals)
 
-    def run_check() -> MergeCheck:
+    def run_check() -> None:
         notes = fill_scratch_folder(local, folder) if local else []
         run = runs.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
         ending_notes = [] if run.ok else [f"Outcome of the run: {run.outcome}.", *notes]
-        return MergeCheck(command=name, passed=run.ok, output="\n".join([run.output.rstrip(), *ending_notes]))
+        output = "\n".join([run.output.rstrip(), *ending_notes])
+        merge.checks[result.revision] = MergeCheck(command=name, passed=run.ok, output=output)
 
     return run_check

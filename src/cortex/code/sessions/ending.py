@@ -1,6 +1,8 @@
 """Ending a session, and removing its folder when nothing would be lost."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Literal
 
@@ -9,23 +11,26 @@ from cortex.base.quoting import format_label
 from cortex.base.system.folder_users import find_folder_user
 from cortex.code.context import JobContext
 from cortex.code.jobs import JobCaller
+from cortex.code.journal import branch_moves
 from cortex.code.locks import leases
 from cortex.code.model import CodeSession, WorkspaceRecord
-from cortex.code.sessions import folders, opening, owners, sides
+from cortex.code.sessions import branches, finished, folders, opening, owners, sides
 from cortex.code.sessions.jobs import AbandonSession, CleanSessions
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.results import SessionCleanup, SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
-from cortex.code.storage import transaction
+from cortex.code.storage import LockBusy, hold_lock, transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import name_some
 from cortex.code.versions.rows import delete_tree
 from cortex.code.workspaces import session_guards, session_rows
-from cortex.code.workspaces.access import find_target
+from cortex.code.workspaces.access import find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
+
+_ENDINGS_NAME = "endings"
 
 
 def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
@@ -43,8 +48,10 @@ def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
 
 
 def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
-    """Retry removing the folders of ended sessions, and delete old sessions if requested."""
+    """End finished sessions, retry removing folders and branches, and delete old sessions if requested."""
     record, notes = find_target(ctx, job).record, []
+    finish_interrupted(ctx, record)
+    done = _end_done_sessions(ctx, record)
     with opening.lock_sessions(ctx, record) as workspace:
         expired = session_rows.list_sessions(workspace.work_db, "expired") if job.expired else []
         ended = session_rows.list_sessions(workspace.work_db, "ended")
@@ -59,8 +66,14 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
                 continue
             session = _abandon(workspace, session)
         notes += [f"Abandoned {session.name}.", *release_folder(ctx, record, session)]
-    for session in left:
-        notes += _remove_folder(ctx, record, session)
+    with use_workspace(ctx, record) as workspace:
+        with_branch = branches.select_with_branch(workspace, ended)
+    for session in ended:
+        if session in done:
+            notes += [f"Ended {session.name}, which was merged elsewhere.", *release_folder(ctx, record, session)]
+            continue
+        notes += _remove_folder(ctx, record, session) if session in left else []
+        notes += _release_branch(ctx, record, session) if session in with_branch else []
     removed, deleted = sorted({one for one in candidates if not os.path.lexists(one)}), 0
     if job.older_than_days is not None:
         with opening.lock_sessions(ctx, record) as workspace, transaction(workspace.work_db) as tx:
@@ -86,11 +99,77 @@ def end_session(
 
 
 def release_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
-    """Run `teardown` in a folder that Cortex created, then remove it if safe. Do not hold the workspace lock."""
-    if not _has_own_folder(session):
+    """Run `teardown`, then remove the folder and branch that Cortex created. Do not hold the workspace lock."""
+    notes = []
+    if _has_own_folder(session):
+        notes = run_folder_script(ctx, record, session, "teardown") + _remove_folder(ctx, record, session)
+        notes += [] if _has_own_folder(session) else [f"Removed {session.folder}."]
+    return notes + _release_branch(ctx, record, session)
+
+
+@contextmanager
+def lock_commits(ctx: JobContext, record: WorkspaceRecord) -> Iterator[None]:
+    """Let one merge at a time create commits, since each would make the commits of the others obsolete."""
+    folder = ctx.settings.folder / record.id
+    with hold_lock(folder / branch_moves.SCRATCH_LOCK_NAME, ctx.progress):
+        try:
+            yield
+        finally:
+            branch_moves.remove_scratch(folder)
+
+
+def remember_ending(workspace: Workspace, session: CodeSession) -> None:
+    """Note that a merge with commits is about to end a session, in case its process is killed before the clean-up."""
+    (workspace.folder / _ENDINGS_NAME).mkdir(exist_ok=True)
+    (workspace.folder / _ENDINGS_NAME / str(session.id)).touch()
+
+
+def forget_ending(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> None:
+    (ctx.settings.folder / record.id / _ENDINGS_NAME / str(session.id)).unlink(missing_ok=True)
+
+
+def finish_interrupted(ctx: JobContext, record: WorkspaceRecord) -> None:
+    """Remove the folders and branches that killed merges left. This runs `teardown`, so not every caller may do it."""
+    folder = ctx.settings.folder / record.id
+    markers = list((folder / _ENDINGS_NAME).glob("*"))
+    if not markers or not (ctx.caller.folder or ctx.caller.may_register):
+        return
+    with suppress(LockBusy), hold_lock(folder / branch_moves.SCRATCH_LOCK_NAME, deadline=0):
+        for marker in markers:
+            with use_workspace(ctx, record) as workspace:
+                session = session_rows.find_by_id(workspace.work_db, marker.name)
+            if session and session.ended_at and marker.exists():
+                release_folder(ctx, record, session)
+            marker.unlink(missing_ok=True)
+
+
+def is_done(workspace: Workspace, session: CodeSession) -> bool:
+    """Check whether a session was merged elsewhere. One that Cortex merged last was kept open on purpose."""
+    if not finished.is_done(workspace, session):
+        return False
+    merged = {merge.merged_commit for merge in session_rows.list_merges(workspace.work_db, session)} - {None}
+    return not merged or sides.open_own_tree(workspace, session).head.commit not in merged
+
+
+def _end_done_sessions(ctx: JobContext, record: WorkspaceRecord) -> list[CodeSession]:
+    with use_workspace(ctx, record) as workspace:
+        listed = [one for one in session_rows.list_sessions(workspace.work_db, "open") if one.folder]
+    ended = []
+    for candidate in listed:
+        with opening.lock_sessions(ctx, record) as workspace:
+            session = session_rows.read_again(workspace.work_db, candidate)
+            if owners.may_end(workspace.work_db, ctx.caller, session) and is_done(workspace, session):
+                trees = sides.open_sides(workspace, session)
+                with transaction(workspace.work_db):
+                    ended.append(end_session(workspace, session, trees, "merged"))
+    return ended
+
+
+def _release_branch(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
+    if not session.branch:
         return []
-    notes = run_folder_script(ctx, record, session, "teardown") + _remove_folder(ctx, record, session)
-    return notes if _has_own_folder(session) else [*notes, f"Removed {session.folder}."]
+    with opening.lock_sessions(ctx, record) as workspace:
+        return branches.release_branch(workspace, session_rows.read_again(workspace.work_db, session))
 
 
 def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
@@ -135,10 +214,9 @@ def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSessio
                 return [f"{folder} was not removed: {reason}. `cortex session clean` tries again."]
             folders.remove_worktree(git, folder)
             session_rows.update_session(workspace.work_db, session, folder=None)
-            is_spare = folders.delete_spare_branch(git, str(session.branch))
         except (Unavailable, OSError) as error:
             return [f"{folder} could not be cleaned up: {error}."]
-    return [] if is_spare else [f"Its commits stay on the branch {session.branch}."]
+    return []
 
 
 def _find_obstacle(ctx: JobContext, workspace: Workspace, session: CodeSession, folder: Path) -> str | None:
@@ -149,4 +227,4 @@ def _find_obstacle(ctx: JobContext, workspace: Workspace, session: CodeSession, 
         tree = sides.open_worktree(workspace, folder)
     if not isinstance(tree, DiskTree):
         return "it is no longer a worktree"
-    return folders.find_reason_to_keep(workspace, session, tree)
+    return folders.find_reason_to_keep(workspace, session, tree, branches.find_merged_commit(workspace, session))

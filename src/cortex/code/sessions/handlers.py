@@ -9,6 +9,8 @@ from cortex.base import times
 from cortex.code.context import JobContext
 from cortex.code.model import CodeSession, ConflictResolution
 from cortex.code.sessions import committing, ending, following, jobs, opening, reports, results, sides, starting
+from cortex.code.sessions.bases import skip_pulled_commits
+from cortex.code.sessions.finished import DONE_NOTE
 from cortex.code.sessions.local_files import warn_of_links
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
@@ -16,7 +18,7 @@ from cortex.code.sessions.tracking import list_untracked
 from cortex.code.trees.model import PathChange, name_some
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
-from cortex.code.workspaces.access import find_target, open_workspace, use_workspace
+from cortex.code.workspaces.access import find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Invalid, NotFound
 
@@ -24,24 +26,30 @@ _CONFLICT_MARKER = re.compile(r"^(<{7}|>{7})( |$)", re.MULTILINE)
 
 
 def list_sessions(ctx: JobContext, job: jobs.ListSessions) -> results.SessionList:
-    """List sessions from the database alone, without opening any tree."""
-    with open_workspace(ctx, job) as workspace:
+    """List sessions. Only those whose commits were merged elsewhere are scanned."""
+    record = find_target(ctx, job).record
+    ending.finish_interrupted(ctx, record)
+    with use_workspace(ctx, record) as workspace:
+        sessions = session_rows.list_sessions(workspace.work_db, job.state, job.limit, job.offset)
         return results.SessionList(
             workspace=workspace.record.name,
-            sessions=session_rows.list_sessions(workspace.work_db, job.state, job.limit, job.offset),
+            sessions=sessions,
+            done=[session.name for session in sessions if ending.is_done(workspace, session)],
             total=session_rows.count_sessions(workspace.work_db, job.state),
         )
 
 
 def show_session(ctx: JobContext, job: jobs.ShowSession) -> results.SessionDetails:
-    """Describe a session without scanning any tree."""
+    ending.finish_interrupted(ctx, find_target(ctx, job).record)
     with opening.open_session(ctx, job) as (workspace, session):
-        return opening.describe_session(workspace, session, warn_of_links(session))
+        notes = warn_of_links(session) + [DONE_NOTE] * ending.is_done(workspace, session)
+        return opening.describe_session(workspace, session, notes)
 
 
 def show_status(ctx: JobContext, job: jobs.ShowSessionStatus) -> results.SessionChanges:
     """Show a session's changes. A worktree without a session is compared with its merge base with the main checkout."""
     place = find_target(ctx, job)
+    ending.finish_interrupted(ctx, place.record)
     with use_workspace(ctx, place.record) as workspace:
         session = opening.choose_session(ctx, workspace, job.session, place.root)
         return workspace.retry(lambda: _describe_status(ctx, workspace, session, place.root, job.limit))
@@ -125,7 +133,7 @@ def _describe_status(
         notes.append(f"Submodules at another commit, which will not merge: {name_some(list(submodules))}.")
     if untracked := list_untracked(workspace, trees):
         notes.append(f"Removed from git but not from disk, which will not merge: {name_some(untracked)}.")
-    notes += warn_of_links(session) if session else []
+    notes += warn_of_links(session) + [DONE_NOTE] * ending.is_done(workspace, session) if session else []
     notes += sides.describe_removal(workspace, session, tree) if session else []
     return replace(status, collisions=collisions[:limit], omitted=status.omitted + len(collisions[limit:]), notes=notes)
 
@@ -134,7 +142,9 @@ def _open_worktree(workspace: Workspace, root: Path | None) -> sides.SessionSide
     tree, main = workspace.tree(start=root), workspace.tree()
     workspace.refresh(tree)
     workspace.refresh(main)
-    return sides.SessionSides(workspace.merge_base(tree, main) or tree, tree, None)
+    return sides.SessionSides(
+        skip_pulled_commits(workspace, workspace.merge_base(tree, main) or tree, tree), tree, None
+    )
 
 
 def _list_own_changes(workspace: Workspace, trees: sides.SessionSides) -> list[PathChange]:

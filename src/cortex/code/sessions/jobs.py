@@ -48,6 +48,19 @@ LessonsField = Annotated[
     Meta(max_length=10, description="Lessons for next time, saved in the session's episode."),
 ]
 KeepOpenField = Annotated[bool, Meta(description="Go on working in the session afterwards.")]
+CommitField = Annotated[
+    bool, Meta(description="Bring the session's commits, with git's hooks and signing (default: code.commit_merges).")
+]
+BranchField = Annotated[_Line, Meta(description="Put the commits on this new branch instead, ready to push.")]
+MessageField = Annotated[
+    str,
+    Meta(
+        max_length=20_000,
+        pattern=r"\A\s*[^\s\x00][^\x00]*\Z",
+        description="Commit message for uncommitted work (default: the purpose).",
+        extra={"form": "text without NUL"},
+    ),
+]
 
 
 class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
@@ -127,7 +140,7 @@ class ExtendSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tru
 
 
 class UpdateSession(SessionJob[results.SessionDetails], frozen=True, kw_only=True):
-    """Bring the target's changes into a session. Files that would conflict stay as they are."""
+    """Bring the target's changes into a session, with git if they are committed. Conflicting files are skipped."""
 
     writes: ClassVar[bool] = True
 
@@ -148,10 +161,11 @@ class PreviewMerge(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
 
 
 class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
-    """Merge a session into its target's files, all or nothing. No commit is created."""
+    """Merge a session into its target's files, all or nothing. With `commit`, its commits arrive too."""
 
     writes: ClassVar[bool] = True
-    free_text: ClassVar[tuple[str, ...]] = ("lessons",)
+    free_text: ClassVar[tuple[str, ...]] = ("lessons", "message")
+    needs_environment: ClassVar[bool] = True
 
     preview: Annotated[bool, Meta(description="Change nothing; a check is still run.")] = False
     check_with: CheckField | None = None
@@ -160,6 +174,14 @@ class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
     keep_open: KeepOpenField = False
     lessons: LessonsField = []
     lock_tokens: Annotated[list[LockToken], Meta(max_length=100, description="Tokens of locks on the files.")] = []
+    commit: CommitField | None = None
+    branch: BranchField | None = None
+    message: MessageField | None = None
+    stop_at_warnings: Annotated[bool, Meta(description="Change nothing if there are warnings.")] = False
+
+    def check(self) -> None:
+        if self.branch is not None and (self.keep_open or self.commit is False):
+            raise Invalid("branch ends the session with commits", "pass neither keep_open nor commit=false with it")
 
 
 class ResolveConflict(MergeJob[results.SessionResolved], frozen=True, kw_only=True):
@@ -187,7 +209,7 @@ class AbandonSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tr
 
 
 class CleanSessions(WorkspaceJob[results.SessionCleanup], frozen=True, kw_only=True):
-    """Remove the folders of ended sessions, unless they contain files with no other copy."""
+    """End sessions that were merged elsewhere. Remove ended sessions' folders and branches if nothing is lost."""
 
     writes: ClassVar[bool] = True
 

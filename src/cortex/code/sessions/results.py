@@ -27,11 +27,15 @@ class SessionDetails(Struct, frozen=True, kw_only=True):
 
 
 class SessionList(Struct, frozen=True, kw_only=True):
-    """Sessions, newest first. `total` includes those beyond the limit."""
+    """Sessions, newest first. `total` includes those beyond the limit.
+
+    `done` names the open sessions whose commits were all merged elsewhere.
+    """
 
     workspace: str
     sessions: list[CodeSession]
     total: int
+    done: list[str] = []
 
 
 class SessionFile(Struct, frozen=True, kw_only=True):
@@ -75,13 +79,25 @@ class MergeCheck(Struct, frozen=True, kw_only=True):
     output: str
 
 
+class SessionCommit(Struct, frozen=True, kw_only=True):
+    """A commit that a merge created. `author` has the form `Name <address>`."""
+
+    id: str
+    author: str
+    subject: str
+
+
 class SessionMerge(Struct, frozen=True, kw_only=True):
-    """A merge or its preview. `ok` is true if nothing blocks it, and `merged` if the target was changed.
+    """A merge or its preview. `ok` is true if nothing blocks it, and `merged` if the work was written.
 
     `files` are the changes that take the target from `target_revision` to `result_revision`. `conflicts` lists the open
     conflicts. `stale` lists decisions that no longer apply, because a side has since changed those lines.
+
+    `warnings` repeats the collisions and notes to read before merging. If `committed`, the work is on `branch` as
+    `commits`. `commit_failure` has the output of a git hook or signing program that refused a commit.
     """
 
+    warnings: list[str] = []
     workspace: str
     session: CodeSession
     ok: bool
@@ -99,6 +115,10 @@ class SessionMerge(Struct, frozen=True, kw_only=True):
     check: MergeCheck | None = None
     omitted: int = 0
     notes: list[str] = []
+    committed: bool = False
+    branch: str | None = None
+    commits: list[SessionCommit] = []
+    commit_failure: str | None = None
 
 
 class SessionResolved(SessionMerge, frozen=True, kw_only=True):

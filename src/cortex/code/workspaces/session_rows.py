@@ -27,6 +27,10 @@ def find_session(db: Tx, name: str) -> CodeSession | None:
     return sessions[0] if sessions else None
 
 
+def find_by_id(db: Tx, session_id: str) -> CodeSession | None:
+    return next(iter(_select(db, "id = :id", id=session_id)), None)
+
+
 def read_again(db: Tx, session: CodeSession) -> CodeSession:
     return next(iter(_select(db, "id = :id", id=session.id)), session)
 

@@ -37,6 +37,7 @@ def format_details(details: results.SessionDetails) -> Iterator[str]:
         yield (
             f"  merge    {merge.at[:19]}Z by {format_label(merge.author)}, {merge.strategy}: "
             f"{format_count(merge.files, 'file')}"
+            + (f", committed as {merge.commit[:8]} on {quote_path(merge.branch or 'HEAD')}" if merge.commit else "")
         )
         yield from (
             f"    {quote_path(one.path)}: {one.choice}, by {format_label(one.author)}" for one in merge.decisions
@@ -47,7 +48,10 @@ def format_details(details: results.SessionDetails) -> Iterator[str]:
 
 def format_list(listing: results.SessionList) -> Iterator[str]:
     for session in listing.sessions:
-        yield _format_heading(session) + (f"  {quote_path(session.folder)}" if session.folder else "")
+        heading = _format_heading(session, is_done=session.name in listing.done)
+        yield heading + (f"  {quote_path(session.folder)}" if session.folder else "")
+    if listing.done:
+        yield "Sessions that are done were merged elsewhere. `cortex session clean` ends them."
     if not listing.total:
         yield "No matching sessions. `cortex session start` starts one."
     yield from _format_omitted(listing.total - len(listing.sessions))
@@ -70,7 +74,12 @@ def encode_changes(changes: results.SessionChanges) -> bytes:
 
 def format_merge(merge: results.SessionMerge) -> Iterator[str]:
     subject = f"{merge.session.name} into {quote_path(merge.target)}"
-    if merge.merged:
+    yield from format_warnings(merge.warnings)
+    if merge.committed:
+        place = f"the branch {quote_path(merge.branch)}" if merge.branch else "its detached HEAD"
+        yield f"Merged {merge.session.name} into {place}" + (":" if merge.commits else ". It had nothing to commit.")
+        yield from (f"  {one.id[:8]} {flatten(one.subject)} ({flatten(one.author)})" for one in merge.commits)
+    elif merge.merged:
         yield f"Merged {subject}. The changes are not committed."
     elif merge.ok:
         yield f"Ready to merge {subject} (at revision {merge.target_revision}, result {merge.result_revision})."
@@ -86,12 +95,19 @@ def format_merge(merge: results.SessionMerge) -> Iterator[str]:
         yield f"Decide each: cortex session resolve {merge.session.name} ID --take CHOICE (or --text LINES){strategy}"
     yield from (f"Resolved {one.id} in {quote_path(one.path)}: {one.resolution}" for one in merge.resolved)
     yield from (f"The decision on {one.conflict} in {quote_path(one.path)} no longer applies." for one in merge.stale)
-    yield from _format_collisions(merge.collisions)
+    yield from _format_collisions([one for one in merge.collisions if f"{one.message}." not in merge.warnings])
+    if merge.commit_failure:
+        yield "Nothing was changed, since a git hook or the signing failed:"
+        yield from _indent(merge.commit_failure)
     if merge.check:
         yield f"The check {merge.check.command} {'passed.' if merge.check.passed else 'failed:'}"
         yield from () if merge.check.passed else _indent(merge.check.output)
     yield from _format_omitted(merge.omitted)
-    yield from map(flatten, merge.notes)
+    yield from (flatten(note) for note in merge.notes if note not in merge.warnings)
+
+
+def format_warnings(warnings: Sequence[str]) -> list[str]:
+    return [f"Warning: {flatten(warning)}" for warning in warnings]
 
 
 def format_cleanup(cleanup: results.SessionCleanup) -> Iterator[str]:
@@ -119,9 +135,12 @@ def shorten_report(report: Report, fits: Callable[[Report], bool]) -> Report:
         if isinstance(report, results.SessionMerge):
             lists["conflicts"] = [conflict.abridge(chars) for conflict in report.conflicts]
             lists["resolved"] = [conflict.abridge(0) for conflict in report.resolved]
+            lists["warnings"], lists["commits"] = report.warnings, report.commits
+            if report.commit_failure:
+                shorter = replace(shorter, commit_failure=report.commit_failure[-chars:])
             if report.check:
                 shorter = replace(shorter, check=replace(report.check, output=report.check.output[-chars:]))
-        omitted = report.omitted + sum(len(entries[items:]) for entries in lists.values())
+        omitted = report.omitted + sum(len(entries[items:]) for name, entries in lists.items() if name != "warnings")
         omitted += sum(len(file.units[items:]) for file in report.files[:items])
         shorter = replace(shorter, omitted=omitted, **{name: entries[:items] for name, entries in lists.items()})
     return shorter
@@ -142,9 +161,9 @@ def _cut_file(file: results.SessionFile, items: int, chars: int) -> results.Sess
     return replace(file, patch=patch, units=file.units[:items])
 
 
-def _format_heading(session: CodeSession) -> str:
+def _format_heading(session: CodeSession, *, is_done: bool = False) -> str:
     purpose = f", {quote(session.purpose, _PURPOSE_CHARS_MAX)}" if session.purpose else ""
-    return f"Session {session.name} of {format_label(session.agent)}: {session.state}{purpose}"
+    return f"Session {session.name} of {format_label(session.agent)}: {'done' if is_done else session.state}{purpose}"
 
 
 def _format_files(files: Sequence[results.SessionFile]) -> Iterator[str]:

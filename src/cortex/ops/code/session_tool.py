@@ -54,6 +54,9 @@ class UseSession(TreeJob[results.SessionStep], frozen=True, kw_only=True, omit_d
     take: jobs.ChoiceField | None = None
     text: jobs.TextField | None = None
     clean: jobs.CleanField = False
+    commit: jobs.CommitField | None = None
+    branch: jobs.BranchField | None = None
+    message: jobs.MessageField | None = None
 
 
 async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:

@@ -68,6 +68,7 @@ async def merge_session(visit: WorkspaceVisit) -> Response:
         strategy=_read_strategy(visit),
         expected_revision=visit.read_text("revision"),
         expected_result=visit.read_text("result"),
+        commit=False,  # the page shows and confirms only changes to files
     )
     try:
         merge = await visit.run_job(job)

@@ -1,0 +1,1 @@
+"""Bringing the work of a session into its target as git commits."""

@@ -1,0 +1,399 @@
+"""The steps of a merge that creates commits: drafting them, running git's hooks, and moving the branch."""
+
+import shlex
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+from typing import NamedTuple, TypeAlias
+
+from msgspec.structs import replace
+
+from cortex.base.quoting import quote
+from cortex.code.context import JobContext
+from cortex.code.journal import branch_moves
+from cortex.code.journal.branch_moves import BranchMove
+from cortex.code.merge.worktree.file_merger import FileMerger
+from cortex.code.model import CodeSession
+from cortex.code.sessions import sides
+from cortex.code.sessions.commits import checkouts, hooks, listing
+from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits
+from cortex.code.sessions.commits.final_files import CommitTrees, compute_final_files, store_sides
+from cortex.code.sessions.commits.listing import OwnCommit
+from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
+from cortex.code.sessions.commits.versions import VersionMerger
+from cortex.code.sessions.jobs import MergeSession
+from cortex.code.sessions.planning import MergePlan, require_target
+from cortex.code.sessions.results import SessionMerge
+from cortex.code.sessions.unfinished import require_finished
+from cortex.code.trees import paths
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git import Git
+from cortex.code.trees.model import SUBMODULE, compare_files, name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.workspaces import session_guards, session_rows
+from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing.batch import FOLLOW_CAUSE
+from cortex.errors import Conflict, Forbidden, Invalid, TooLarge, Unavailable
+
+_SUBJECT_CHARS_MAX = 60
+
+_PlanInto: TypeAlias = Callable[[Tree | None], MergePlan]
+
+
+class _Series(NamedTuple):
+    """The commits to create on `start`. `inputs` has everything that they were derived from."""
+
+    inputs: object
+    start: str | None
+    drafts: list[DraftCommit]
+    final: Entries
+    notes: list[str]
+    # True if a commit is left out because an earlier merge or flush wrote its changes without committing them.
+    is_incomplete: bool
+
+
+def wants_commits(ctx: JobContext, job: MergeSession) -> bool:
+    """Check whether a merge should create commits. Raises Forbidden if the caller may not run git's hooks."""
+    if job.branch is None and not (ctx.settings.commit_merges == "on" if job.commit is None else job.commit):
+        if job.message is not None:
+            raise Invalid("a message applies only to a merge that commits", "pass commit or branch too")
+        return False
+    if ctx.caller.folder is None and not ctx.caller.may_register:
+        raise Forbidden(
+            "only an admin may merge with commits over the network, since that runs git's hooks",
+            "merge without commits (--no-commit), or use an admin key for all projects",
+        )
+    return True
+
+
+class Committer:
+    """The commits of one merge job. They are created once, and again only if the files or the branch change."""
+
+    def __init__(self, ctx: JobContext, job: MergeSession) -> None:
+        self._ctx, self._job = ctx, job
+        self._environ = hooks.select_environment(ctx.caller.environ or {})
+        self._repository: ScratchRepository | None = None
+        self._series: _Series | None = None
+        self._created: hooks.CreatedCommits | None = None
+        self._undecided: set[str] = set()
+        # The plan before pulled commits and the changes of hooks are added to it.
+        self._own_plan: MergePlan | None = None
+        # False if committing is only the default, and the target is not a git worktree.
+        self.is_active = False
+
+    @property
+    def needs_commits(self) -> bool:
+        return self.is_active and self._created is None
+
+    @property
+    def tip(self) -> str | None:
+        """The commit that the branch gets."""
+        assert self._series is not None
+        return self._created.commits[-1].id if self._created and self._created.commits else self._series.start
+
+    @property
+    def is_complete(self) -> bool:
+        return self._series is not None and not self._series.is_incomplete
+
+    def make_plan(
+        self, workspace: Workspace, session: CodeSession, into: Tree | None, plan_into: _PlanInto
+    ) -> MergePlan:
+        """Plan the merge as it applies to commits. `into` overrides the session's target."""
+        trees = sides.open_sides(workspace, session, into)
+        checkout = into or require_target(session, trees.target)
+        self.is_active = isinstance(checkout, DiskTree) and checkout.git is not None
+        if not (self.is_active and isinstance(checkout, DiskTree)):
+            if self._job.commit or self._job.branch or self._job.message:
+                raise Invalid(f"cannot commit: {checkout.name} is not a git worktree", "merge without commits")
+            plan = plan_into(into)
+            return plan._replace(notes=[*plan.notes, "Nothing is committed, since the target is not a git worktree."])
+        plan = self._plan_with_pulled(workspace, trees.tree, checkout, plan_into) or plan_into(into)
+        if self._job.branch:
+            self._undecided = checkouts.dismiss_uncommitted_conflicts(workspace, plan, checkout)
+        self._own_plan = plan
+        return checkouts.aim_plan(plan, checkout)
+
+    def draft(self, workspace: Workspace, plan: MergePlan) -> MergePlan:
+        """Draft the commits of a plan without conflicts. If hooks have changed their files, add that to the plan."""
+        own, checkout = self._own_plan, plan.target
+        assert own is not None
+        assert isinstance(checkout, DiskTree)
+        changed = {change.path for change in compare_files(own.trees.base.files, own.offered.files)}
+        inputs = (
+            (checkout.head, own.target.head, own.trees.tree.head, own.trees.base.revision, own.offered.revision),
+            (own.changes, {path: own.target.files.get(path) for path in changed}, self._undecided),
+        )
+        self._open_repository(workspace, checkout)
+        with self._open_merger(workspace) as merger:
+            if self._series is None or self._series.inputs != inputs:
+                self._series, self._created = None, None
+                self._series = self._draft_series(workspace, merger, own, checkout, inputs)
+                self._created = None if self._series.drafts else hooks.CreatedCommits([])
+            edits = self._list_hook_edits(workspace)
+            if edits and self._job.expected_result:
+                message = f"the result is not the expected one: git hooks changed {_name_edits(edits)}"
+                raise Conflict(message, "run the hooks in the session, then preview the merge again")
+            if self._job.branch or not edits:
+                return plan
+            return checkouts.add_hook_edits(merger, self._get_repository(), plan, edits, self.tip)
+
+    def create(self) -> None:
+        """Run git for each draft. Do not hold the workspace lock."""
+        assert self._series is not None
+        assert self._own_plan is not None
+        session, series = self._own_plan.session, self._series
+        message = self._job.message or session.purpose.strip() or f"Apply the changes of the session {session.name}"
+        with _translate_errors():
+            self._created = hooks.create_commits(
+                self._ctx, self._get_repository(), series.start, series.drafts, message
+            )
+
+    def describe(self, workspace: Workspace, report: SessionMerge) -> SessionMerge:
+        assert self._series is not None
+        created, notes = self._created, list(self._series.notes)
+        if created and created.failure:
+            return replace(report, ok=False, commit_failure=created.failure)
+        if edits := self._list_hook_edits(workspace):
+            notes.append(f"Changed by git hooks: {_name_edits(edits)}.")
+        planned = self._series.drafts[: self._job.limit] if self._job.preview else []
+        notes += [f"Would commit {_name_commit(one.source) if one.source else 'uncommitted work'}." for one in planned]
+        return replace(report, notes=report.notes + notes)
+
+    def build_checked_tree(self, workspace: Workspace, plan: MergePlan) -> Tree:
+        """Return the files that a check must pass: those of the target afterwards, or of the new branch."""
+        if not self._job.branch:
+            return plan.result
+        with _translate_errors():
+            return checkouts.build_branch_tree(workspace, self._get_repository(), plan, self.tip)
+
+    @contextmanager
+    def move_branch(self, workspace: Workspace, plan: MergePlan) -> Iterator[None]:
+        """Move the branch and the index if the block records the merge."""
+        checkout, repository, tip, name = plan.target, self._get_repository(), self.tip, self._job.branch
+        assert isinstance(checkout, DiskTree)
+        if tip is None or (tip == checkout.head.commit and not name):
+            yield
+            return
+        move = BranchMove(
+            root=str(checkout.root),
+            reference=f"refs/heads/{branch}" if (branch := name or checkout.head.branch) else "HEAD",
+            old=_read_replaced_branch(repository.origin, plan, name) if name else checkout.head.commit,
+            new=tip,
+            reason=f"cortex: merge the session {plan.session.name}",
+            session=plan.session.id,
+            last_merge=branch_moves.read_last_merge(workspace.work_db, plan.session.id),
+            detach=plan.session.folder if name and name == plan.trees.tree.head.branch else None,
+        )
+        with self._open_merger(workspace) as merger:
+            index = None if name else checkouts.plan_index(merger, repository, move.old, tip)
+            repository.export_objects(
+                tip, (one.new.blob for one in index or () if one.new and one.new.mode != SUBMODULE)
+            )
+        with (
+            _translate_errors(),
+            branch_moves.move_branch(workspace.folder, workspace.work_db, replace(move, index=index)),
+        ):
+            yield
+
+    def describe_outcome(self, plan: MergePlan, report: SessionMerge) -> SessionMerge:
+        assert self._created is not None
+        name, notes, commits = self._job.branch, [], self._created.commits
+        if name and (remote := _choose_remote(self._get_repository().origin, plan.target.head.branch)):
+            notes.append(f"To push it: {shlex.join(['git', 'push', '-u', remote, name])}")
+        elif name:
+            notes.append(f"The repository has no remote. To push it: git push -u REMOTE {shlex.quote(name)}")
+        elif commits and plan.target.head.branch is None:
+            notes.append("The target's HEAD is detached, so the commits are on no branch.")
+        return replace(
+            report,
+            committed=True,
+            commits=commits[: self._job.limit],
+            branch=name or plan.target.head.branch,
+            omitted=report.omitted + len(commits[self._job.limit :]),
+            notes=report.notes + notes,
+        )
+
+    def finish(self) -> list[str]:
+        """Refresh git's index and run the hooks that follow a merge. Do not hold the workspace lock."""
+        if self._job.branch or not (self._repository and self._created and self._created.commits):
+            return []
+        git = self._repository.origin
+        with suppress(Unavailable):  # another git command holds the index, and the next one refreshes it anyway
+            git.run(*checkouts.REFRESH_INDEX, writing=self._environ)
+        try:
+            return hooks.run_later_hooks(self._ctx, git, self._environ)
+        except (OSError, Unavailable) as error:
+            return [f"The hooks that follow a merge could not be run: {error}."]
+
+    def _get_repository(self) -> ScratchRepository:
+        assert self._repository is not None
+        return self._repository
+
+    def _open_repository(self, workspace: Workspace, checkout: DiskTree) -> ScratchRepository:
+        assert checkout.git is not None
+        if self._repository is None or self._repository.origin.root != checkout.root:
+            branch_moves.remove_scratch(workspace.folder)
+            folder, origin = workspace.folder / branch_moves.SCRATCH_NAME, Git(checkout.root, checkout.git.folders)
+            with _translate_errors():
+                self._repository = ScratchRepository(folder, origin, workspace.trees.algorithm, self._environ)
+            self._series = None
+        return self._repository
+
+    @contextmanager
+    def _open_merger(self, workspace: Workspace) -> Iterator[VersionMerger]:
+        with ExitStack() as stack:
+            stack.enter_context(_translate_errors())
+            files = stack.enter_context(closing(FileMerger(workspace, self._ctx.check_cancelled)))
+            yield VersionMerger(self._get_repository(), files)
+
+    def _plan_with_pulled(
+        self, workspace: Workspace, tree: Tree, checkout: DiskTree, plan_into: _PlanInto
+    ) -> MergePlan | None:
+        """Plan as if the target had pulled what the session did. Otherwise it would diverge from its remote."""
+        git = workspace.trees.git
+        pulled = listing.find_pulled_commit(git, checkout.head, tree.head.commit) if git else None
+        if pulled is None or tree is checkout:
+            return None
+        require_finished(checkout, "merge")
+        with _translate_errors():
+            ahead = checkouts.build_pulled_tree(workspace, self._open_repository(workspace, checkout), checkout, pulled)
+        plan = plan_into(ahead) if ahead else None
+        # A preview without `commit` shows the result without the pulled commits.
+        return plan if plan and self._job.expected_result in {None, plan.result.revision} else None
+
+    def _draft_series(
+        self, workspace: Workspace, merger: VersionMerger, plan: MergePlan, checkout: DiskTree, inputs: object
+    ) -> _Series:
+        start, (base, tree, _) = plan.target.head.commit, plan.trees
+        repository = self._open_repository(workspace, checkout)
+        if self._job.branch:
+            _read_replaced_branch(repository.origin, plan, self._job.branch)
+        repository.reset(self._job.branch or checkout.head.branch, start)
+        own = _list_own_commits(workspace, repository, plan)
+        commits = CommitTrees(*map(workspace.trees.open_commit, (start, base.head.commit, tree.head.commit)))
+        if not plan.session.folder:
+            commits = commits._replace(tip=commits.base)
+        stored = store_sides(merger, plan, checkout, commits, _list_committed_paths(plan, own, commits))
+        _refuse_submodule_files(checkout, [change.path for change in compare_files(base.files, plan.offered.files)])
+        final = compute_final_files(merger, plan, stored, commits.start, self._undecided)
+        is_withheld = partial(_is_withheld, workspace, plan, _list_foreign_paths(workspace, plan, checkout), own)
+        drafts = draft_commits(merger, own, commits, stored, final, is_withheld)
+        kept = [one for one in drafts if one.files or (one.source and not one.source.changes)]
+        dropped = [one.source for one in drafts if one.source and one.source.changes and not one.files]
+        if kept:
+            hooks.require_identity(repository)
+        elif self._job.branch:
+            raise Conflict(f"{plan.session.name} has no work for a branch", "end it with `cortex session abandon`")
+        notes = [f"Left out, since none of its changes remain to commit: {_name_commit(one)}." for one in dropped]
+        committed = {path for draft in drafts for path in draft.files}
+        touched = {change.path for commit in own for change in commit.changes} - stored.target_renames.keys()
+        if left_out := sorted(touched - committed):
+            notes.append(f"Not in the commits, as the target's own work, secret or declined: {name_some(left_out)}.")
+        if start != checkout.head.commit:
+            notes.append(f"Includes the commits that the session pulled, up to {str(start)[:8]}.")
+        earlier = session_rows.list_merges(workspace.work_db, plan.session)
+        return _Series(inputs, start, kept, final, notes, bool(dropped) and any(not one.commit for one in earlier))
+
+    def _list_hook_edits(self, workspace: Workspace) -> list[checkouts.HookEdit]:
+        assert self._series is not None
+        if not (self._created and self._created.commits):
+            return []
+        start, final = workspace.trees.open_commit(self._series.start), self._series.final
+        changes = self._get_repository().list_changes(self._series.start, self._created.commits[-1].id)
+        actual = {path: start.files.get(path) for path in final} | {change.path: change.new for change in changes}
+        planned = {path: final[path] if path in final else start.files.get(path) for path in actual}
+        return [checkouts.HookEdit(path, planned[path], new) for path, new in actual.items() if new != planned[path]]
+
+
+@contextmanager
+def _translate_errors() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise Unavailable(f"cannot create the commits: {error}", "fix that and merge again") from None
+
+
+def _list_own_commits(workspace: Workspace, repository: ScratchRepository, plan: MergePlan) -> list[OwnCommit]:
+    tree, started = plan.trees.tree, sides.get_base_row(workspace, plan.session).commit
+    if not (plan.session.folder and tree.head.commit):
+        return []
+    divided = sides.read_history(workspace, tree, plan.target)
+    settled = [*(divided.settled if divided else ()), *([started] if started else [])]
+    return listing.list_own_commits(repository, tree.head.commit, plan.target.head.commit, settled)
+
+
+def _list_committed_paths(plan: MergePlan, own: list[OwnCommit], commits: CommitTrees) -> set[str]:
+    """Return the files that the commits change. Raises Conflict for a change that the merge could not see."""
+    changes = [change for commit in own for change in commit.changes]
+    submodules = {one.path for one in changes if any(entry and entry.mode == SUBMODULE for entry in (one.old, one.new))}
+    tree, names = plan.trees.tree, {change.path for change in changes} - submodules
+    unseen = [
+        paths.printable(path)
+        for path in names
+        if paths.printable(path) != path
+        or (
+            (isinstance(tree, DiskTree) and path not in tree.files and tree.is_hidden(path))
+            and commits.tip.files.get(path) not in {commits.base.files.get(path), commits.start.files.get(path)}
+        )
+    ]
+    if unseen:
+        raise Conflict(
+            f"cannot commit: Cortex cannot read {name_some(sorted(unseen))}, which the session's commits change",
+            "add it to the session's sparse checkout, or merge the branch with git",
+        )
+    return names
+
+
+def _refuse_submodule_files(checkout: DiskTree, changed: list[str]) -> None:
+    submodules = checkout.walker.repositories[""].tracked.submodules
+    if inside := [path for path in changed if paths.is_below(path, submodules)]:
+        raise Conflict(f"cannot commit {name_some(inside)}: it belongs to a submodule", "merge without commits")
+
+
+def _list_foreign_paths(workspace: Workspace, plan: MergePlan, checkout: DiskTree) -> set[str]:
+    """Return the files whose versions in the session's commits may be the user's, or were declined."""
+    row = workspace.store.find_row(plan.trees.tree)
+    query = "SELECT DISTINCT path FROM version WHERE tree = ? AND cause = ?"
+    followed = {path for (path,) in workspace.work_db.execute(query, (row.id, FOLLOW_CAUSE))} if row else set()
+    dirty = {change.path for change in workspace.changes(checkout)}
+    return followed | dirty | {decision.path for decision in plan.decisions.applied}
+
+
+def _is_withheld(workspace: Workspace, plan: MergePlan, foreign: set[str], own: list[OwnCommit], path: str) -> bool:
+    """Check whether a file that ends up unchanged must also stay out of the commits in between."""
+    if path in foreign or not session_guards.may_write(plan.session, path):
+        return True
+    blobs = (one.new.blob for commit in own for one in commit.changes if one.path == path and one.new)
+    try:
+        return any(is_secret_file(path, workspace.trees.read_blob(blob) or b"") for blob in blobs)
+    except TooLarge:
+        return is_secret_file(path)
+
+
+def _read_replaced_branch(git: Git, plan: MergePlan, name: str) -> str | None:
+    """Return the commit of the branch `name`, which must be new or the one that Cortex created for the session."""
+    reference, session = f"refs/heads/{name}", plan.session
+    is_plain = name.isprintable() and not name.startswith(("-", "refs/")) and name not in {"HEAD", "@"}
+    if not is_plain or git.run("check-ref-format", "--normalize", reference).strip() != reference:
+        raise Invalid(f"invalid branch name {name!r}")
+    commit = git.find_commit(reference)
+    is_own = session.kind == "folder" and name == session.branch and commit == plan.trees.tree.head.commit
+    if name == plan.target.head.branch or (commit and not is_own):
+        raise Conflict(f"the branch {name} already exists", "choose another name")
+    return commit
+
+
+def _choose_remote(git: Git, branch: str | None) -> str | None:
+    config, remotes = git.read_config(), git.run("remote").split()
+    wanted = (config.get("remote.pushdefault"), config.get(f"branch.{branch}.remote"), "origin", *remotes)
+    return next((remote for remote in wanted if remote in remotes), None)
+
+
+def _name_edits(edits: list[checkouts.HookEdit]) -> str:
+    return name_some([edit.path for edit in edits])
+
+
+def _name_commit(commit: OwnCommit) -> str:
+    subject = paths.printable(commit.message.partition("\n")[0])
+    return f"{commit.id[:8]} {quote(subject, _SUBJECT_CHARS_MAX)}"
