@@ -113,7 +113,7 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: in
     calls, uses = _list_uses(inquiry, units)
     if calls:
         uses = [step for step in uses if step.relation != "import"]
-    elif not uses:
+    elif all(step.relation == "instantiate" for step in uses):
         for unit in units[:limit]:
             if unit.ordinal != MODULE_UNIT and (reason := find_exemption(inquiry, unit)):
                 inquiry.notes.append(f"{inquiry.locate(unit).address} may be called implicitly: {reason}.")
@@ -156,12 +156,13 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
     calls: list[UnitStep] = []
     uses: list[UnitStep] = []
     guessed: set[tuple[str, int]] = set()
-    common: set[tuple[str, str, str | None]] = set()
+    common: set[tuple[str, str, int, str | None]] = set()
     for unit in inquiry.iterate_until_deadline(expand_containers(inquiry, units) if files else units):
         if unit.ordinal == MODULE_UNIT:
             uses += list_incoming_steps(inquiry, unit, inquiry.ask(resolver.importers, unit.path))
             continue
-        similarity_key = inquiry.get_unit(unit).name, inquiry.get_unit(unit).kind, inquiry.view.language(unit.path)
+        symbol = inquiry.get_unit(unit)
+        similarity_key = symbol.name, symbol.kind, len(symbol.parameters), inquiry.view.language(unit.path)
         guesses = similarity_key not in common
         edges = inquiry.ask(resolver.callers, unit, guesses=guesses)
         sites = {(edge.source.path, edge.line) for edge in edges}
@@ -176,6 +177,8 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
                 common.add(similarity_key)
                 inquiry.notes.append(_SHARED_GUESSES_NOTE)
         is_call = {edge: edge.kind == "call" or (edge.source.path, edge.line) in sites for edge in all_edges}
+        if symbol.kind == "method":  # creating an instance only shows that the language may call the method implicitly
+            is_call |= {edge: False for edge in all_edges if edge.kind == "instantiate"}
         calls += list_incoming_steps(inquiry, unit, (edge for edge in all_edges if is_call[edge]))
         uses += list_incoming_steps(inquiry, unit, (edge for edge in all_edges if not is_call[edge]))
     return [step for step in calls if step.site not in files], [step for step in uses if step.site not in files]
