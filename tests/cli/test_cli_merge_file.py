@@ -283,3 +283,20 @@ def test_another_default_driver_is_not_replaced(home: Path) -> None:
 
     assert "conflict" == run(["install", "--git-merge", "--json"]).error_kind
     assert "not_found" == run(["install", "--git-merge", "--scope", "project", "--json"]).error_kind
+
+
+def test_git_merges_lists_of_entries_in_files_without_a_language() -> None:
+    commit_branches(
+        {
+            "requirements.txt": ("a\n", "a\nb\n", "a\nc\n"),
+            ".gitignore": ("a\n", "a\n*.log\n", "a\n!keep.log\n"),
+            "Makefile": ("a:\n\tx\n", "a:\n\tx\n\nb:\n\ty\n", "a:\n\tx\n\nc:\n\tz\n"),
+        }
+    )
+    run(["install", "--git-merge", "--scope", "project"])
+
+    git("merge", "topic")
+
+    assert ".gitignore\n" == git("diff", "--name-only", "--diff-filter=U").stdout
+    assert "a\nb\nc\n" == Path("requirements.txt").read_text()
+    assert "a:\n\tx\n\nb:\n\ty\n\nc:\n\tz\n" == Path("Makefile").read_text()

@@ -74,12 +74,12 @@ def merge_files(
     """
     side, labels = _choose_side(ours=ours, theirs=theirs), _complete_labels(labels, files)
     current, base, other = map(_read_file, files)
-    path = path or next((name for name in files if advise_on_lock_file(name) or detect_language(name)), files[0])
+    path = path or next((name for name in files if advise_on_lock_file(name) or _is_known_format(name)), files[0])
     would_git_stop = driver and not git_driver.can_git_merge(files)
     if driver and (advice := advise_on_lock_file(path)):
         terminal.note([terminal.one_line(f"{path}: {advice}")] if would_git_stop else [])
         return git_driver.EXIT_LEFT_TO_GIT
-    if driver and detect_language(path, current) is None:
+    if driver and not _is_known_format(path, current):
         return git_driver.EXIT_LEFT_TO_GIT
     merge = _run_merge(base, current, other, path)
     if driver and any(conflict.kind == "binary" for conflict in merge.conflicts):
@@ -100,6 +100,13 @@ def merge_files(
     if driver and merge.conflicts:
         return git_driver.EXIT_CONFLICTS
     return min(len(merge.conflicts), _CONFLICTS_IN_EXIT_CODE_MAX)
+
+
+def _is_known_format(path: str, content: bytes = b"") -> bool:
+    # `cortex --help` imports every command, and must not compile the patterns of the formats.
+    from cortex.code.merge.entries.line_formats import find_line_format
+
+    return bool(detect_language(path, content) or find_line_format(path))
 
 
 def _choose_side(*, ours: bool, theirs: bool) -> Side | None:

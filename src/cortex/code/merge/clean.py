@@ -8,6 +8,7 @@ from cortex.code.merge.results import MergeMethod
 from cortex.code.merge.tokens import count_tokens
 from cortex.code.merge.tree.merger import TreeMerger
 from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.tree.reformatting import merge_reformatted_file
 from cortex.code.merge.versions import Three, Unmergeable
 
 
@@ -19,14 +20,23 @@ def merge_cleanly(roots: Three[MergeNode], merger: TreeMerger) -> tuple[bytes, M
         with suppress(Unmergeable):
             check_syntax(roots, merged)
             return merged, "lines"
-    merged = merger.merge_roots(roots)
-    if _is_complete_side(texts, merged):
+    try:
+        return _merge_trees(roots, merger), "syntax"
+    except Unmergeable:
+        if (merged := merge_reformatted_file(roots)) is None:
+            raise
         return merged, "syntax"
+
+
+def _merge_trees(roots: Three[MergeNode], merger: TreeMerger) -> bytes:
+    texts, merged = roots.map(lambda root: root.source), merger.merge_roots(roots)
+    if _is_complete_side(texts, merged):
+        return merged
     check_syntax(roots, merged)
     if not merger.has_shifted_lines:
         check_indentation(roots, merged)
     check_tokens(texts, count_tokens(merged))
-    return merged, "syntax"
+    return merged
 
 
 def _is_complete_side(texts: Three[bytes], merged: bytes) -> bool:

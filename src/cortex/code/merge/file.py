@@ -9,6 +9,8 @@ from cortex.code.merge.clean import merge_cleanly
 from cortex.code.merge.conflicts import add_proposals, describe_conflicts, make_conflict
 from cortex.code.merge.deadline import MERGE_SECONDS_MAX, limit_time
 from cortex.code.merge.diff import merge_lines
+from cortex.code.merge.entries.blocks import merge_blocks
+from cortex.code.merge.entries.line_formats import find_line_format
 from cortex.code.merge.gates.additions import find_competing_additions, find_double_increments
 from cortex.code.merge.gates.contracts import find_broken_contracts
 from cortex.code.merge.gates.outline import Outline
@@ -20,7 +22,7 @@ from cortex.code.merge.results import FileMerge, LineSpan, MergeWarning
 from cortex.code.merge.text_formats import decode_versions
 from cortex.code.merge.tree.merger import TreeMerger
 from cortex.code.merge.tree.nodes import MergeNode, parse_root
-from cortex.code.merge.variants import build_line_variants, build_variants
+from cortex.code.merge.variants import MergeVariants, build_line_variants, build_variants
 from cortex.code.merge.versions import Three, Unmergeable
 from cortex.code.syntax.detection import detect_language
 from cortex.errors import ParseError
@@ -88,6 +90,11 @@ def _merge_texts(texts: Three[bytes], path: str, package_names: Container[str]) 
         return FileMerge(parts=describe_conflicts(build_line_variants(texts, refusal), texts), method="lines")
     language = next(filter(None, texts.map(lambda text: detect_language(path, text))), None)
     obstacle = _find_obstacle(texts)
+    line_format = None if obstacle else find_line_format(path)
+    variants = merge_blocks(texts, line_format) if line_format else None
+    # A merge by lines would repeat the entries of a side that was merged before.
+    if variants and (merge_lines(texts) is None or (variants.are_equal() and variants.ours in texts[1:])):
+        return FileMerge(parts=describe_conflicts(MergeVariants(variants), texts), method="syntax")
     if language and not obstacle:
         return _merge_source(texts, language, package_names)
     message = f"merged by lines and not checked: {obstacle}"

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from itertools import product
 
 from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.entries.model import can_routes_overlap
 from cortex.code.merge.gates.outline import NamePath, Occurrence, Outline, read_literal
 from cortex.code.merge.gates.registrations import list_command_words, list_route_calls
 from cortex.code.merge.tokens import quote_code, strip_layout
@@ -31,10 +32,13 @@ _SINGULAR = re.compile(rb"(?i)(middleware|(before|after|teardown)_\w*request|pri
 _VERB = re.compile(rb"(?i)(?:^|[.:]|http)(get|post|put|patch|delete|head|options|websocket)(?:mapping)?$")
 _ANY_VERB = re.compile(rb"(?i)(route|requestmapping|path|\ball)$")
 _COMMAND = re.compile(rb"@(\w+)\.(?:command|group)\b(?:\(\s*(?:name\s*=\s*)?[\"']([^\"']+))?")
+_PORT_KEY = re.compile(rb"(?i)(^|_|host|node)ports?$|operationId")
+_IDENTIFYING_KEY = re.compile(
+    rb"(?i)(id|name|key|(?<!status_)(?<!status)code|number|slug|path|route|url|prefix|alias|command|shortcut|table|column"
+    rb"|port|tag|kind|event|topic|queue|version|priority|order|index)_*$"
+)
 _TEST = re.compile(rb"(?i)test|benchmark|example")
 _METHODS = re.compile(rb"\b(GET|POST|PUT|PATCH|DELETE)\b")
-_WILDCARD = re.compile(rb"[{<:*(\[]")
-_CATCH_ALL = re.compile(rb"\*|:path\}|<path:|\.\.")
 
 
 def find_competing_additions(outlines: Three[Outline]) -> Iterator[Unmergeable]:
@@ -48,7 +52,7 @@ def find_competing_additions(outlines: Three[Outline]) -> Iterator[Unmergeable]:
     routes = [list(_list_routes(outlines, side)) for side in (outlines.ours, outlines.theirs)]
     for (first, verbs, route), (second, other_verbs, other) in product(*routes):
         check_deadline()
-        if (not verbs or not other_verbs or verbs & other_verbs) and _can_routes_overlap(route, other):
+        if (not verbs or not other_verbs or verbs & other_verbs) and can_routes_overlap(route.decode(), other.decode()):
             yield from _refuse_pair(first, second, "whose routes can match the same request")
     yield from _find_shifted_fields(outlines)
 
@@ -95,7 +99,7 @@ def _collect_claims(outlines: Three[Outline], side: Outline) -> dict[tuple[NameP
     for each in _list_own(outlines, side, side.literals):
         scope, value = base.find_scope(each.owner), read_literal(each.node)
         is_usual = (each.owner[-1:], value) in by_key or by_scope[scope, value] > 1
-        if not is_usual and not _is_plain_quantity(each, scope, by_scope):
+        if not is_usual and not _is_plain_quantity(each, scope, by_scope) and not _is_setting(each, scope):
             claims |= {(scope, text): each.owner[: len(scope) + 1] for text in _list_values(each, value)}
     usual = Counter(strip_layout(each.node.text) for each in base.decorators)
     for each in _list_own(outlines, side, side.decorators):
@@ -136,6 +140,18 @@ def _is_plain_quantity(literal: Occurrence, scope: NamePath, known: Counter[tupl
     return not any(len(other) == len(value) or int(other) + 1 == int(value) for other in siblings)
 
 
+def _is_setting(literal: Occurrence, scope: NamePath) -> bool:
+    """Check whether a literal is a detail of a new declaration, such as `restart: always`, and does not identify it."""
+    argument = literal.node.parent
+    depth = len(literal.owner) - len(scope)
+    if argument and argument.kind == "keyword_argument":
+        return not _IDENTIFYING_KEY.search(argument.read_field("name"))
+    is_type_tag = literal.owner[-1] == b"type" and literal.node.language not in DATA_LANGUAGES
+    if depth < 2 or literal.node.field == "tag" or is_type_tag:
+        return False
+    return not (_PORT_KEY.search(literal.owner[-1]) or (depth == 2 and _IDENTIFYING_KEY.search(literal.owner[-1])))
+
+
 def _is_constant_value(literal: Occurrence) -> bool:
     return literal.owner[-1][:1].isupper() or any(each.kind in ENUM_BODIES for each in literal.node.list_ancestors())
 
@@ -150,6 +166,10 @@ def _list_values(literal: Occurrence, value: bytes) -> list[bytes]:
     if node.field == "tag":
         return [b'%s:"%s"' % tag for tag in _TAG.findall(node.text) if tag[1] != b"-" and _is_naming_tag(tag[0])]
     if node.language in DATA_LANGUAGES and (_VERSION_RANGE.fullmatch(value) or b"dependenc" in b"".join(literal.owner)):
+        return []
+    if ports := re.fullmatch(rb"(\d+):\d+", value):  # The host's port and the container's.
+        return [ports[1]]
+    if value in {b"localhost", b"127.0.0.1"}:
         return []
     return [value] if value and (_is_constant_value(literal) or value not in {b"0", b"1", b"0.0"}) else []
 
@@ -194,16 +214,6 @@ def _list_routes(outlines: Three[Outline], side: Outline) -> Iterator[tuple[Name
                 yield each.owner, set(), text
         added = sorted(side.declarations.keys() - outlines.base.declarations.keys())
         yield from ((path, set(), path[-1]) for path in added if path[-1].startswith(b"/"))
-
-
-def _can_routes_overlap(route: bytes, other: bytes) -> bool:
-    first, second = route.strip(b"/").split(b"/"), other.strip(b"/").split(b"/")
-    for one, two in zip(first, second, strict=False):
-        if _CATCH_ALL.search(one + b" " + two):
-            return True
-        if one != two and not (one and two and _WILDCARD.search(one + two)):
-            return False
-    return len(first) == len(second)
 
 
 def _find_shifted_fields(outlines: Three[Outline]) -> Iterator[Unmergeable]:

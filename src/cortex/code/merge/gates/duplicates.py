@@ -8,13 +8,14 @@ from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.gates.imports import map_imported_names
 from cortex.code.merge.tokens import quote_code, strip_layout
 from cortex.code.merge.tree.elements import split_list
-from cortex.code.merge.tree.kinds import DATA_LANGUAGES, MATCHED_EXACTLY
+from cortex.code.merge.tree.kinds import DATA_LANGUAGES, MATCHED_EXACTLY, TAGS
 from cortex.code.merge.tree.list_rules import ListRule, find_list_rule
 from cortex.code.merge.tree.names import read_name, read_overload
 from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.versions import Three, Unmergeable
 
 _LOCAL_DECLARATIONS = ("lexical_declaration", "local_variable_declaration", "function_declaration", "keyword_argument")
+_IMPORT_NAMES = (b"from ", b"import ")
 _UNNAMED_SCOPES = (
     "inline_table",
     "table_array_element",
@@ -23,6 +24,7 @@ _UNNAMED_SCOPES = (
     "struct_pattern",
     "hash",
     "array_creation_expression",
+    *TAGS,
 )
 
 # The names of a definition's enclosing scopes, then its own name. A number identifies an unnamed scope.
@@ -37,7 +39,9 @@ def check_duplicates(roots: Three[MergeNode], merged: MergeNode) -> None:
 def _check_names(roots: Three[MergeNode], merged: MergeNode) -> None:
     surplus = _count_repeats(merged, [roots.ours.source, roots.theirs.source])
     if surplus:
-        surplus -= _count_repeats(roots.ours, [merged.source]) | _count_repeats(roots.theirs, [merged.source])
+        known = _count_repeats(roots.ours, [merged.source]) | _count_repeats(roots.theirs, [merged.source])
+        # A file that imports from one module in several statements may get more of them.
+        surplus -= known + Counter({path: surplus[path] for path in known if path[-1].startswith(_IMPORT_NAMES)})
     for path in surplus:
         name = path[-1].partition(b"(")[0]
         last_word = (re.findall(rb"\w+", name) or [name])[-1]

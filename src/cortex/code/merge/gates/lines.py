@@ -1,12 +1,14 @@
 """Checks for problems that a line merge cannot detect: moved lines, and the same lines added in two places."""
 
+import re
 from collections import Counter, defaultdict
 from itertools import accumulate
 
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.diff import match_items, split_lines
+from cortex.code.merge.entries.reading import read_title
 from cortex.code.merge.tokens import compile_word, measure_indentation, quote_code
-from cortex.code.merge.tree.kinds import COMMENTS
+from cortex.code.merge.tree.kinds import COMMENTS, DATA_LANGUAGES, KEYED_ENTRIES
 from cortex.code.merge.tree.names import read_name
 from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.units import UnitFinder
@@ -37,17 +39,28 @@ def check_moves(texts: Three[bytes], merged: bytes) -> None:
 
 
 def check_runs(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """Raise Unmergeable if lines that both sides added appear twice, unless they are in different new functions."""
+    """Raise Unmergeable if lines that both sides added appear twice, unless they are in different new units."""
     base, ours, theirs = roots.map(lambda root: _locate_runs(root.source))
     units = UnitFinder(merged)
     for run, places in _locate_runs(merged.source).items():
         counts = [len(side.get(run, ())) for side in (ours, theirs)]
         if len(base.get(run, ())) < min(counts) and max(counts) < len(places):
             check_deadline()
-            excused = sum(any(_is_new(_find_owner(units, offset), roots) for offset in place) for place in places)
+            excused = sum(any(_is_in_new_unit(units, offset, roots) for offset in place) for place in places)
             if excused < 2 * (len(places) - max(counts)):
                 reason = f"both sides added the same lines in different places, starting at {quote_code(run[0])}"
                 raise Unmergeable("duplicate", reason, max(run, key=len))
+
+
+def _is_in_new_unit(units: UnitFinder, offset: int, roots: Three[MergeNode]) -> bool:
+    """Check whether a byte offset is in a function, test, route, table row or data key that one side added."""
+    for node in units.root.descend_to(offset):
+        is_key = node.language in DATA_LANGUAGES and node.kind in KEYED_ENTRIES
+        is_row = node.kind in {"literal_element", "rule_set"}
+        heading = re.search(rb".*\w.*", node.text) if is_key or is_row or read_title(node) else None
+        if heading and node.start + heading.start() < offset and sum(heading[0] in root.source for root in roots) == 1:
+            return True
+    return _is_new(_find_owner(units, offset), roots)
 
 
 def _find_owner(units: UnitFinder, offset: int) -> MergeNode | None:

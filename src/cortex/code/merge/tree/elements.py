@@ -1,7 +1,7 @@
 """Splitting a list node into its elements, each with its comments and attributes."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from dataclasses import dataclass
 from itertools import groupby, pairwise
 
@@ -87,8 +87,9 @@ def _list_kinds(node: MergeNode) -> Iterator[str]:
         pending += children
 
 
-def split_list(node: MergeNode, rule: ListRule) -> ElementList:
-    elements = _find_elements(node, rule)
+def split_list(node: MergeNode, rule: ListRule, kinds: Container[str] | None = None) -> ElementList:
+    """Split a list. With `kinds`, only such children are elements, and the others are text between them."""
+    elements = _find_elements(node, rule, kinds)
     if not elements:
         return ElementList(node, b"", [], b"")
     for previous, element in pairwise(elements):
@@ -105,16 +106,17 @@ def _detach_remark(element: ListElement, following: bytes, rule: ListRule) -> by
     return match[1] + match[3]
 
 
-def _find_elements(node: MergeNode, rule: ListRule) -> list[ListElement]:
+def _find_elements(node: MergeNode, rule: ListRule, kinds: Container[str] | None) -> list[ListElement]:
     if node.kind == "token_tree":  # `derive(a::B, C)` is parsed as bare tokens.
         runs = groupby(node.children[1:-1], lambda child: child.text == b",")
         paths = [list(run) for is_comma, run in runs if not is_comma]
         return [ListElement(path, path[-1]) for path in paths]
     if node.kind == "union_type":
         return [ListElement([member], member) for member in _flatten_union(node)]
+    selector = _SELECTORS.get(node.kind) if kinds is None else lambda child: child.kind in kinds
     if rule.separator:
-        return _group_separated(node, _SELECTORS.get(node.kind, lambda child: child.is_code))
-    return _group_children(node, _SELECTORS.get(node.kind, lambda child: child.raw.is_named))
+        return _group_separated(node, selector or (lambda child: child.is_code))
+    return _group_children(node, selector or (lambda child: child.raw.is_named))
 
 
 def _flatten_union(node: MergeNode) -> Iterator[MergeNode]:
@@ -177,7 +179,8 @@ def _belongs_to_next(annotations: list[MergeNode], node: MergeNode) -> bool:
 
 
 def _is_annotation(node: MergeNode) -> bool:
-    return node.is_comment or node.kind in {"attribute_item", "decorator"}
+    # A Python decorator is a child of what it decorates. In other languages it precedes it.
+    return node.is_comment or (node.kind in {"attribute_item", "decorator"} and node.language != "python")
 
 
 def _belongs_to_previous(element: ListElement, node: MergeNode) -> bool:

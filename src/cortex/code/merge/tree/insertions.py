@@ -3,6 +3,8 @@
 import re
 
 from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.entries.model import Entry, are_independent, are_rivals
+from cortex.code.merge.entries.reading import read_declaration, read_entry
 from cortex.code.merge.tokens import compile_word
 from cortex.code.merge.tree import kinds
 from cortex.code.merge.tree.elements import ListElement, is_file_header
@@ -11,22 +13,26 @@ from cortex.code.merge.tree.matching import ElementKey, KeyedElements
 from cortex.code.merge.tree.names import is_keyword_argument, is_prototype, read_name, read_overload, unwrap_declaration
 from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.tree.records import belongs_last, is_positional_field, is_required_field
+from cortex.code.merge.versions import Three
 
 _RUN_IN_ORDER = kinds.SCRIPT_LANGUAGES | {"python"}
 _CATCH_ALL_TYPE = re.compile(rb"\b(any|unknown|object)\b")
 _REQUIRE = re.compile(rb"var \w+ = require\(|require(_relative)? [\"']")
 
 
-def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule) -> bool:
+def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule, keyed: Three[KeyedElements]) -> bool:
+    """Check whether the insertions at one place can be combined. `keyed` has the complete lists."""
     if all(any(map(_is_order_significant, side.values())) for side in (ours, theirs)):
         return False
-    return all(
-        _are_order_free(side, rule)
-        and not _mentions_value(side, other)
-        and not _needs_declaration(side, other)
-        and not _shadows_overload(side, other)
+    if any(
+        _mentions_value(side, other) or _needs_declaration(side, other) or _shadows_overload(side, other)
         for side, other in ((ours, theirs), (theirs, ours))
-    )
+    ):
+        return False
+    if _are_order_free(ours, rule) and _are_order_free(theirs, rule):
+        return True
+    first, second = (_read_entries(side, rule) for side in (ours, theirs))
+    return rule.mode == "declarations" and are_independent(first, second) and not _have_rivals(keyed, rule)
 
 
 def order_insertions(ours: KeyedElements, theirs: KeyedElements) -> list[ElementKey]:
@@ -59,6 +65,22 @@ def _rank(node: MergeNode) -> int:
     return 3 if belongs_last(node) else 2
 
 
+def _read_entries(inserted: KeyedElements, rule: ListRule) -> list[Entry | None]:
+    return [
+        read_declaration(element.main) if _is_order_free(key, element, rule) else read_entry(element.main)
+        for key, element in inserted.items()
+    ]
+
+
+def _have_rivals(keyed: Three[KeyedElements], rule: ListRule) -> bool:
+    base, ours, theirs = keyed
+    first, second = (
+        _read_entries({key: side[key] for key in side if key not in base and key not in other}, rule)
+        for side, other in ((ours, theirs), (theirs, ours))
+    )
+    return are_rivals(first, second)
+
+
 def _are_order_free(inserted: KeyedElements, rule: ListRule) -> bool:
     """Check whether the order of all inserted elements is irrelevant. Comments inserted along with code are ignored."""
     code = {key: element for key, element in inserted.items() if not element.main.is_comment}
@@ -68,7 +90,7 @@ def _are_order_free(inserted: KeyedElements, rule: ListRule) -> bool:
 def _is_order_free(key: ElementKey, element: ListElement, rule: ListRule) -> bool:
     if rule.mode == "set":
         return element.kind not in kinds.SPREADS
-    if key.repetition and not element.main.is_comment:
+    if key.repetition and not element.main.is_comment and element.kind not in kinds.IMPORTS:
         return False
     if rule.mode == "keywords":
         return is_keyword_argument(element.main)

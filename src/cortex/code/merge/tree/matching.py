@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.entries.reading import read_title
 from cortex.code.merge.tokens import count_tokens, measure_overlap, measure_similarity, strip_layout
 from cortex.code.merge.tree.elements import ElementList, ListElement
 from cortex.code.merge.tree.kinds import MATCHED_EXACTLY, SCRIPT_LANGUAGES, VISIBILITIES, parse_kinds
@@ -87,7 +88,7 @@ def _key_element(element: ListElement) -> ElementKey:
         return ElementKey("comment", strip_layout(element.text))
     name = read_name(element.main)
     if name is None:
-        return ElementKey("unnamed", strip_layout(element.main.text))
+        return ElementKey("unnamed", read_title(element.main) or strip_layout(element.main.text))
     return ElementKey(_categorize(element.main), name + read_overload(element.main))
 
 

@@ -8,12 +8,14 @@ from cortex.code.merge.tokens import strip_layout
 from cortex.code.merge.tree.children import merge_children
 from cortex.code.merge.tree.context import Places, refuse_node
 from cortex.code.merge.tree.elements import ElementList, ListElement, read_structure, split_list
+from cortex.code.merge.tree.entry_lists import merge_entries
 from cortex.code.merge.tree.kinds import MERGED_BY_CHILD
 from cortex.code.merge.tree.layout import merge_layout
 from cortex.code.merge.tree.list_rules import ListRule, find_list_rule
 from cortex.code.merge.tree.names import is_keyword_argument, read_name, read_scalar, unwrap_declaration
 from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.tree.ordered_lists import merge_ordered
+from cortex.code.merge.tree.reformatting import merge_reformatted
 from cortex.code.merge.tree.unions import unite_alternatives, unite_sets
 from cortex.code.merge.tree.unordered_lists import merge_unordered
 from cortex.code.merge.tree.wrapped_blocks import merge_wrapped
@@ -61,6 +63,18 @@ class TreeMerger:
             return merged
         if _differ_only_in_layout(nodes.ours, nodes.theirs):
             return nodes.ours.text
+        try:
+            return self._merge_by_kind(nodes, in_statement=in_statement)
+        except Unmergeable:
+            is_one_kind = nodes.map(lambda node: node.kind).are_equal()
+            if is_one_kind and (merged := merge_entries(self, nodes)) is not None:
+                return merged
+            if (merged := merge_reformatted(nodes)) is None:
+                raise
+            self.has_shifted_lines = True
+            return merged
+
+    def _merge_by_kind(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
         if not nodes.map(lambda node: node.kind).are_equal():
             return unite_alternatives(nodes) or self._merge_decorated(nodes)
         if rule := find_list_rule(nodes.base):

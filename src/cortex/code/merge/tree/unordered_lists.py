@@ -14,7 +14,7 @@ from cortex.code.merge.tree.list_rules import ListRule
 from cortex.code.merge.tree.matching import ElementKey, KeyedElements, group_by_predecessor, match_elements
 from cortex.code.merge.tree.names import read_name
 from cortex.code.merge.tree.spacing import drop_repeated_headings, space_elements
-from cortex.code.merge.tree.unions import unite_sets
+from cortex.code.merge.tree.unions import unite_sections, unite_sets
 from cortex.code.merge.versions import Three, Unmergeable, VersionName
 
 
@@ -51,7 +51,7 @@ def _combine(
             _check_deletion(base, survivor, lists, "theirs" if ours else "ours")
             return None
         if ours and theirs and ours.read_content() != theirs.read_content():
-            return MergedElement(_unite_imports(ours, theirs), gap)
+            return MergedElement(_unite_additions(ours, theirs), gap)
         return MergedElement(survivor.text, gap, survivor.remark)
     except Unmergeable as refusal:
         winner = versions.get(
@@ -60,10 +60,10 @@ def _combine(
         return copy_element(winner) if winner else None
 
 
-def _unite_imports(ours: ListElement, theirs: ListElement) -> bytes:
-    """Combine two different new elements with the same key. This works only for imports from the same source."""
-    are_plain_imports = ours.kind in IMPORTS and len(ours.nodes) == len(theirs.nodes) == 1
-    if are_plain_imports and (united := unite_sets(ours.main, theirs.main)):
+def _unite_additions(ours: ListElement, theirs: ListElement) -> bytes:
+    """Combine two different new elements with the same key: imports from one source, or sections of a data file."""
+    unite = unite_sets if ours.kind in IMPORTS else unite_sections
+    if len(ours.nodes) == len(theirs.nodes) == 1 and (united := unite(ours.main, theirs.main)):
         return united
     raise Unmergeable("both_added", f"both sides added different versions of {_quote_element(ours)}")
 
@@ -136,7 +136,7 @@ def _order_keys(
         keys = Three(*(group.get(anchor, []) for group in groups))
         yield from (key for key in keys.base if key not in keyed.ours and key not in keyed.theirs)
         ours, theirs = {key: keyed.ours[key] for key in keys.ours}, {key: keyed.theirs[key] for key in keys.theirs}
-        if not (ours and theirs) or can_insert_both(ours, theirs, rule):
+        if not (ours and theirs) or can_insert_both(ours, theirs, rule, keyed):
             yield from order_insertions(ours, theirs)
         else:
             refusal = Unmergeable(

@@ -1,0 +1,109 @@
+"""Statements that are entries: tests, assertions, registrations and assignments. Any other statement is unknown."""
+
+import re
+
+from cortex.code.merge.entries.expressions import (
+    STRING,
+    Call,
+    is_path,
+    list_paths,
+    normalize,
+    parse_call,
+    split_bracket,
+    split_path,
+)
+from cortex.code.merge.entries.model import Entry
+from cortex.code.merge.entries.registrations import read_registration
+from cortex.code.merge.entries.routes import read_prefix_option
+from cortex.code.merge.entries.values import has_mutating_operator, is_function, read_value
+from cortex.code.merge.tree.kinds import SCRIPT_LANGUAGES
+
+_TEST = re.compile(
+    r"(?:(?:RSpec|Deno|test|[tbs])\.)?(?:[xX]?(?i:it|test|describe|context|specify|suite|scenario|feature|should|bench)"
+    r"|(?<=\.)Run|shared_examples|RUN_TEST|TEST(?:_F|_P|_CASE)?|SECTION)(?:\.(?:each|skip|todo|concurrent|failing))*"
+)
+_ASSERTION = re.compile(r"(?:self\.|\$this->|Assertions\.)?(?:assert\w*!?|expect)\b|(?:Assert|require)\.")
+_MUTATING_CALL = re.compile(
+    r"(?i)(?<![a-z])(pop|push|next|read|write|add|remove|delete|insert|put|post|take|poll|shift|inc|dec|set|clear|reset"
+    r"|send|run|exec|save|create|update|close|open|start|stop|acquire|withdraw|deposit|log_?(in|out)|enq|deq"
+    r"|consume)\w*\("
+)
+_ASSIGNMENT = re.compile(
+    r"(?!(?:if|unless|while|until|for|return|yield|case)\b)(?:(?:export|const|let|var|val|final|mut|readonly)\s+)*"
+    r"(?:[A-Za-z][\w.<>\[\], ?]*[\w>\]?]\s+\*?(?=\w+\s*=))?"
+    rf"(?P<target>[$@\w](?:[\w.]|->|::|\[(?:{STRING}|[\w.:]+)\])*|[\[{{][\w\s,]*[\]}}])"
+    r"(?:\s*:[^=\n]+?)?\s*:?=(?![=>~])\s*(?P<value>.*)",
+    re.DOTALL,
+)
+# A value that assigns again, or that may leave the function.
+_UNSAFE_VALUE = re.compile(r"^[\w.$@>-]+\s*=(?![=>])|\b(return|raise|throw)\b|[\w)]\?$|\)\?[.)]")
+# Any call may read these.
+_PROCESS_STATE = re.compile(r"process\.|os\.environ|ENV\b|sys\.")
+_KOIN_BINDING = re.compile(r"(?:single|factory|viewModel)(?:Of)?\W+([A-Z]\w*)")
+# Middleware that applies only to the route that follows it in the chain.
+_ROUTE_MIDDLEWARE = re.compile(r"^(\w+\.)With\([^()]*\)\.|^(Route::)middleware\([^()]*\)->")
+_NEW_ROUTER = re.compile(r"\w*Router|Blueprint")
+
+
+def read_statement(text: str, language: str) -> Entry | None:
+    text = text.strip().removesuffix(";")
+    call = parse_call(_ROUTE_MIDDLEWARE.sub(lambda match: match[1] or match[2], text))
+    if language == "kotlin" and (binding := _KOIN_BINDING.match(text)):
+        return Entry("binding " + binding[1])
+    if language == "ruby" and call and call.name == "desc":  # It describes the Rake task below it.
+        return Entry("")
+    if call and (entry := _read_test(call) or read_registration(call, language)):
+        return entry
+    if _ASSERTION.match(text):
+        return _read_assertion(text, language)
+    if assignment := _ASSIGNMENT.fullmatch(text):
+        return _read_assignment(assignment["target"], assignment["value"], language)
+    if call and call.name == "useEffect":
+        return Entry("", reads=list_paths(text, language), roles=frozenset({"hook"}), excludes=frozenset({"hook"}))
+    if call and call.receiver:
+        return Entry("", reads=list_paths(text, language), receiver=call.receiver, needs_own_receiver=True)
+    return None
+
+
+def _read_test(call: Call) -> Entry | None:
+    callee = f"{call.receiver}.{call.name}".lstrip(".")
+    if callee.startswith("test_") and not call.arguments:
+        return Entry("test " + callee)
+    if not _TEST.fullmatch(callee) or not call.arguments:
+        return None
+    arguments = split_bracket(call.rest)[0] if call.name == "each" else call.arguments
+    if callee.isupper():
+        return Entry("test " + normalize(",".join(arguments)))
+    has_body = len(arguments) > 1 or call.rest.startswith(("do", "{")) or call.name == "todo"
+    return Entry("test " + normalize(arguments[0])) if has_body and arguments else None
+
+
+def _read_assertion(text: str, language: str) -> Entry | None:
+    """Read an assertion that changes nothing. Two assertions about one expression may contradict each other."""
+    if _MUTATING_CALL.search(text) or has_mutating_operator(text):
+        return None
+    if text.startswith("assert "):
+        operands = re.split(r"[=!<>]=|[<>]| is | not in | in ", re.sub(r"^assert (not )?", "", text))[:1]
+    else:
+        operands = split_bracket(text[text.find("(") :])[0]
+    subjects = (each for each in operands if re.search(r"[.(\[]|^[a-z_$]\w+\s*$", each) or len(operands) == 1)
+    claims = frozenset(f"assertion {normalize(subject)}" for subject in subjects)
+    return Entry("", claims, reads=list_paths(text, language), roles=frozenset({"observer"}))
+
+
+def _read_assignment(target: str, value: str, language: str) -> Entry | None:
+    targets = re.findall(r"\w+", target) if target[0] in "[{" else [target]
+    is_unsafe = _UNSAFE_VALUE.search(re.sub(STRING, '""', value)) and not is_function(value)
+    if is_unsafe or _PROCESS_STATE.match(target) or not all(map(is_path, targets)):
+        return None
+    call, name = parse_call(value), "variable " + normalize(target)
+    registration = read_registration(call, language) if call and call.receiver else None
+    if registration and not registration.name.startswith("key "):
+        entry = registration._replace(name=name, claims=registration.claims | {registration.name}, creates=target)
+    else:
+        entry = read_value(name, value, language)
+        # The routes of a new router are its own if it has a prefix. In JavaScript, it gets one when it is mounted.
+        routes = read_prefix_option(call) if call else ()
+        if call and _NEW_ROUTER.fullmatch(call.name) and (routes or language in SCRIPT_LANGUAGES):
+            entry = entry._replace(creates=target, routes=routes)
+    return entry._replace(writes=entry.writes | {split_path(each, language) for each in targets})

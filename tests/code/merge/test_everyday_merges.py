@@ -1,0 +1,38 @@
+"""Additions at the same place merge if their order cannot matter, and stay a conflict if it can."""
+
+import pytest
+from tests.code.merge import everyday_cases, everyday_variations
+from tests.code.merge.merge_cases import expand
+
+from cortex.code.merge.file import merge_file
+from cortex.code.merge.resolution import resolve_all
+from cortex.code.merge.tokens import count_tokens
+
+HARMLESS = [*everyday_cases.HARMLESS.items(), *everyday_variations.HARMLESS.items()]
+CLASHING = [*everyday_cases.CLASHING.items(), *everyday_variations.CLASHING.items()]
+
+
+@pytest.mark.parametrize(("name", "case"), HARMLESS, ids=[name for name, _ in HARMLESS])
+def test_independent_additions_merge_in_both_orders_and_only_once(name: str, case: str) -> None:
+    base, ours, theirs, merged = expand(case)
+
+    assert merged == merge_file(base, ours, theirs, name).content
+    assert count_tokens(merged) == count_tokens(merge_file(base, theirs, ours, name).content or b"")
+    assert [merged, merged] == [merge_file(base, merged, side, name).content for side in (ours, theirs)]
+
+
+@pytest.mark.parametrize(("name", "case"), CLASHING, ids=[name for name, _ in CLASHING])
+def test_clashing_additions_conflict_in_both_orders(name: str, case: str) -> None:
+    base, ours, theirs, _ = expand(case)
+
+    for sides in ((ours, theirs), (theirs, ours)):
+        assert merge_file(base, *sides, name).conflicts
+
+
+def test_harmless_additions_stay_merged_beside_a_conflict() -> None:
+    base, ours, theirs, _ = expand("# A\n\n«a¦b¦c»\n\n# B\n\n- x\n«¦- y\n¦- z\n»")
+
+    merge = merge_file(base, ours, theirs, "a.md")
+
+    assert ["b\n"] == [conflict.ours for conflict in merge.conflicts]
+    assert b"# A\n\nc\n\n# B\n\n- x\n- y\n- z\n" == resolve_all(merge, "theirs").content
