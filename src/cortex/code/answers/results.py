@@ -14,6 +14,7 @@ CallList: TypeAlias = Literal["callers", "callees", "references"]
 ShowMode: TypeAlias = Literal["source", "definition", "outline"]
 GraphFormat: TypeAlias = Literal["text", "dot", "json", "mermaid"]
 RiskLevel: TypeAlias = Literal["low", "medium", "high"]
+UnusedCertainty: TypeAlias = Literal["private", "exported", "possibly_used"]
 ChangeKind: TypeAlias = Literal["added", "removed", "signature", "body"]
 
 # A `possible` edge of one of these kinds is based on more evidence than a matching name.
@@ -222,15 +223,25 @@ class CycleReport(CodeAnswer, frozen=True, kw_only=True):
     total: int
 
 
+class UnusedUnit(UnitLocation, frozen=True, kw_only=True):
+    """A symbol without a known use. Only a `private` one is safe to delete without a further check."""
+
+    certainty: UnusedCertainty
+    reason: str
+
+
 class UnusedReport(CodeAnswer, frozen=True, kw_only=True):
     """Symbols that nothing in the tree uses. `exempt` counts, by reason, symbols that external code may use."""
 
-    units: list[UnitLocation]
+    units: list[UnusedUnit]
     # Unused here, but other projects can import them.
-    exported: list[UnitLocation]
+    exported: list[UnusedUnit]
     total: int
     checked: int
     exempt: dict[str, int]
+    # Examples of the symbols that have no known use but may have one. They count in `exempt`, and not in `total`.
+    possibly_used: list[UnusedUnit] = []
+    possibly_used_total: int = 0
 
 
 class CallPath(Struct, frozen=True, kw_only=True):

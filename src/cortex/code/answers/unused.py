@@ -4,90 +4,113 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
+from msgspec.structs import asdict
+
+from cortex.code.answers.conventions import is_decorated, is_language_hook
 from cortex.code.answers.frameworks import find_framework_exemption
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_code_files
-from cortex.code.answers.mentions import UNFOLLOWED_FILE, find_code_mentions, find_name_prefixes
+from cortex.code.answers.mentions import Doubt, find_doubt, is_exported, start_search
 from cortex.code.answers.questions import FindUnused
-from cortex.code.answers.results import UnusedReport
+from cortex.code.answers.results import UnusedCertainty, UnusedReport, UnusedUnit
 from cortex.code.answers.testing import is_test_case, is_test_code
-from cortex.code.resolve.edges import CodeEdge
-from cortex.code.syntax.decoding import decode_source
+from cortex.code.answers.type_family import find_owning_types, list_bases
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, UnitId
 
 # A name counts as used, without being resolved, if this many files mention it for each file that defines it.
 _MENTIONS_PER_DEFINITION = 4
 
+# One possibly used symbol is listed for this many of the limit, because most of them are in use.
+_LIMIT_PER_POSSIBLE = 5
+
 _ENTRY_POINTS = {"main", "Main", "init", "lambda_handler"}
-_RUNTIME_METHODS = re.compile(
-    r"__\w+__|__(destruct|get|set|call|invoke|toString)|operator\b.*|[^\w#$].*|constructor|initialize|method_missing"
-    r"|to_s|[tT]oString|toJSON|valueOf|[eE]quals|hashCode|GetHashCode|Dispose|finalize|(read|write)(Object|Resolve|Replace)"
-)
-# Decorators and base classes that do not expose a symbol to other code.
-_INERT_DECORATOR = re.compile(
-    r"[@#\[]*(\w+\.)*(staticmethod|classmethod|property|setter|cached_property|cache|lru_cache|dataclass|final"
-    r"|(async)?contextmanager|derive|inline|must_use|Deprecated|SuppressWarnings)\b"
-)
+# Base classes that do not expose a type to other code, and those that call none of its own methods either.
 _INERT_BASE = re.compile(r"\b(object|ABC|Generic|Protocol|NamedTuple|TypedDict|\w*Enum|\w*Exception|Clone|Copy)$")
-# In these languages any name can be imported, so being public does not suggest external use.
-_WITHOUT_EXPORTS = {"python", "ruby"}
-_WORD = re.compile(r"\w+")
-# Matches "charge", "billing.charge", "name = billing:charge" and Ruby's :charge, but not a sentence.
-_QUOTED_NAME = re.compile(r"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/]+)*(\w+)["']|[ (\[]:(\w+)""")
+_FRAMEWORK_EXCEPTION = re.compile(r"(?i)(http|api|click|status|response|web)\w*Exception$")
+_EXTENSION = re.compile(r"\(\s*(\[[^\]]*\]\s*)*(ref |in )?this \S|\bextension ?[(<]")
 
 
 def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
     """Find unused symbols, omitting the members of unused classes. Exported symbols are listed separately."""
     files = [path for path in find_code_files(inquiry, question.path) if not is_test_code(path)]
-    named, prefixes = _scan_texts(inquiry)
-    unused: list[UnitId] = []
-    covered: set[UnitId] = set()
     exempt: Counter[str] = Counter()
-    checked = 0
     # Check nothing while indexing is incomplete, because an unindexed file may use any symbol.
-    for unit in inquiry.iterate_until_deadline(_list_candidates(inquiry, [] if inquiry.view.info.pending else files)):
+    candidates = _list_candidates(inquiry, [] if inquiry.view.info.pending else files)
+    checked, suspects = 0, list[UnitId]()
+    for unit in inquiry.iterate_until_deadline(candidates):
         checked += 1
-        if unit in covered:
-            continue
-        name = inquiry.get_unit(unit).name
         if reason := find_exemption(inquiry, unit):
             exempt[reason] += 1
-        elif _is_used(inquiry, unit) or inquiry.partial:
-            continue
-        elif name in named or name.startswith(prefixes):
-            exempt["named in a string, configuration or unparsed file"] += 1
-        elif any(find_code_mentions(inquiry, unit)):
-            exempt["its name occurs in other code"] += 1
-        elif not inquiry.partial:
-            unused.append(unit)
-            covered.update(inquiry.list_members(unit))
-    exports = {unit for unit in unused if _is_exported(inquiry, unit)}
+        elif not _is_used(inquiry, unit):
+            suspects.append(unit)
+    unused, doubts = _separate_doubtful(inquiry, suspects)
+    exempt.update(doubt.kind for doubt in doubts.values())
+    exports = {unit for unit in unused if is_exported(inquiry, unit)}
     private = [unit for unit in unused if unit not in exports]
+    possible = list(doubts)[: question.limit // _LIMIT_PER_POSSIBLE]
     inquiry.check_files(filter(inquiry.has_edges, inquiry.list_broken()))
     return inquiry.answer(
         UnusedReport,
-        units=[inquiry.locate(unit) for unit in inquiry.cut(private, question.limit)],
-        exported=[inquiry.locate(unit) for unit in inquiry.cut(sorted(exports), question.limit)],
+        units=[_describe_unused(inquiry, unit) for unit in inquiry.cut(private, question.limit)],
+        exported=[_describe_unused(inquiry, unit) for unit in inquiry.cut(sorted(exports), question.limit)],
         total=len(unused),
         checked=checked,
         exempt=dict(exempt.most_common()),
+        possibly_used=[_describe(inquiry, unit, "possibly_used", doubts[unit].reason) for unit in possible],
+        possibly_used_total=len(doubts),
     )
+
+
+def _separate_doubtful(inquiry: Inquiry, suspects: list[UnitId]) -> tuple[list[UnitId], dict[UnitId, Doubt]]:
+    """Split the symbols without known uses into the unused ones and those that may be used."""
+    search, broken = start_search(inquiry, suspects), inquiry.list_broken()
+    unused: list[UnitId] = []
+    doubts: dict[UnitId, Doubt] = {}
+    covered: set[UnitId] = set()
+    for unit in inquiry.iterate_until_deadline(suspects):
+        if unit in covered:
+            continue
+        if unit.path in broken:
+            doubts[unit] = Doubt("its file is not fully parsed", f"its file has a {broken[unit.path]}")
+        elif doubt := find_doubt(inquiry, unit, search):
+            doubts[unit] = doubt
+        elif not inquiry.partial:
+            unused.append(unit)
+            covered.update(inquiry.list_members(unit))
+    return unused, doubts
+
+
+def _describe_unused(inquiry: Inquiry, unit: UnitId) -> UnusedUnit:
+    if not inquiry.get_unit(unit).exported:
+        return _describe(inquiry, unit, "private", "private and named nowhere")
+    word = "exported" if is_exported(inquiry, unit) else "public"
+    return _describe(inquiry, unit, "exported", f"{word}: other projects may use it")
+
+
+def _describe(inquiry: Inquiry, unit: UnitId, certainty: UnusedCertainty, reason: str) -> UnusedUnit:
+    return UnusedUnit(**asdict(inquiry.locate(unit)), certainty=certainty, reason=reason)
 
 
 def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
     """Return the reason why external code may call a symbol implicitly, or None if there is none."""
-    unit = inquiry.get_unit(unit_id)
+    unit, language = inquiry.get_unit(unit_id), inquiry.view.language(unit_id.path) or ""
     members = inquiry.list_members(unit_id) if unit.kind in TYPE_KINDS else [unit_id]
     if any(is_test_case(unit_id.path, inquiry.get_unit(member)) for member in members):
         return "test"
     if any(inquiry.get_unit(member).name in _ENTRY_POINTS for member in members):
         return "entry point"
-    if unit.kind == "constructor" or _RUNTIME_METHODS.fullmatch(unit.name) or unit.qualified_name.startswith("JSX."):
+    if is_language_hook(language, unit):
         return "called by the language"
-    if not all(map(_INERT_DECORATOR.match, unit.decorators)):
+    if is_decorated(language, unit):
         return "decorated"
     if inquiry.list_units(unit_id.path)[unit.parent or MODULE_UNIT].signature.startswith("declare "):
         return "declares part of another module"
+    # Callers of an extension method do not name its class, so only the methods can be reported.
+    is_static_class = language == "csharp" and unit.kind == "class" and "static " in unit.signature
+    if is_static_class and _EXTENSION.search(
+        "\n".join(inquiry.read_lines(unit_id.path)[unit.line - 1 : unit.end_line])
+    ):
+        return "holds extension methods"
     return find_framework_exemption(inquiry, unit_id) or _find_inherited_exemption(inquiry, unit_id)
 
 
@@ -96,16 +119,17 @@ def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
     is_method = unit.kind in ("method", "property")
     if is_method and inquiry.ask(inquiry.resolver.overrides, unit_id):
         return "override"
-    owners = _find_owning_types(inquiry, unit_id)
+    owners = find_owning_types(inquiry, unit_id)
     if is_method and not owners:
         return "member of an object"
-    bases = _list_bases(inquiry, owners + [unit_id] * (unit.kind in TYPE_KINDS))
+    bases = list_bases(inquiry, owners + [unit_id] * (unit.kind in TYPE_KINDS))
     # A property may override a plain field. A mixin may override a member of any class that it is combined with.
     inherited = (one for edge in bases if owners and edge.target for one in inquiry.list_members(edge.target))
     if any(inquiry.get_unit(one).name == unit.name for one in inherited):
         return "override"
     is_private = unit.name.startswith("#") or "private " in unit.signature
-    has_outside_base = any(edge.target is None and not _INERT_BASE.search(edge.name) for edge in bases)
+    outside = [edge.name for edge in bases if edge.target is None]
+    has_outside_base = any(not _INERT_BASE.search(name) or _FRAMEWORK_EXCEPTION.search(name) for name in outside)
     return "extends outside code" if has_outside_base and not is_private else None
 
 
@@ -114,10 +138,6 @@ def _list_candidates(inquiry: Inquiry, files: list[str]) -> Iterator[UnitId]:
         for ordinal, unit in enumerate(() if path.endswith((".pyi", ".d.ts")) else inquiry.view.units(path)):
             if unit.kind in CALLABLE_KINDS | TYPE_KINDS and not is_anonymous(unit):
                 yield UnitId(path, ordinal)
-
-
-def _is_exported(inquiry: Inquiry, unit: UnitId) -> bool:
-    return inquiry.get_unit(unit).exported and inquiry.view.language(unit.path) not in _WITHOUT_EXPORTS
 
 
 def _is_used(inquiry: Inquiry, unit: UnitId) -> bool:
@@ -135,45 +155,4 @@ def _is_used(inquiry: Inquiry, unit: UnitId) -> bool:
             if edge.source not in inside:
                 inquiry.edges[edge.certainty] += 1
                 return True
-    return definition.kind == "method" and bool(inquiry.ask(resolver.overriders, unit))
-
-
-def _find_owning_types(inquiry: Inquiry, member: UnitId) -> list[UnitId]:
-    owner = inquiry.get_unit(member).qualified_name.rpartition(".")[0]
-    if not owner:
-        return []
-    units = enumerate(inquiry.view.units(member.path))
-    nearby = [UnitId(member.path, ordinal) for ordinal, unit in units if unit.qualified_name == owner]
-    owners = nearby or inquiry.find_named(owner.rpartition(".")[2])
-    return [unit for unit in owners if inquiry.get_unit(unit).kind in TYPE_KINDS]
-
-
-def _list_bases(inquiry: Inquiry, types: list[UnitId]) -> list[CodeEdge]:
-    """List an edge to each ancestor of the types and of their direct subclasses."""
-    waiting = types + [edge.source for unit in types for edge in inquiry.ask(inquiry.resolver.subclasses, unit)]
-    seen, bases = set(waiting), []
-    while waiting:
-        for edge in inquiry.ask(inquiry.resolver.bases, waiting.pop()):
-            if edge.target not in seen:
-                bases.append(edge)
-                if edge.target is not None:
-                    seen.add(edge.target)
-                    waiting.append(edge.target)
-    return bases
-
-
-def _scan_texts(inquiry: Inquiry) -> tuple[set[str], tuple[str, ...]]:
-    """Return the prefixes of computed names, and the symbol names that occur in strings or unanalyzed files."""
-    view, broken = inquiry.view, inquiry.list_broken()
-    defined, named, prefixes = set(view.list_unit_names()), set[str](), set[str]()
-    for path in inquiry.iterate_until_deadline(view.files):
-        is_code = inquiry.has_edges(path)
-        if not is_code and not UNFOLLOWED_FILE.search(path):
-            continue
-        text = decode_source(view.read_file(path) or b"")
-        if is_code and path not in broken:
-            named |= defined.intersection(map("".join, _QUOTED_NAME.findall(text)))
-            prefixes.update(match[1] for match in find_name_prefixes(text))
-        else:
-            named |= defined.intersection(_WORD.findall(text))
-    return named, tuple(prefixes)
+    return definition.kind in ("method", "property") and bool(inquiry.ask(resolver.overriders, unit))

@@ -16,7 +16,15 @@ def format_unused(report: results.UnusedReport) -> Iterator[str]:
         yield f"Not used in this tree ({report.total:,} of {format_count(report.checked, 'symbol')}):"
     else:
         yield format_empty_result(report, "unused functions or classes")
-    for units, remark in ((report.units, ""), (report.exported, " (exported: other projects may use it)")):
-        yield from (f"  {unit.path}:{format_span(unit)} {unit.kind} {format_name(unit)}{remark}" for unit in units)
+    yield from map(_format_unit, [*report.units, *report.exported])
+    if report.possibly_used:
+        shown = f"{len(report.possibly_used):,} of {report.possibly_used_total:,}"
+        yield f"No known use, but not safe to delete ({shown}):"
+        yield from map(_format_unit, report.possibly_used)
     if report.exempt:
         yield f"Exempt: {', '.join(f'{reason} ({count:,})' for reason, count in report.exempt.items())}."
+
+
+def _format_unit(unit: results.UnusedUnit) -> str:
+    remark = f"possibly used: {unit.reason}" if unit.certainty == "possibly_used" else unit.reason
+    return f"  {unit.path}:{format_span(unit)} {unit.kind} {format_name(unit)} ({remark})"

@@ -69,7 +69,7 @@ _MACRO_SERIES = re.compile(
 _BETWEEN_CALLS = re.compile(rb"(\))\s+\w+ *(\()")
 # The grammar ends a macro's definition at a comment.
 _LONG_DEFINITION = re.compile(rb"^[ \t]*#[ \t]*define(?:/\*(?s:.{0,2000}?)\*/|\\\r?\n|.)*", re.MULTILINE)
-_BLOCK_COMMENT = re.compile(rb"/\*.*?\*/", re.DOTALL)
+_BLOCK_COMMENT = re.compile(rb"/\*(?:(?!\*/).)*\*/(?=\s*\S)", re.DOTALL)
 _KEYWORD_MACRO = re.compile(
     rb"#[ \t]*define[ \t]+(\w+)[ \t]+(?:static|extern|_*(?:force)?inline|__attribute__|__declspec)"
 )

@@ -1,0 +1,221 @@
+"""A search for a symbol's name in the text of a tree, which catches uses that the resolver misses."""
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property
+from typing import NamedTuple
+
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.index import search_rows
+from cortex.code.index.terms import list_terms
+from cortex.code.syntax.decoding import decode_source, is_binary
+from cortex.code.units import Unit, UnitId
+from cortex.code.versions.secret_files import is_secret_file
+
+# If more symbols than this share a name, their uses are not resolved, so every mention of the name is reported.
+_SAME_NAME_UNITS_MAX = 12
+# With more names than this, splitting a file into words is faster than searching it for each name.
+_SEARCHED_NAMES_MAX = 20
+
+# Any other file that is not analyzed may be a template, configuration or code.
+_DATA_FILE = re.compile(
+    r"(?i)\.(png|jpe?g|gif|webp|ico|icns|bmp|tiff?|svg|pdf|woff2?|[ot]tf|eot|mp[34]|wav|ogg|webm|zip|t?gz|bz2|xz|zst|jar"
+    r"|dll|exe|so|a|bin|dat|dfa|db|sqlite3?|wasm|pot?|mo|xlf|xliff|s?css|less|map|lock|sum|[ct]sv|jsonl|log|snap|patch"
+    r"|diff|license)$|(^|/)(\.git\w+|[\w.-]*-lock\.\w+|[\w.-]*baseline[\w.-]*|PublicAPI\.\w+\.txt"
+    r"|[\w.]*\.approved\.txt)$"
+    r"|(^|/)(change|history|news|releas|upgrad|licen[cs]e|copying|authors|notice)[\w-]*(\.(md|rst|txt|adoc))?$"
+    r"|(^|/)(change(s|logs?)|release-?notes)/[^/]*\.(md|rst|txt)$"
+)
+_DOCUMENT = re.compile(r"(?i)\.(md|markdown|rst|adoc|txt)$|(^|/)readme$")
+_ACTIVE_DOCUMENT = re.compile(r"(?i)(^|/)(templates?|views|layouts)/|(^|/)(CMakeLists|entry_points)\.txt$")
+_COMMENT = re.compile(r"\s*(//|/\*|\* |# )")
+# Comments that tools act on: annotations, directives, and code in an example that runs as a test.
+_ACTIVE_COMMENT = re.compile(
+    r"\s*(//(export |go:)|(/\*\*|\*) @(?!see|link|deprecated|since|param |return )|# type:"
+    r"|//[/!] ([^`]*[;{]\s*$| +\.\w))"
+)
+_WORD = re.compile(r"\w+")
+_ACCESSOR = re.compile(r"(?:get|set|is|has)([A-Z]\w*)")
+_PLATFORM = re.compile(
+    r"(?i)(?<![a-z])(unix|posix|linux|win(dows|32|64)?|darwin|mac(os)?|ios|android|\w*bsd|wasm|wasi|web|native|browser"
+    r"|x86|arm|aarch64|fallback|stubs?|compat|dummy|noop|polyfills?|java\d+)(?![a-z])"
+)
+_SCRIPT_LANGUAGES = {"javascript", "typescript", "tsx", "vue", "svelte", "astro"}
+
+
+class Mention(NamedTuple):
+    """A `path:line` that has a symbol's name. `is_code` is false in a string and in a file that is not analyzed."""
+
+    place: str
+    is_code: bool = False
+
+
+class TextSearch:
+    """Searches for the names of some symbols. The files that are not indexed are read once for all of them."""
+
+    def __init__(self, inquiry: Inquiry, units: Collection[UnitId]) -> None:
+        self._inquiry = inquiry
+        self._units = units
+
+    def find_in_code(self, unit: UnitId) -> Iterator[Mention]:
+        """Yield the mentions in analyzed code, except definitions, comments and uses of other symbols."""
+        inquiry, definition = self._inquiry, self._inquiry.get_unit(unit)
+        spellings, others = self._list_spellings(unit), self._list_unrelated(unit)
+        quoted = re.compile(rf"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/\\]+)*{re.escape(definition.name)}["']""")
+        for path in inquiry.iterate_until_deadline(sorted(filter(inquiry.has_edges, find_files(inquiry, spellings)))):
+            units, is_foreign = inquiry.view.units(path), not is_same_language(inquiry, path, unit.path)
+            for number, line in find_lines(inquiry, path, self._compile(unit, spellings)):
+                if (path == unit.path and definition.line <= number <= definition.end_line) or _is_prose(line, units):
+                    continue
+                # A declaration in another language belongs to a foreign function interface.
+                is_definition = any(
+                    (one.name, one.name_line) == (definition.name, number)
+                    and not (is_foreign and (one.kind == "declaration" or "extern " in one.signature))
+                    for one in units
+                )
+                if quoted.search(line):
+                    yield Mention(f"{path}:{number}")
+                elif not is_definition and self._count_certain_uses(others, path, number) < _count(spellings, line):
+                    yield Mention(f"{path}:{number}", is_code=True)
+
+    def find_in_other_files(self, unit: UnitId) -> Iterator[Mention]:
+        """Yield the mentions in templates, configuration and code that is not analyzed."""
+        names = self._list_spellings(unit)
+        return self._find_outside_code(names, self._compile(unit, names))
+
+    def find_in_documents(self, unit: UnitId) -> Iterator[Mention]:
+        names = self._list_spellings(unit)
+        return self._find_outside_code(names, self._compile(unit, names), in_documents=True)
+
+    def find_property_uses(self, unit: UnitId) -> Iterator[Mention]:
+        """Yield the places that may reach an accessor by the name of its property."""
+        inquiry, names = self._inquiry, self._list_properties(unit)
+        if not names:
+            return
+        name = f"(?:{'|'.join(map(re.escape, names))})"
+        in_string = re.compile(rf"""(?:["']{name}["']|[#$]\{{[\w.]*\b{name}\b).*""")
+        in_kotlin = re.compile(rf"\b{name}\b.*")
+        for path in sorted(find_files(inquiry, names)):
+            if is_same_language(inquiry, path, unit.path):
+                pattern = in_kotlin if inquiry.view.language(path) == "kotlin" else in_string
+                yield from (Mention(f"{path}:{number}") for number, _ in find_lines(inquiry, path, pattern))
+        in_template = re.compile(rf"""(?:[.<{{"']{name}\b|^[\s-]*{name} ?[:=]).*""", re.MULTILINE)
+        yield from self._find_outside_code(names, in_template)
+
+    def _find_outside_code(
+        self, names: list[str], pattern: re.Pattern[str], *, in_documents: bool = False
+    ) -> Iterator[Mention]:
+        inquiry = self._inquiry
+        indexed = (path for path in find_files(inquiry, names) if not inquiry.has_edges(path))
+        paths = {*indexed, *(path for name in names for path in self._unindexed_files.get(name, ()))}
+        for path in inquiry.iterate_until_deadline(sorted(paths)):
+            is_document = _DOCUMENT.search(path) is not None and not _ACTIVE_DOCUMENT.search(path)
+            if is_document == in_documents and not _DATA_FILE.search(path):
+                yield from (Mention(f"{path}:{number}") for number, _ in find_lines(inquiry, path, pattern))
+
+    @cached_property
+    def _unindexed_files(self) -> dict[str, list[str]]:
+        """Map each name to the files that contain it and are not in the index."""
+        inquiry, view = self._inquiry, self._inquiry.view
+        names = {name for unit in self._units for name in (*self._list_spellings(unit), *self._list_properties(unit))}
+        files: dict[str, list[str]] = defaultdict(list)
+        for path in inquiry.iterate_until_deadline([path for path in view.files if path not in view.sources]):
+            if _DATA_FILE.search(path) or is_secret_file(path):
+                continue
+            content = view.read_file(path) or b""
+            if not is_binary(content):
+                for name in _find_names(decode_source(content), names):
+                    files[name].append(path)
+        return files
+
+    def _list_spellings(self, unit: UnitId) -> list[str]:
+        """List the symbol's name, and for a Kotlin property also the accessor names that Java uses."""
+        name = self._inquiry.get_unit(unit).name
+        is_callable = self._inquiry.get_unit(unit).kind in ("function", "method")
+        if self._inquiry.view.language(unit.path) != "kotlin" or is_callable:
+            return [name]
+        return [name, *(verb + name[:1].upper() + name[1:] for verb in ("get", "set"))]
+
+    def _list_properties(self, unit: UnitId) -> list[str]:
+        """List the names by which templates and frameworks reach an accessor: `unitPrice` for `getUnitPrice`."""
+        definition = self._inquiry.get_unit(unit)
+        accessor = _ACCESSOR.fullmatch(definition.name) if definition.exported and definition.kind == "method" else None
+        if accessor is None or self._inquiry.view.language(unit.path) not in ("java", "php"):
+            return []
+        name = accessor[1][0].lower() + accessor[1][1:]
+        return list(dict.fromkeys([name, re.sub(r"(?=[A-Z])", "_", name).lower()]))
+
+    def _compile(self, unit: UnitId, names: list[str]) -> re.Pattern[str]:
+        # The name comes before the lookbehind, so that the regex engine can use a fast literal search.
+        pattern = "|".join(rf"{name}(?<!\w{name})(?!\w).*" for name in map(re.escape, names))
+        is_php = self._inquiry.view.language(unit.path) == "php"
+        # PHP ignores the case of a method's name.
+        return re.compile(rf"{pattern}|(?:->|::)(?i:{re.escape(names[0])})\(.*" if is_php else pattern)
+
+    def _list_unrelated(self, unit: UnitId) -> list[UnitId]:
+        """List the symbols of the same name whose uses cannot be uses of this one. Return none if they are many."""
+        inquiry, definition = self._inquiry, self._inquiry.get_unit(unit)
+        named = inquiry.find_named(definition.name, _SAME_NAME_UNITS_MAX + 1)
+
+        def is_variant(other: UnitId) -> bool:
+            """Check whether the build or the platform may choose between the two, which the resolver cannot know."""
+            if other.path == unit.path or inquiry.get_unit(other).qualified_name != definition.qualified_name:
+                return False
+            differing = " ".join(set(unit.path.split("/")) ^ set(other.path.split("/")))
+            return inquiry.view.language(unit.path) in ("csharp", "c") or _PLATFORM.search(differing) is not None
+
+        # A function may replace itself with an inner one of the same name, so uses of the outer function count.
+        outer = UnitId(unit.path, definition.parent or 0)
+        return [one for one in named if one != outer and not is_variant(one)] * (len(named) <= _SAME_NAME_UNITS_MAX)
+
+    def _count_certain_uses(self, units: list[UnitId], path: str, line: int) -> int:
+        return sum(
+            (edge.source.path, edge.line, edge.certainty) == (path, line, "certain")
+            for unit in units
+            for edge in self._inquiry.ask(self._inquiry.resolver.references, unit)
+        )
+
+
+def is_same_language(inquiry: Inquiry, path: str, other: str) -> bool:
+    """Check whether the code in two files can call each other directly."""
+    languages = {inquiry.view.language(path), inquiry.view.language(other)}
+    groups: tuple[set[str], ...] = (_SCRIPT_LANGUAGES, {"c", "cpp"}, {"java", "kotlin"})
+    return len(languages) == 1 or any(languages <= group for group in groups)
+
+
+def find_files(inquiry: Inquiry, names: Iterable[str]) -> set[str]:
+    """Find the indexed files that may contain one of the names."""
+    # An identifier's last term is the complete identifier.
+    terms = {term for name in names for term in list_terms(name.encode(errors="replace"))[-1:]}
+    blobs = (blob for term in terms for blob in search_rows.find_blobs(inquiry.view.db, term))
+    return {path for blob in blobs for path in inquiry.view.paths_by_blob.get(blob, ())}
+
+
+def find_lines(inquiry: Inquiry, path: str, pattern: re.Pattern[str]) -> Iterator[tuple[int, str]]:
+    """Yield the number of each matching line, and its text up to the end of the match."""
+    text = decode_source(inquiry.view.read_file(path) or b"")
+    number, start = 1, 0
+    for match in pattern.finditer(text):
+        number += text.count("\n", start, match.start())
+        start = text.rfind("\n", 0, match.start()) + 1
+        yield number, text[start : match.end()]
+
+
+def _count(names: list[str], line: str) -> int:
+    """Count how often a line that matches has the names. A name such as `valid?` is not a word, and counts once."""
+    return max(1, sum(word in names for word in _WORD.findall(line)))
+
+
+def _find_names(text: str, names: set[str]) -> list[str]:
+    if len(names) <= _SEARCHED_NAMES_MAX:
+        return [name for name in names if name in text]
+    words = set(_WORD.findall(text))
+    return [name for name in names if name in words or (not name.isidentifier() and name in text)]
+
+
+def _is_prose(line: str, units: list[Unit]) -> bool:
+    if _COMMENT.match(line):
+        return not _ACTIVE_COMMENT.match(line)
+    text = line.strip(" \t\"'")
+    return " " in text and not text.startswith((">>>", "...")) and any(text in one.docstring for one in units)
