@@ -1,5 +1,6 @@
 """Merging a session with its commits, or ending it as a branch."""
 
+import random
 import subprocess
 from pathlib import Path
 
@@ -27,6 +28,7 @@ from cortex.code.sessions.jobs import (
     PreviewMerge,
     ResolveConflict,
     ShowSession,
+    UpdateSession,
 )
 from cortex.errors import Conflict, Invalid, Unavailable
 
@@ -376,3 +378,38 @@ def test_session_that_was_squashed_elsewhere_is_cleaned_up(shop: Repository) -> 
     assert ["task"] == shop.ask(ListSessions()).done
     shop.ask(CleanSessions())
     assert (0, ["main"]) == (shop.ask(ListSessions()).total, list_branches(shop))
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(100))
+def test_random_histories_keep_each_edit_with_its_owner(shop: Repository, seed: int) -> None:
+    chance, names = random.Random(seed), ["a.txt", "b.txt", "c.txt"]
+    commit(shop, "Set up", {name: "".join(f"{name} line {at}\n" for at in range(40)) for name in names})
+    places = chance.sample([(name, at) for name in names for at in range(1, 40, 4)], 20)
+
+    def edit(folder: Repository, mark: str) -> list[str]:
+        name, at = places.pop()
+        path = next(folder.root.glob(f"*{name}"))
+        path.write_text(path.read_text().replace(f"{name} line {at}\n", f"{mark}\n"))
+        return [path.name]
+
+    for number in range(chance.randrange(3)):
+        shop.git("add", *edit(shop, f"mine {number}") * chance.randrange(2), "--ignore-errors")
+    task, subjects = start(shop), []
+    for number in range(chance.randint(1, 5)):
+        if chance.random() < 0.2:
+            shop.write({f"target{number}": "x\n"}).git("add", f"target{number}")
+            shop.git("commit", "-qm", "Meanwhile", f"target{number}")
+        if chance.random() < 0.2:
+            edit(shop, f"mine later {number}")
+        if chance.random() < 0.3:
+            shop.ask(UpdateSession(session="task"))
+        subjects.append(f"session {number}")
+        task.git("commit", "-qm", subjects[-1], *chance.choice([edit(task, subjects[-1]), ["-a"]]))
+    status, staged = read_status(shop), shop.git("diff", "--cached").count("+mine")
+    result = shop.ask(PreviewMerge(session="task")).result_revision
+
+    commits = merge(shop, commit=True, expected_result=result).commits
+
+    assert [(one, [one]) for one in subjects] == [(one.subject, show_added(shop, one.id)) for one in commits]
+    assert (status, staged) == (read_status(shop), shop.git("diff", "--cached").count("+mine"))

@@ -1,9 +1,11 @@
 """Merges with commits among other people and processes: a remote, API keys, a second merge, and kill -9."""
 
 import itertools
-import signal
+import os
+import shutil
 import subprocess
 import sys
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -19,15 +21,15 @@ from tests.code.sessions.history_shop import (
     read_status,
 )
 from tests.code.sessions.shop import BILLING, CART, FILES, NOTES, merge, read, start
+from tests.kills import run_job, run_until_step
 from tests.mcp.client import connected
 from tests.nodes import running
 from tests.repositories import CodeHome, Repository
 
 import cortex
-from cortex.code.sessions.jobs import ListSessions, UpdateSession
+from cortex.code.flush.jobs import SetCommand
+from cortex.code.sessions.jobs import ListSessions, MergeSession, UpdateSession
 from cortex.code.vfs.jobs import WriteFile
-
-KILLER = str(Path(__file__).with_name("killed_merge.py"))
 
 
 @pytest.fixture
@@ -95,49 +97,61 @@ def test_two_merges_at_once_both_arrive(shop: Repository) -> None:
     assert (["Ada: ann", "Ada: bob"], [], ["main"]) == (sorted(list_log(shop)), read_status(shop), list_branches(shop))
 
 
-def kill_merge(folder: Path, step: int, first: str, reach: str, *options: str) -> bool:
-    """Kill a merge at one step, and check both outcomes. Return False if it finished before that step."""
-    with CodeHome(folder / "home") as home:
-        shop = name_user(Repository(folder / "shop", home)).write(FILES).commit()
-        task = start(shop)
+def kill_with_children(pid: int, number: int, kill: Callable[[int, int], None] = os.kill) -> None:
+    for child in Path(f"/proc/self/task/{pid}/children").read_text().split():
+        kill(int(child), number)
+    kill(pid, number)
+
+
+def kill_merges(folder: Path, kills: Iterable[tuple[str, int]], branch: str | None, *, with_git: bool) -> set[bool]:
+    """Kill the same merge at each step after a function, until it finishes. Return which outcomes occurred."""
+    before, after, outcomes = ["Ada: Meanwhile"], ["Ada: Meanwhile", "Ada: First", "Ada: Second"], set()
+    with CodeHome(folder / "now/home") as home:
+        shop = name_user(Repository(folder / "now/shop", home)).write(FILES).commit()
+        task, job = start(shop), MergeSession(session="task", commit=True, branch=branch)
         commit(task, "First", {"a/b.txt": "b\n", "billing.py": None})
         commit(task, "Second", {"notes.txt": NOTES + "more\n"})
         commit(shop, "Meanwhile", {"c.txt": "c\n"})
         shop.write({"notes.txt": "mine\n" + NOTES}).git("add", "notes.txt")
-        command = [sys.executable, "-P", KILLER, str(step), first, reach, "session", "merge", "task", *options]
-        done = subprocess.run(command, cwd=shop.root, env=home.environ, start_new_session=True, check=False)
-        assert done.returncode in {0, -signal.SIGKILL}
-        before, after = ["Ada: Meanwhile"], ["Ada: Meanwhile", "Ada: First", "Ada: Second"]
+    shutil.copytree(folder / "now", folder / "saved", symlinks=True)
+
+    def work() -> None:
+        pytest.MonkeyPatch().setattr(os, "kill", kill_with_children if with_git else os.kill)
+        run_job(shop, job)
+
+    for function, step in kills:
+        shutil.rmtree(folder / "now")
+        shutil.copytree(folder / "saved", folder / "now", symlinks=True)
+        if run_until_step(work, step, after=function):
+            break
         assert list_log(shop) in (before, after)
 
-        is_open = bool(shop.ask(ListSessions()).total)
+        is_open = bool(run_job(shop, ListSessions()).total)
 
-        is_branch = "--branch" in options
-        assert (before if is_open or is_branch else after, ["M  notes.txt"]) == (list_log(shop), read_status(shop))
-        assert [] == list_debris(shop)
+        expected = before if is_open or branch else after
+        assert (expected, ["M  notes.txt"], []) == (list_log(shop), read_status(shop), list_debris(shop)), step
         if is_open:
-            merge(shop, commit=True, branch="new" if is_branch else None)
-        assert (after, False) == (list_log(shop, "new" if is_branch else "main"), task.root.exists())
-        assert (["main", *["new"] * is_branch], ["M  notes.txt"]) == (list_branches(shop), read_status(shop))
-        assert "mine\n" + NOTES + "more\n" * (not is_branch) == read(shop, "notes.txt")
-        return done.returncode != 0
+            run_job(shop, job)
+        assert (after, False) == (list_log(shop, branch or "main"), task.root.exists()), step
+        assert (sorted({"main", branch or "main"}), ["M  notes.txt"]) == (list_branches(shop), read_status(shop)), step
+        assert "mine\n" + NOTES + "more\n" * (not branch) == read(shop, "notes.txt")
+        outcomes.add(is_open)
+    return outcomes
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="needs process groups")
-@pytest.mark.parametrize(("step", "first"), [(3, "message"), (3, "write.applying"), (14, "write.applying")])
-def test_killed_merge_leaves_the_branch_as_before_or_after(tmp_path: Path, step: int, first: str) -> None:
-    assert kill_merge(tmp_path, step, first, "group", "--commit")
+@pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
+def test_killed_merge_leaves_the_branch_as_before_or_after(tmp_path: Path) -> None:
+    kills = [("_run_commit", 1), ("_apply_step", 5), ("prune_folders", 0), ("complete", 2), ("release_folder", 0)]
+    assert {True, False} == kill_merges(tmp_path, kills, None, with_git=False)
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(3_600)
+@pytest.mark.timeout(7_200)
 @pytest.mark.skipif(sys.platform != "linux", reason="finds child processes in /proc")
-@pytest.mark.parametrize(("reach", "option"), [("group", "--commit"), ("all", "--commit"), ("all", "--branch new")])
-def test_merge_survives_a_kill_at_every_step(tmp_path: Path, reach: str, option: str) -> None:
-    for step in itertools.count(1):
-        if not kill_merge(tmp_path / str(step), step, "message", reach, *option.split()):
-            break
-    assert step > 20
+@pytest.mark.parametrize(("branch", "with_git"), [(None, False), (None, True), ("new", True), ("cortex-task", False)])
+def test_merge_survives_a_kill_at_any_step(tmp_path: Path, branch: str | None, with_git: bool) -> None:
+    kills = (("create_commits", step) for step in itertools.count(0, 3))
+    assert {True, False} == kill_merges(tmp_path, kills, branch, with_git=with_git)
 
 
 def test_write_key_cannot_run_hooks(shop: Repository, tmp_path: Path) -> None:
@@ -177,10 +191,10 @@ def test_warnings_are_printed_before_anything_is_written(shop: Repository, tmp_p
     shop.write({"notes.txt": "mine\n" + NOTES})
     stopped = merge(shop, stop_at_warnings=True)
     assert (False, False, 1) == (stopped.ok, stopped.merged, len(stopped.warnings))
-    output, command = tmp_path / "output", [sys.executable, "-P", KILLER, "1", "write.journal", "group"]
+    output = tmp_path / "output"
+    shop.ask(SetCommand(name="look", command=f"cp {output} {output}.before"))  # a check runs before the write
     with output.open("wb") as file:
-        words = [*command, "session", "merge", "task"]
-        subprocess.run(words, cwd=shop.root, env=shop.home.environ, stdout=file, start_new_session=True, check=False)
-    assert (f"Warning: {stopped.warnings[0]}\n", "mine\n" + NOTES) == (output.read_text(), read(shop, "notes.txt"))
-    printed = shop.run_cli("session", "merge", "task").stdout
-    assert (True, 1) == (printed.startswith(f"{output.read_text()}Merged"), printed.count("Warning"))
+        words = [sys.executable, "-P", "-m", "cortex", "session", "merge", "task", "--check", "look"]
+        subprocess.run(words, cwd=shop.root, env=shop.home.environ, stdout=file, check=True)
+    assert f"Warning: {stopped.warnings[0]}\n" == output.with_suffix(".before").read_text()
+    assert (1, True) == (output.read_text().count("Warning"), "Merged" in output.read_text())

@@ -38,7 +38,7 @@ _OPTIONS = {"core.hooksPath": os.devnull, "core.fsmonitor": "", "core.fsync": "r
 _POLL_SECONDS = 0.02
 
 
-class BranchMove(Struct, frozen=True, kw_only=True):
+class JournaledMove(Struct, frozen=True, kw_only=True):
     """A move of `reference` from `old` to `new`. It takes effect if `session` gets a merge after `last_merge`.
 
     `index` is None unless the reference is checked out in `root`. `detach` is a worktree that must leave it first.
@@ -73,7 +73,7 @@ def format_index_entries(entries: Sequence[tuple[str, FileEntry | None]], like: 
 
 
 @contextmanager
-def move_branch(folder: Path, db: Tx, move: BranchMove) -> Iterator[None]:
+def move_branch(folder: Path, db: Tx, move: JournaledMove) -> Iterator[None]:
     """Lock the branch and the index, and move them afterwards if the block recorded the merge.
 
     Raises VersionConflict if either has changed, and Unavailable if another program has locked them.
@@ -116,7 +116,7 @@ def remove_scratch(folder: Path) -> None:
 class _Mover:
     """The git commands of one move. They inherit the journal's lock, so recovery waits until they have exited."""
 
-    def __init__(self, move: BranchMove, handle: int) -> None:
+    def __init__(self, move: JournaledMove, handle: int) -> None:
         folders = find_git_folders(Path(move.root))
         if folders is None:
             raise FileNotFoundError(f"{move.root} is no longer a git worktree")
@@ -272,7 +272,7 @@ def _lock_journal(folder: Path) -> Iterator[int]:
         yield handle
 
 
-def _save_journal(folder: Path, move: BranchMove) -> None:
+def _save_journal(folder: Path, move: JournaledMove) -> None:
     with (folder / SCRATCH_NAME / _JOURNAL_NAME).open("xb") as file:
         file.write(msgspec.json.encode(move))
         file.flush()
@@ -300,9 +300,9 @@ def _finalize(folder: Path, db: Tx, handle: int, mover: _Mover | None = None) ->
         raise Unavailable(f"cannot finish the commits of a merge: {error}", hint) from None
 
 
-def _load_move(journal: Path, db: Tx) -> BranchMove | None:
+def _load_move(journal: Path, db: Tx) -> JournaledMove | None:
     try:
-        move = msgspec.json.decode(journal.read_bytes(), type=BranchMove)
+        move = msgspec.json.decode(journal.read_bytes(), type=JournaledMove)
     except (FileNotFoundError, msgspec.DecodeError):  # the move has finished in the meantime, or never began
         return None
     moved = msgspec.structs.replace(move, root=db.execute("SELECT root FROM workspace").get)

@@ -9,9 +9,10 @@ from typing import NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from cortex.base.quoting import quote
+from cortex.base.system.invocation import ENVIRON
 from cortex.code.context import JobContext
 from cortex.code.journal import branch_moves
-from cortex.code.journal.branch_moves import BranchMove
+from cortex.code.journal.branch_moves import JournaledMove
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
@@ -72,7 +73,7 @@ class Committer:
 
     def __init__(self, ctx: JobContext, job: MergeSession) -> None:
         self._ctx, self._job = ctx, job
-        self._environ = hooks.select_environment(ctx.caller.environ or {})
+        self._environ = hooks.select_environment(ctx.caller.environ or ENVIRON)
         self._repository: ScratchRepository | None = None
         self._series: _Series | None = None
         self._created: hooks.CreatedCommits | None = None
@@ -175,7 +176,7 @@ class Committer:
         if tip is None or (tip == checkout.head.commit and not name):
             yield
             return
-        move = BranchMove(
+        move = JournaledMove(
             root=str(checkout.root),
             reference=f"refs/heads/{branch}" if (branch := name or checkout.head.branch) else "HEAD",
             old=_read_replaced_branch(repository.origin, plan, name) if name else checkout.head.commit,
@@ -289,7 +290,7 @@ class Committer:
         committed = {path for draft in drafts for path in draft.files}
         touched = {change.path for commit in own for change in commit.changes} - stored.target_renames.keys()
         if left_out := sorted(touched - committed):
-            notes.append(f"Not in the commits, as the target's own work, secret or declined: {name_some(left_out)}.")
+            notes.append(f"Not committed (already in the target, secret or declined): {name_some(left_out)}.")
         if start != checkout.head.commit:
             notes.append(f"Includes the commits that the session pulled, up to {str(start)[:8]}.")
         earlier = session_rows.list_merges(workspace.work_db, plan.session)
