@@ -175,6 +175,7 @@ CASES = {
     "typescript: a method call can reach a function in an object": {
         "a.ts": """export function find(xs: number[]) { return 0 } // TARGET
         export const tools = { find } // possible
+        register(tools)
         export function use(t: any) { return t.find([]) } // possible"""
     },
     "typescript: a method call can reach a function of a module that is passed on": {
@@ -242,6 +243,72 @@ CASES = {
             const [pen] = useState<Pen>()
             pen.write() // certain
         }"""
+    },
+    "typescript: an object that is only read cannot be an unknown receiver": {
+        "a.ts": """function find() {} // TARGET
+        export default { find }""",
+        "b.ts": """import store from './a'
+        export function use(t: any) {
+            const { find } = store
+            find() // certain
+            t.find()
+        }
+        export const Form = ({ find }: any) => find()""",
+    },
+    "typescript: a static method needs its class": {
+        "a.ts": """export class Cache {
+            static get = (key: string) => 1 // TARGET
+        }
+        export function use(t: any) {
+            Cache.get("a") // certain
+            t.get("a")
+            t.constructor.get("a") // possible
+        }"""
+    },
+    "typescript: callbacks get their types from call signatures": {
+        "a.ts": """import { serve } from "lib"
+        export class Context {
+            header(name: string) {} // TARGET
+        }
+        type Handler = (c: Context) => void
+        interface Route { (path: string, ...handlers: Handler[]): void }
+        export function use(app: { get: Route; on: (handler: Handler) => void }) {
+            app.get("/", (c) => c.header("a")) // certain
+            app.on((c) => c.header("a")) // certain
+            serve({ start(c) { c.header("a") } })
+        }"""
+    },
+    "typescript: a class fits an interface only with its required members": {
+        "a.ts": """export class Lamp {
+            on = true
+            reset() {} // TARGET
+        }
+        interface Light { on: boolean; colour?: string; reset(): void; dim?(): void }
+        interface Clock { hour: number; reset(): void }
+        export function use(light: Light, clock: Clock) {
+            light.reset() // possible
+            clock.reset()
+        }"""
+    },
+    "typescript: global declarations need no import": {
+        "a.ts": """export class App {
+            refresh() {} // TARGET
+        }
+        declare global { interface Window { app: App } interface Host { app: App } }""",
+        "b.ts": """export function use(host: Host) {
+            window.app.refresh() // certain
+            host.app.refresh() // certain
+            window.refresh()
+        }""",
+    },
+    "typescript: a declared module is found by its name": {
+        "pen.d.ts": """declare module "@/pen" {
+            export interface Pen {
+                write(): void // TARGET
+            }
+        }""",
+        "b.ts": """import type { Pen } from "@/pen"
+        export const use = (pen: Pen) => pen.write() // certain""",
     },
     "typescript: a component that Object.assign attaches": {
         "ui.tsx": """const Head = () => <b/> // TARGET

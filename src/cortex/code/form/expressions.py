@@ -25,6 +25,10 @@ DEFAULT_TYPE = "<default>"
 TRAILING_ARGUMENT = "<last>"
 # The name of a special member. If a class lacks a member, the lookup continues on this special member's value.
 FORWARD = "<forward>"
+# The name of the call signatures of an interface.
+CALL_SIGNATURES = "<call>"
+# The prefix of a name that marks the member of an interface with the rest of the name as optional.
+OPTIONAL = "<optional>"
 
 CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator", "result", "type_of"]
 # What the syntax says about the owner of a member. A `value` has only members that take a receiver. A `path` is a type

@@ -128,6 +128,8 @@ class LanguageRules:
     module_value: ClassVar[str] = ""
     # The names of the object whose members are the global variables.
     global_objects: ClassVar[frozenset[str]] = frozenset()
+    # The type through which a tree declares members of that object.
+    global_object_type: ClassVar[str] = ""
     # Once an external name has this many parts, its members count as unknown. They may hold objects from the tree.
     outside_name_parts_max: ClassVar[int] = 8
     # The methods that syntax calls implicitly. Keys: `call`, `subscript`, `iterate`, `next`, `enter` and `exit`.

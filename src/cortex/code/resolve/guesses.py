@@ -5,11 +5,11 @@ types contradict, in a language in which a cast can defeat them. Those are repor
 """
 
 from cortex.code.form import expressions as ex
-from cortex.code.form import keys
+from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.evaluate import classes
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import Definition, is_local, list_declaring_classes
-from cortex.code.resolve.evaluate.exposure import may_be_property
+from cortex.code.resolve.evaluate.exposure import may_be_reached
 from cortex.code.resolve.evaluate.overloads import may_take_arguments, may_take_types
 from cortex.code.resolve.evaluate.rust.guesses import may_mean
 from cortex.code.resolve.evaluate.solver import Site, Solver
@@ -55,8 +55,8 @@ def may_refer_to(solver: Solver, site: Site, use: Use, call: ex.CallExpr | None,
         return False
     if rules.family == "rust" and not may_mean(solver, path, index, definition):
         return False
-    if isinstance(use, ex.AttributeExpr) and rules.module_value and not is_member:
-        return may_be_property(solver, path, use, definition)
+    if isinstance(use, ex.NameExpr | ex.AttributeExpr) and rules.module_value and not is_member:
+        return may_be_reached(solver, path, use, definition)
     return call is None or may_accept_call(solver, path, call, definition)
 
 
@@ -115,7 +115,7 @@ def is_unlikely(solver: Solver, path: str, index: int, call: ex.CallExpr | None,
     if called := [one for one in namesakes if may_dispatch(solver, one, definition)]:
         is_named = any(path in solver.files_mentioning(solver.scope(cls).name, path) for cls in owners)
         return not is_named and all(is_accidental_match(solver, one, definition) for one in called)
-    if "private" in scope.flags and path != definition.path:
+    if ("private" in scope.flags and path != definition.path) or _lacks_class(solver, path, use, definition):
         return True
     if call is not None and isinstance(definition, v.FunctionValue) and not _has_room(solver, path, call, definition):
         return True
@@ -127,6 +127,16 @@ def is_unlikely(solver: Solver, path: str, index: int, call: ex.CallExpr | None,
         return bool(owners) and isinstance(owner, ex.NameExpr) and owner.name in solver.rules(path).global_objects
     is_open = not receivers.isdisjoint(v.UNKNOWNS)
     return not any(_is_related(solver, one, cls, scope.name, is_open=is_open) for one in receivers for cls in owners)
+
+
+def _lacks_class(solver: Solver, path: str, use: ex.AttributeExpr, method: Definition) -> bool:
+    """Check for a static method of a class that is never stored or passed on, so that no unknown value is the class."""
+    if "class_method" not in solver.scope(method).flags:
+        return False
+    return find_last_name(solver.form(path).expression, use.owner) != "constructor" and not any(
+        classes.list_subclasses(solver, cls) or may_be_reached(solver, path, use, cls)
+        for cls in list_declaring_classes(solver, method)
+    )
 
 
 def _is_library_member(value: v.AbstractValue) -> bool:
@@ -146,7 +156,10 @@ def _has_room(solver: Solver, path: str, call: ex.CallExpr, function: v.Function
     if len(call.arguments) > len(scope.parameters) and not any(one.kind == "rest" for one in scope.parameters):
         return any(solver.scope(cls).bases for cls in list_declaring_classes(solver, function))
     return all(
-        one.kind == "rest" or one.default is not None or _may_be_void(solver.evaluate(function.path, one.declared))
+        one.kind == "rest"
+        or one.default is not None
+        or not one.declared
+        or _may_be_void(solver.evaluate(function.path, one.declared))
         for one in scope.parameters[len(call.arguments) :]
     )
 
@@ -160,7 +173,7 @@ def _is_related(solver: Solver, receiver: v.AbstractValue, cls: v.ClassValue, na
     if not isinstance(receiver, v.InstanceValue):
         return isinstance(receiver, v.TypeVariableValue)
     if "structural" in solver.scope(receiver.type).flags:
-        members = [one for one in solver.scope(receiver.type).bindings if not one.startswith(keys.PRIVATE)]
+        members = [one for one in solver.scope(receiver.type).bindings if one.isidentifier()]
         if name in members and all(classes.find_class_bindings(solver, cls, one, 0) for one in members):
             return True
     common = set(classes.list_ancestors(solver, receiver.type)) & set(classes.list_ancestors(solver, cls))

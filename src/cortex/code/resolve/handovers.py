@@ -9,11 +9,15 @@ _CARRIERS = (ex.MappingExpr, ex.SequenceExpr, ex.UnionExpr, ex.DeclaredExpr)
 
 
 def is_inert_use(solver: Solver, site: Site) -> bool:
-    """Check whether a use of a function only exports it, or only reads a property that the tree's code set on it."""
+    """Check whether a use of a function only exports or unpacks it, or reads a property that was set on it."""
     form, rules = solver.form(site[0]), solver.rules(site[0])
     if not rules.module_value:
         return False
+    use = form.expression(site[1])
     match _list_destinations(solver, site)[-1:]:
+        case [ex.AssignExpr(name=name)] if isinstance(use, ex.AttributeExpr) and use.name == name:
+            # The variable has the function's name, so the search by name finds its uses.
+            return True
         case [ex.AssignExpr(name=name, scope=0)]:
             is_alias = isinstance(form.expression(form.list_consumers(site[1])[0]), ex.AssignExpr)
             return is_alias or name in (rules.default_export, rules.module_value)

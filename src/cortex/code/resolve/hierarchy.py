@@ -3,10 +3,11 @@
 from collections.abc import Iterator
 
 from cortex.code.form import keys
-from cortex.code.form.expressions import AttributeExpr, DefinitionExpr, SequenceExpr
+from cortex.code.form.expressions import OPTIONAL, AttributeExpr, DefinitionExpr, SequenceExpr
 from cortex.code.resolve.edges import CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import classes
 from cortex.code.resolve.evaluate.call_sites import Definition, is_constructor, list_declaring_classes
+from cortex.code.resolve.evaluate.members import find_foreign_base
 from cortex.code.resolve.evaluate.solver import Solver, structure_query
 from cortex.code.resolve.evaluate.values import (
     AbstractValue,
@@ -264,8 +265,22 @@ def _list_classes_with(solver: Solver, key: str, path: str) -> list[ClassValue]:
 
 def _is_implementation(solver: Solver, cls: ClassValue, interface: ClassValue) -> bool:
     return "structural" not in solver.scope(cls).flags and all(
-        classes.find_class_bindings(solver, cls, name, 0) for name in _list_method_names(solver, interface)
+        classes.find_class_bindings(solver, cls, name, 0)
+        for name in _list_needed_names(solver, interface, find_foreign_base(solver, cls) is None)
     )
+
+
+@structure_query
+def _list_needed_names(solver: Solver, interface: ClassValue, with_fields: bool) -> tuple[str, ...]:
+    """List the members that a class needs to implement an interface. A library base may supply any field."""
+    if not solver.rules(interface.path).is_type_checked(interface.path):
+        return _list_method_names(solver, interface)
+    scopes = [solver.scope(one) for one in classes.list_ancestors(solver, interface) if isinstance(one, ClassValue)]
+    members = {
+        name for scope in scopes for name, bindings in scope.bindings.items() if bindings[0].visibility == "scope"
+    }
+    names = members if with_fields else _list_method_names(solver, interface)
+    return tuple(sorted(name for name in names if name.isidentifier() and OPTIONAL + name not in members))
 
 
 def _list_interfaces(solver: Solver, cls: ClassValue, name: str) -> list[ClassValue]:

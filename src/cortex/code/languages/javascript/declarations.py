@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from tree_sitter import Node
 
 from cortex.code.form import keys
-from cortex.code.form.expressions import OPAQUE, SignatureExpr
+from cortex.code.form.expressions import CALL_SIGNATURES, OPAQUE, OPTIONAL, SignatureExpr
 from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.comments import read_doc_comment
@@ -42,6 +42,9 @@ _EMPTY_TYPES = frozenset({"void", "never", "null", "undefined"})
 DEFAULT_EXPORT = "default"
 # The hidden name for a CommonJS module's `module.exports`.
 MODULE_EXPORTS = keys.PRIVATE + "exports"
+# The keys under which the index finds a file by its `declare module "name"`, and by a type that needs no import.
+DECLARED_MODULE_KEY = "module "
+GLOBAL_TYPE_KEY = "global "
 FUNCTIONS = frozenset({"arrow_function", "function_expression", "generator_function"})
 # Library functions whose result is treated as the function passed to them.
 WRAPPERS = frozenset({"memo", "forwardRef", "useCallback", "observer", "debounce", "throttle", "memoize"})
@@ -52,6 +55,7 @@ _STATEMENTS = frozenset(
 )
 _METHOD_FLAGS: dict[str, ScopeFlag] = {"static": "class_method", "get": "property", "set": "setter"}
 _PROTOTYPE_OWNER = re.compile(rb"(?<![\w$.])([\w$]++)\.prototype\b")
+_CALL_SIGNATURES_MAX = 12
 _INFERRED_TYPE = re.compile(r"\binfer\s+([\w$]+)")
 _ASSIGNS_TO_THIS = re.compile(rb"\bthis\.\w+ ?=[^=]")
 
@@ -68,6 +72,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         self._visible_names: set[str] = set()
         self.exported_names: set[str] = set()
         self.is_module = False
+        # Whether top-level declarations are global: in a file without imports and exports, or in `declare global`.
+        self._is_global = False
         # The meaning of `this`: "instance", "class", the name of a hidden variable, or "" if unknown.
         self.this = ""
         # The type variables in scope that are not bound as names, each with its position in the enclosing type alias.
@@ -219,6 +225,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     # Imports, exports and destructuring patterns
 
     def on_program(self, node: Node) -> None:
+        self._is_global = not find_children(node, "import_statement", "export_statement")
         if b"exports" in self.source:
             self._bind_commonjs_exports(node)
         self.lower_children(node)
@@ -426,7 +433,14 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         name = self.field_text(node, "name")
         value = self._lower_type(node, kind, name, node)
         self.bind_merged(name, value)
+        if kind in ("interface", "type") and not self.builder.scope_index and self._is_global:
+            self.builder.mention(GLOBAL_TYPE_KEY + name)
         return value
+
+    def on_ambient_declaration(self, node: Node) -> None:
+        outer, self._is_global = self._is_global, self._is_global or bool(find_children(node, "global"))
+        self.lower_children(node)
+        self._is_global = outer
 
     on_abstract_class_declaration = on_interface_declaration = on_enum_declaration = on_class_declaration
 
@@ -447,9 +461,10 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         name, body = self.read_unquoted(node.child_by_field_name("name")), node.child_by_field_name("body")
         with self.builder.namespace(name, find_statement(node), body, shared=False) as value:
             self.lower_children(body)
-        if node.type == "module" and self.field_text(node, "name") != name and not self.is_module:
-            # A file that declares a module is what a path mapping for that module points to.
+        if node.type == "module" and self.field_text(node, "name") != name and self._is_global:
+            # An import of the module that this file declares resolves to this file.
             self.builder.import_all(value)
+            self.builder.mention(DECLARED_MODULE_KEY + name)
         outermost, *inner = name.split(".")
         for member in reversed(inner):
             value = self.builder.mapping("Object", [(self.builder.constant("string", member), value)])
@@ -485,7 +500,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         if definition.type == "class":
             return self._lower_type(definition, "class", name, declaration, name_node)
         if this:
-            return self.lower_function(definition, "method", name, declaration, name_node, this=this)
+            flags: list[ScopeFlag] = ["class_method"] if this == "class" else []
+            return self.lower_function(definition, "method", name, declaration, name_node, this=this, flags=flags)
         return self._lower_function_or_constructor(definition, name, declaration, name_node)
 
     def find_definition(self, node: Node | None) -> Node | None:
@@ -596,12 +612,22 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.lower_field(node, "type_parameters")
             for heritage in find_children(node, "class_heritage", "extends_type_clause"):
                 self._add_bases(heritage)
-            for member in list_code_children(body):
-                if member.type == "property_identifier":
-                    self._declare(member, member, "field")
-                elif member.type != "decorator":
-                    self.lower(member)
+            self._lower_members(body)
         return value
+
+    def _lower_members(self, body: Node | None) -> None:
+        signatures = []
+        for member in list_code_children(body):
+            if member.type == "property_identifier":
+                self._declare(member, member, "field")
+            elif member.type == "call_signature":
+                signatures.append(self.lower(member))
+            elif member.type != "decorator":
+                self.lower(member)
+            if member.type in ("property_signature", "method_signature") and find_children(member, "?"):
+                self.builder.bind(OPTIONAL + self.read_unquoted(member.child_by_field_name("name")), OPAQUE)
+        if signatures:
+            self.builder.bind(CALL_SIGNATURES, self.builder.union(signatures[:_CALL_SIGNATURES_MAX]))
 
     def _add_bases(self, clause: Node) -> None:
         for base in list_code_children(clause):

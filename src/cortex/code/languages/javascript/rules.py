@@ -4,7 +4,12 @@ from collections.abc import Collection, Sequence
 
 from cortex.code.form import keys
 from cortex.code.form.scopes import ScopeFlag
-from cortex.code.languages.javascript.declarations import DEFAULT_EXPORT, MODULE_EXPORTS
+from cortex.code.languages.javascript.declarations import (
+    DECLARED_MODULE_KEY,
+    DEFAULT_EXPORT,
+    GLOBAL_TYPE_KEY,
+    MODULE_EXPORTS,
+)
 from cortex.code.languages.javascript.module_finder import ModuleFinder
 from cortex.code.languages.library import index_results, split_names
 from cortex.code.languages.rules import LanguageRules
@@ -40,6 +45,7 @@ class JavaScriptRules(LanguageRules):
     module_value = MODULE_EXPORTS
     auto_import_modules = ("#imports", "#components")
     global_objects = split_names("window globalThis global")
+    global_object_type = "Window"
     outside_name_parts_max = 3
     library_results = index_results(
         {
@@ -67,13 +73,16 @@ class JavaScriptRules(LanguageRules):
         self._finder = ModuleFinder(tree)
 
     def find_module(self, path: str, specifier: str) -> str | None:
-        return self._finder.find_file(path, specifier)
+        file = self._finder.find_file(path, specifier)
+        if file is None and self.may_be_inside(specifier):
+            return min(self.tree.files_mentioning(DECLARED_MODULE_KEY + specifier), default=None)
+        return file
 
     def may_be_inside(self, specifier: str) -> bool:
         """Check whether a specifier looks like a bundler alias, such as `@/cart` or `components/cart`."""
         first, slash, _ = specifier.partition("/")
         is_folder = bool(slash and self.tree.folders_named(first.removeprefix("@")))
-        return is_folder or specifier.startswith((".", "/", "@/", "~", "#", "$"))
+        return is_folder or specifier.startswith((".", "/", "@/", "~", "#", "$", "virtual:"))
 
     def has_auto_imports(self, path: str) -> bool:
         return self._finder.nuxt.covers(path)
@@ -83,6 +92,11 @@ class JavaScriptRules(LanguageRules):
 
     def list_default_names(self, path: str) -> Sequence[str]:
         return self._finder.nuxt.list_default_names(path)
+
+    def find_defining_files(self, path: str, name: str) -> Sequence[str]:
+        """Find the global declarations of a type. Those that only add to a built-in class do not define it."""
+        is_wanted = self.is_type_checked(path) and name not in _GLOBALS
+        return sorted(self.tree.files_mentioning(GLOBAL_TYPE_KEY + name)) if is_wanted else ()
 
     def is_called_implicitly(self, name: str) -> bool:
         return name in _HOOKS or name.startswith(_HOOK_PREFIXES)

@@ -10,6 +10,7 @@ from cortex.code.resolve.evaluate.functions import (
     find_own_result,
     find_protocol_methods,
     list_returned_parameters,
+    list_signatures,
     run_protocol,
 )
 from cortex.code.resolve.evaluate.generics import specialise
@@ -85,6 +86,7 @@ def _call_value(solver: Solver, path: str, call: ex.CallExpr, callee: v.Abstract
             return NOTHING
     return (
         unite([_call_function(solver, path, call, one) for one in find_protocol_methods(solver, callee, "call")])
+        or unite([one.result for one in list_signatures(solver, only(callee))])
         or UNKNOWN
     )
 

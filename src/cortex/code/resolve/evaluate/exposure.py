@@ -1,11 +1,12 @@
-"""Deciding whether a module's function can be read as a property of an unknown object, in JavaScript."""
+"""Deciding whether a JavaScript module's function can be in a property or variable whose value is unknown."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.form.access_paths import split_access_path
+from cortex.code.form.encoding import Form
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import get_assigned_expression
-from cortex.code.resolve.evaluate.call_sites import Definition, find_definition_uses, select_definition
+from cortex.code.resolve.evaluate.call_sites import Definition, find_definition_uses, find_uses, select_definition
 from cortex.code.resolve.evaluate.modules import find_import_candidates, find_module
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query
 
@@ -22,9 +23,27 @@ _HOLDERS = (
 )
 
 
-def may_be_property(solver: Solver, path: str, use: ex.AttributeExpr, definition: Definition) -> bool:
-    """Check whether `owner.name` may be a definition that is not a member of a class."""
+def may_be_reached(solver: Solver, path: str, use: ex.NameExpr | ex.AttributeExpr, definition: Definition) -> bool:
+    """Check whether an unknown property or variable may hold a definition that is not a member of a class."""
+    form = solver.form(path)
+    if isinstance(use, ex.NameExpr):
+        if (variable := _find_local_value(form, use)) is None:
+            return True
+        return bool(_find_exposure(solver, definition)) or (
+            isinstance(variable, ex.AttributeExpr) and _is_on_import(solver, path, variable)
+        )
     return bool(_find_exposure(solver, definition)) or _is_on_import(solver, path, use)
+
+
+def _find_local_value(form: Form, use: ex.NameExpr) -> ex.Expression | None:
+    """Find the value of a parameter or of a function's variable. Return None for any other name, and for an import."""
+    scope = form.scope(use.scope)
+    while scope.parent is not None:
+        if scope.kind == "function" and (bindings := scope.bindings.get(use.name)):
+            value = get_assigned_expression(form, bindings[0].expression)
+            return None if isinstance(value, ex.ImportExpr) else value
+        scope = form.scope(scope.parent)
+    return None
 
 
 def _is_on_import(solver: Solver, path: str, use: ex.AttributeExpr) -> bool:
@@ -50,12 +69,38 @@ def _find_exposure(solver: Solver, definition: Definition) -> tuple[Site, ...]:
     if not is_variable or rules.module_value in module.bindings or not form.list_by_key(keys.MODULE_SYNTAX):
         return ((path, scope.start),)
     for file, index in find_definition_uses(solver, definition):
-        consumers = map(solver.form(file).expression, solver.form(file).list_consumers(index))
-        is_stored = any(isinstance(one, _HOLDERS) or _takes_argument(one, index) for one in consumers)
-        if is_stored and select_definition(solver.evaluate(file, index), definition):
+        consumers = {one: solver.form(file).expression(one) for one in solver.form(file).list_consumers(index)}
+        holders = [at for at, one in consumers.items() if isinstance(one, _HOLDERS) or _takes_argument(one, index)]
+        if (
+            holders
+            and select_definition(solver.evaluate(file, index), definition)
+            and not all(_is_only_read(solver, file, holder) for holder in holders)
+        ):
             return ((file, index),)
     is_exported = any(one.visibility == "scope" for one in module.bindings.get(scope.name, ()))
     return _find_module_object(solver, path) if is_exported else ()
+
+
+def _is_only_read(solver: Solver, path: str, holder: int) -> bool:
+    """Check for a top-level object literal that is used only by its name, to read a member. Those uses are resolved."""
+    form = solver.form(path)
+    variables = [form.expression(one) for one in form.list_consumers(holder)]
+    if not isinstance(literal := form.expression(holder), ex.MappingExpr) or not variables:
+        return False
+    for variable in variables:
+        if (
+            not isinstance(variable, ex.AssignExpr)
+            or variable.scope
+            or variable.name == solver.rules(path).module_value
+        ):
+            return False
+        for file, index in find_uses(solver, path, variable.name):
+            readers = [solver.form(file).expression(one) for one in solver.form(file).list_consumers(index)]
+            is_import = isinstance(solver.form(file).expression(index), ex.ImportExpr)
+            is_read = is_import or all(isinstance(one, ex.AttributeExpr) for one in readers)
+            if not is_read and v.LiteralValue(literal.type, path, holder) in solver.evaluate(file, index):
+                return False
+    return not _find_module_object(solver, path)
 
 
 def _takes_argument(consumer: ex.Expression, index: int) -> bool:

@@ -65,6 +65,16 @@ def find_protocol_methods(solver: Solver, owner: v.AbstractValue, protocol: str)
     return [one for one in evaluate_bindings(solver, bindings) if isinstance(one, v.FunctionValue)]
 
 
+def list_signatures(solver: Solver, values: Values) -> list[v.SignatureValue]:
+    """List the function types among the values, and the call signatures of the interfaces among them."""
+    members = [
+        evaluate_bindings(solver, find_defined_member(solver, one, ex.CALL_SIGNATURES, one.type.path))
+        for one in values
+        if isinstance(one, v.InstanceValue) and solver.rules(one.type.path).is_type_checked(one.type.path)
+    ]
+    return [one for one in values.union(*members) if isinstance(one, v.SignatureValue)]
+
+
 def run_protocol(solver: Solver, owner: v.AbstractValue, protocol: str) -> Values:
     return unite([find_result(solver, method) for method in find_protocol_methods(solver, owner, protocol)])
 

@@ -6,7 +6,7 @@ from cortex.code.form.scopes import END_OF_FILE, FormScope
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import find_reaching_bindings, get_assigned_expression
 from cortex.code.resolve.evaluate.functions import evaluate_bindings, read_bindings
-from cortex.code.resolve.evaluate.generics import find_receivers
+from cortex.code.resolve.evaluate.generics import find_receivers, instantiate
 from cortex.code.resolve.evaluate.members import find_defined_member, find_members
 from cortex.code.resolve.evaluate.modules import (
     find_module,
@@ -212,6 +212,9 @@ def _find_global(solver: Solver, path: str, name: str) -> Values:
         return members
     if (module := rules.find_global_module(path, name)) is not None:
         return only(v.ModuleValue(rules, module))
+    if name in rules.global_objects:
+        declarations = evaluate_bindings(solver, find_unimported(solver, rules, path, rules.global_object_type))
+        return instantiate(solver, path, declarations) | UNKNOWN
     outside_name = rules.global_name(name)
     return UNKNOWN if outside_name is None else only(v.OutsideValue(outside_name))
 

@@ -2,6 +2,8 @@
 
 from itertools import islice
 
+from msgspec.structs import replace
+
 from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import find_last_name
 from cortex.code.resolve.evaluate import values as v
@@ -16,8 +18,8 @@ from cortex.code.resolve.evaluate.call_sites import (
 )
 from cortex.code.resolve.evaluate.classes import list_few_descendants
 from cortex.code.resolve.evaluate.containers import read_elements
-from cortex.code.resolve.evaluate.foreign import forget_origin
-from cortex.code.resolve.evaluate.functions import evaluate_bindings, is_final
+from cortex.code.resolve.evaluate.foreign import forget_origin, has_foreign_result
+from cortex.code.resolve.evaluate.functions import evaluate_bindings, is_final, list_signatures
 from cortex.code.resolve.evaluate.generics import find_receivers, specialise
 from cortex.code.resolve.evaluate.members import find_defined_member
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver
@@ -48,7 +50,7 @@ def evaluate_parameter(solver: Solver, path: str, _index: int, expression: ex.Pa
                 else v.collect("dict", declared, UNKNOWN)
             )
         declared = NOTHING
-    if is_final(solver, path, declared):
+    if is_final(solver, path, declared) or declared == only(v.FOREIGN):
         return declared
     default = NOTHING if parameter.default is None else solver.evaluate(path, parameter.default) - {v.NULL}
     passed = (
@@ -136,7 +138,38 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
             elif isinstance(callee, v.FunctionValue) and callee.role == "direct":
                 expected = _find_expected_type(solver, path, call, callee, definition)
                 types += [_read_parameter_type(solver, one, position) for one in expected]
+    if not any(types) and solver.rules(path).is_type_checked(path):
+        return _infer_from_context(solver, path, definition, position)
     return unite(types)
+
+
+def _infer_from_context(solver: Solver, path: str, definition: int, position: int) -> Values:
+    """Infer a parameter of a function that is passed to a callee of which only the type is known, or to a library."""
+    form, types = solver.form(path), []
+    holders = [one for one in form.list_consumers(definition) if isinstance(form.expression(one), ex.MappingExpr)]
+    for argument in (definition, *holders):
+        for call in map(form.expression, form.list_consumers(argument)):
+            if not isinstance(call, ex.CallExpr) or call.kind != "call" or argument not in call.arguments:
+                continue
+            callees = solver.evaluate_directly(path, call.callee)
+            others = replace(call, arguments=tuple(one for one in call.arguments if one != argument))
+            if callees and all(
+                isinstance(one, v.OutsideValue | v.UnknownValue) and has_foreign_result(solver, path, others, one)
+                for one in callees
+            ):
+                types.append(only(v.FOREIGN))
+            elif argument == definition:
+                expected = _list_expected_types(solver, callees, call.arguments.index(argument))
+                types += [_read_parameter_type(solver, one, position) - UNKNOWNS for one in expected]
+    return widen(unite(types))
+
+
+def _list_expected_types(solver: Solver, callees: Values, place: int) -> Values:
+    """List the types that any signature of the callees has for an argument. The last parameter may be a rest."""
+    declared = unite(
+        [unite(one.parameters[place : place + 1] or one.parameters[-1:]) for one in list_signatures(solver, callees)]
+    )
+    return declared | read_elements(solver, frozenset(one for one in declared if isinstance(one, v.CONTAINERS)))
 
 
 def _find_declared_types(solver: Solver, path: str, definition: int) -> Values:
@@ -179,6 +212,8 @@ def _read_parameter_type(solver: Solver, expected: v.AbstractValue, position: in
         )
     if not isinstance(expected, v.InstanceValue):
         return NOTHING
+    if signatures := list_signatures(solver, only(expected)):
+        return unite([_read_parameter_type(solver, one, position) for one in signatures])
     names = _list_abstract_names(solver, expected.type)
     members = find_defined_member(solver, expected, names[0], expected.type.path) if len(names) == 1 else NOTHING
     declared = [
