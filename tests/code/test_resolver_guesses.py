@@ -68,6 +68,7 @@ CASES = {
             void checked(Box b) { assertThat(b).shut("a"); }
             void passed(Box b) { Lib.verify(b).shut("a"); } // possible
             void made() { Lib.make(Box.class).shut("a"); } // possible
+            void named() { Lib.<Box>make().shut("a"); } // possible
             void held(Holder<Box> h) { h.unwrap().shut("a"); } // possible
             void generated() { DaggerApp.create().box().shut("a"); } // possible
             void count(Box b) { Lib.verify(b).shut(); }

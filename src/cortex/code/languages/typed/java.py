@@ -171,7 +171,8 @@ class JavaLowering(TypedLowering):
     def on_method_invocation(self, node: Node) -> int:
         target, name = get_field(node, "object"), get_field(node, "name")
         callee = self.lower_path(name, self.lower(target) if target else None)
-        return self.builder.invoke(callee, self.lower_each(get_field(node, "arguments")), name or node)
+        types = self.lower_each(get_field(node, "type_arguments"))
+        return self.builder.invoke(callee, self.lower_each(get_field(node, "arguments")), name or node, types)
 
     def on_method_reference(self, node: Node) -> int:
         owner = self.lower(first_child(node))
