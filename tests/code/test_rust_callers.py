@@ -101,6 +101,12 @@ RECEIVERS = {
         macro_rules! size { ($value:expr) => {
             $value.len() // possible
         }; }
+        macro_rules! check { ($e:expr) => { match $e { Ok(value) => value, Err(_) => return } }; }
+        fn b<const N: usize>(bag: Result<Bag, ()>, other: Result<Other, ()>, list: outside::List<u8, N>) {
+            check!(bag).len(); // certain
+            check!(other).len();
+            list.as_slice().len();
+        }
         lazy_static! { static ref SHARED: Bag = Bag; }
         fn a() {
             bag!(1).len(); // certain
@@ -246,6 +252,45 @@ PROGRAMS = {
                 fn a(bag: Bag) { bag.fill(1, #[cfg(unix)] 2) } // certain
                 fn b(bag: Bag) { bag.fill(1) } // certain
                 macro_rules! fill { ($($n:expr),*) => { Bag.fill($($n),*) } } // certain"""
+        },
+    ),
+    "a glob import does not reach a private module": (
+        "open",
+        {
+            "src/icmp.rs": "pub fn open() {}",
+            "src/wire/icmp.rs": "pub fn open() {}",
+            "src/wire.rs": "mod icmp;",
+            "src/lib.rs": "mod icmp; mod wire; mod app;",
+            "src/app.rs": "use super::*; use crate::wire::*; fn a() { icmp::open() } // certain",
+        },
+    ),
+    "the argument selects a conversion": (
+        "Span.from",
+        {
+            "src/lib.rs": """use std::ops::{Range, RangeFrom}; struct Span;
+                impl From<RangeFrom<u8>> for Span { fn from(range: RangeFrom<u8>) -> Span { Span } }
+                impl From<Range<u8>> for Span { fn from(range: Range<u8>) -> Span { Span } }
+                fn a() { Span::from(1..); } // certain
+                fn b() { Span::from(1..2); }"""
+        },
+    ),
+    "a conversion to a pointer": (
+        "Box.from",
+        {
+            "src/lib.rs": """struct Name; impl From<Name> for Box<str> { fn from(name: Name) -> Self { todo!() } }
+                fn a() { Box::from(Name); } // possible
+                fn b() { Box::from("a"); }"""
+        },
+    ),
+    "a local function for each platform": (
+        "a.stop",
+        {
+            "src/lib.rs": """fn a() {
+                    stop(); // certain
+                    #[cfg(unix)] fn stop() {}
+                    #[cfg(windows)] fn stop() {}
+                    stop(); // certain
+                }"""
         },
     ),
     "tests that are modules of one crate": (

@@ -25,6 +25,7 @@ ParameterKind = Literal["positional", "keyword", "rest", "keyword_rest", "receiv
 # trait:        a class that only declares what other types implement.
 # reference:    an extension for references to a type, which are otherwise treated as the type itself.
 # macro:        a function whose body is code for the places that invoke it.
+# unwrapping:   a macro that returns the value in its argument's `Ok` or `Some`.
 ScopeFlag = Literal[
     "static",
     "class_method",
@@ -42,6 +43,7 @@ ScopeFlag = Literal[
     "trait",
     "reference",
     "macro",
+    "unwrapping",
 ]
 
 # A name is visible to its whole scope and other files (scope), only in its file (file), or only in its block (block).

@@ -19,6 +19,14 @@ from cortex.code.units import Unit
 
 # The type of each standard variant, the number of its type arguments, and the position of the variant's value.
 _WRAPPING_VARIANTS = {"Some": ("Option", 1, 0), "Ok": ("Result", 2, 0), "Err": ("Result", 2, 1)}
+_DEFAULT_CALL = "Default::default()"
+_RANGE_TYPES = {
+    "x..=x": "RangeInclusive",
+    "x..": "RangeFrom",
+    "..x": "RangeTo",
+    "..=x": "RangeToInclusive",
+    "..": "RangeFull",
+}
 _ARITHMETIC = frozenset({"+", "-", "*", "/"})
 # The arguments of these macros look like code but are not executed in place.
 _QUOTING_MACROS = frozenset({"quote", "quote_spanned", "parse_quote", "stringify", "cfg"})
@@ -29,6 +37,11 @@ _PATH_ROOTS = frozenset({"crate", "$crate", "self", "super"})
 _MODULE_PATH = re.compile(r"(?:\$?crate|self|super|std|core|alloc)(?:::[a-z_]\w*)*|::\w+")
 _PATH_ATTRIBUTE = re.compile(r"\bpath *=")
 _PARENTHESIS = re.compile(rb"\$?\(|([;}\]]\s*\)[*+?])|\)")
+# The rule of a macro like `try!`, up to the arm that returns the value.
+_UNWRAPPING_RULE = re.compile(
+    r"\(\s*(\$\w+)\s*:\s*expr[\s$(,)?]*=>[\s{(]*match\s+\1\s*\{\s*[\w:$]*(?:Ok|Some)\((\w+)\)\s*=>\s*\2\s*,"
+)
+_CONSTANT_NAME = re.compile(r"[A-Z][A-Z0-9]*_[A-Z0-9_]+")
 # Attributes such as `#[serde(default = "port")]` name functions in strings.
 _FUNCTION_IN_STRING = re.compile(r'\b(?:default|\w*with|\w+_if) *= *"(\w+)"')
 
@@ -48,7 +61,9 @@ class RustLowering(TypedLowering):
         self.builder: RustBuilder = RustBuilder(source)
         # The imports and modules inside functions, by scope and name. A variable of the same name does not hide them.
         self._local_modules: dict[tuple[int, str], int] = {}
+        self._constants = {name.decode() for name in re.findall(rb"const +([A-Z]\w*) *:", source)}
         self._macros: dict[str, FormScope] = {}
+        self._ancestor_globs: set[int] = set()
         # The latest glob import under `#[cfg]` in each scope.
         self._conditional_globs: dict[int, int] = {}
         self._fragments = FragmentParser(_unwrap_repetitions(source), "rust")
@@ -83,7 +98,11 @@ class RustLowering(TypedLowering):
         return self.builder.invoke(callee, passed, self.find_last_part(function) or node, types)
 
     def _is_default_call(self, node: Node | None) -> bool:
-        return node is not None and node.type == "call_expression" and self.text(node) == "Default::default()"
+        return (
+            node is not None
+            and node.end_byte - node.start_byte == len(_DEFAULT_CALL)
+            and self.text(node) == _DEFAULT_CALL
+        )
 
     def _call_default(self, instance: int, node: Node) -> int:
         """Lower `Default::default()` where the expected type is known."""
@@ -99,7 +118,9 @@ class RustLowering(TypedLowering):
         return self.builder.declared(self.builder.call_operator(left, self.operators[operator], [right], node), left)
 
     def on_range_expression(self, node: Node) -> int:
-        return self.builder.sequence("Range", self.lower_each(node)[-1:] or [self.builder.constant("int")])
+        shape = "".join("x" if one.is_named else one.type for one in node.children if not one.is_extra)
+        limits = self.lower_each(node) or [self.builder.constant("int")]
+        return self.builder.sequence(_RANGE_TYPES.get(shape, "Range"), limits[-1:])
 
     def on_await_expression(self, node: Node) -> int:
         return self.builder.element(self.lower_last(node), AWAITED)
@@ -119,8 +140,9 @@ class RustLowering(TypedLowering):
             if qualifier
             else self.builder.name(name + "!", node)
         )
-        result = self.builder.invoke(macro, [], node)
         value = OPAQUE if name in _QUOTING_MACROS else self.lower_tokens(find_child(node, "token_tree"))
+        # A macro's tokens are not arguments, because it may never evaluate them. Only their type is passed.
+        result = self.builder.invoke(macro, [], node, [value] if value else [])
         if name in self._macros and self.builder.scope.kind in ("module", "namespace"):
             self.builder.copy_definitions(self._macros[name])
         if name == "include":
@@ -276,8 +298,6 @@ class RustLowering(TypedLowering):
 
     def on_index_expression(self, node: Node) -> int:
         owner, *keys = self.lower_each(node)
-        if find_child(node, "range_expression"):
-            return owner
         item = self.builder.subscript(owner, self.builder.join(keys))
         return self.builder.declared(self.builder.call_operator(owner, "index", keys, node), item)
 
@@ -405,9 +425,18 @@ class RustLowering(TypedLowering):
         owner = self.builder.scopes[self.builder.find_enclosing_type() or 0]
         return owner.extends if owner.name == self.text(node) else OPAQUE
 
+    def _is_constant_argument(self, node: Node) -> bool:
+        """Check for the `SIZE` in `Buffer<u8, SIZE>`, which the grammar cannot tell from a type."""
+        name = self.text(node)
+        is_constant = name.isupper() and (name in self._constants or _CONSTANT_NAME.fullmatch(name) is not None)
+        return is_constant and node.parent is not None and node.parent.type == "type_arguments"
+
     def on_type_identifier(self, node: Node) -> int:
         if self.text(node) == "_":
             return OPAQUE
+        if self._is_constant_argument(node):
+            self.lower_name(node)
+            return self.builder.constant("usize")
         if self.text(node) != "Self":
             return self.lower_named_type(node)
         return self.builder.scopes[self.builder.find_enclosing_type() or 0].extends or self.builder.receiver()
@@ -451,6 +480,8 @@ class RustLowering(TypedLowering):
             # The conditions choose among these imports, so none hides another.
             options = [self._conditional_globs.get(builder.scope_index, OPAQUE), builder.scope.wildcards[-1]]
             builder.scope.wildcards[-1] = self._conditional_globs[builder.scope_index] = builder.join(options)
+        # The last import is searched first. Only an ancestor's private names are visible, so its match is always right.
+        builder.scope.wildcards.sort(key=self._ancestor_globs.__contains__)
 
     def _use(self, node: Node, prefix: list[str]) -> None:
         path = {"use_list": None, "use_wildcard": first_child(node)}.get(node.type, node)
@@ -463,12 +494,18 @@ class RustLowering(TypedLowering):
             for item in list_code_children(get_field(node, "list") or node):
                 self._use(item, segments)
         elif segments and node.type == "use_wildcard":
-            self.builder.import_all(self._lower_segments(segments, node))
+            self._import_glob(segments, node)
         elif segments:
             name = self.field_text(node, "alias") or segments[-1]
             self._bind_import(name, self._lower_segments(segments, node))
             if len(segments) > 1 and name not in segments[:-1]:
                 self._named_modules.add(name)
+
+    def _import_glob(self, segments: list[str], node: Node) -> None:
+        module = self._lower_segments(segments, node)
+        self.builder.import_all(module)
+        if _PATH_ROOTS.issuperset(segments):
+            self._ancestor_globs.add(module)
 
     def on_extern_crate_declaration(self, node: Node) -> None:
         name = self.field_text(node, "name")
@@ -599,9 +636,8 @@ class RustLowering(TypedLowering):
             self.declare_result(get_field(node, "return_type"))
             if body is not None:
                 self.lower_return(body)
-            name, function = self.builder.scope.name, self.builder.scope.start
-        if owner.kind == "function" and len(owner.bindings.get(name, ())) > 1 and self._is_conditional(node):
-            self.builder.bind(name, self.builder.join([owner.bindings[name][-2].expression, function]))
+        if owner.kind == "function" and self._is_conditional(node):
+            self.builder.keep_alternatives(self.field_text(node, "name"))
 
     def on_macro_definition(self, node: Node) -> None:
         name = get_field(node, "name")
@@ -612,6 +648,7 @@ class RustLowering(TypedLowering):
             values = [self.lower_tokens(get_field(rule, "right")) for rule in find_children(node, "macro_rule")]
             if len(values) == 1:
                 self.builder.add_return(values[0])
+                self.builder.scope.flags += ("unwrapping",) if _UNWRAPPING_RULE.search(self.text(node)) else ()
             self._macros[self.text(name)] = self.builder.scope
         self.builder.bind(self.text(name) + "!", macro)
 

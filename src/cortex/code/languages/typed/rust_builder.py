@@ -93,6 +93,13 @@ class RustBuilder(TypedBuilder):
                 ):
                     self.bind(name, assignment.value)
 
+    def keep_alternatives(self, name: str) -> None:
+        """Keep the earlier definitions of a name visible, because `#[cfg]` chooses one of them."""
+        earlier = [self.expressions[one.expression] for one in self.scope.bindings.get(name, [])[:-1]]
+        for value in dict.fromkeys(one.value for one in earlier if isinstance(one, ex.AssignExpr)):
+            with self.block():
+                self.bind(name, value)
+
     def is_in_macro(self) -> bool:
         scope = self.scope
         while "macro" not in scope.flags and scope.parent is not None:

@@ -70,7 +70,7 @@ FAMILIES = index_results(
         "Map[K, V]": "HashMap BTreeMap IndexMap FxHashMap AHashMap",
         "Entry[K, V]": "MapEntry",
         "Iter[T]": "Iter IterMut IntoIter Drain Iterator IntoIterator DoubleEndedIterator ExactSizeIterator",
-        "Range[T]": "Range RangeInclusive",
+        "Range[T]": "Range RangeInclusive RangeFrom",
         "Cell[T]": "RefCell Cell",
         "Once[T]": "OnceCell OnceLock",
         "Lock[T]": "Mutex RwLock",

@@ -113,7 +113,7 @@ class Call:
         solver = self.solver
         match callee:
             case v.FunctionValue() if "macro" in solver.scope(callee).flags:
-                return solver.evaluate_all(callee.path, solver.scope(callee).returns) or UNKNOWN
+                return self._expand_macro(callee)
             case v.FunctionValue() if not solver.scope(callee).name.startswith("<"):
                 declared = solver.scope(callee).declared_result
                 return self.infer(callee).apply(solver.evaluate(callee.path, declared)) if declared else _UNIT
@@ -124,6 +124,12 @@ class Call:
             case v.ClassValue():
                 return self._construct(callee)
         return find_returned(solver, only(callee))
+
+    def _expand_macro(self, macro: v.FunctionValue) -> Values:
+        solver, scope = self.solver, self.solver.scope(macro)
+        if "unwrapping" in scope.flags:
+            return find_elements(solver, solver.evaluate_all(self.path, self.call.type_arguments)) or UNKNOWN
+        return solver.evaluate_all(macro.path, scope.returns) or UNKNOWN
 
     def _construct(self, cls: v.ClassValue) -> Values:
         solver, scope = self.solver, self.solver.scope(cls)

@@ -56,6 +56,8 @@ def _evaluate_attribute(solver: Solver, path: str, index: int, access: ex.Attrib
     if access.owner_kind == "value" and not access.is_called:
         return _read_field(solver, find_candidates(solver, path, index))
     bindings = look_up(solver, path, index, access)
+    if not any(isinstance(one, v.BindingValue) for one in bindings):
+        return bindings
     values = []
     for one in bindings:
         found = evaluate_bindings(solver, only(one))
@@ -170,6 +172,8 @@ def _evaluate_subscript(solver: Solver, path: str, _index: int, subscript: ex.Su
         for one in dereference(solver, owner) or only(owner):
             if t.get_family(one) == "List":
                 items.append(select_index_result(t.get_arguments(one)[0], solver.evaluate(path, subscript.key)))
+            elif t.get_family(one) == "Text":
+                items.append(only(one))
             elif t.get_family(one) == "Map":
                 items.append(t.get_arguments(one)[1])
             else:

@@ -53,6 +53,8 @@ class Substitution:
     def apply(self, values: Values, depth: int = 0) -> Values:
         if depth > TYPE_DEPTH_MAX:
             return UNKNOWN
+        if len(values) == 1:
+            return self._apply(next(iter(values)), depth + 1)
         return unite([self._apply(one, depth + 1) for one in values])
 
     def _apply(self, value: v.AbstractValue, depth: int) -> Values:

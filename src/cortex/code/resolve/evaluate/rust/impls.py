@@ -26,12 +26,16 @@ BlockKind = Literal["trait", "class", "named", "blanket", "forwarding", "macro"]
 
 
 class Block(Struct, frozen=True):
-    """A trait or an `impl` block. `trait` is None for an inherent `impl` or a trait of another crate."""
+    """A trait or an `impl` block. `trait` is None for an inherent `impl` or a trait of another crate.
+
+    `written_name` differs from the name of `target` if the block is for a pointer.
+    """
 
     kind: BlockKind
     target: Values
     trait_name: str
     trait: v.ClassValue | None
+    written_name: str = ""
     is_reference: bool = False
     trait_arguments: tuple[Values, ...] = ()
 
@@ -63,7 +67,9 @@ def _describe_block(solver: Solver, path: str, scope_index: int) -> tuple[Block,
     written = [find_last_name(solver.form(path).expression, one) or "?" for one in scope.bases]
     name = solver.scope(trait).name if trait else max(map(t.get_name, bases), default="") or "".join(written)
     arguments = max(map(t.get_arguments, bases), key=len, default=())
-    return (Block(_classify(solver, target, trait), target, name, trait, "reference" in scope.flags, arguments),)
+    return (
+        Block(_classify(solver, target, trait), target, name, trait, scope.name, "reference" in scope.flags, arguments),
+    )
 
 
 def _classify(solver: Solver, target: Values, trait: v.ClassValue | None) -> BlockKind:

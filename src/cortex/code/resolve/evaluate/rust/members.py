@@ -24,7 +24,7 @@ from cortex.code.resolve.evaluate.rust.generics import (
     list_contents,
 )
 from cortex.code.resolve.evaluate.rust.library import has_own_method, is_common_method, is_standard
-from cortex.code.resolve.evaluate.solver import Site, Solver, value_query
+from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import NOTHING, TYPE_DEPTH_MAX, UNKNOWN, Values, only, unite
 
 # The traits whose implementation is selected by the type of the argument, which is not converted.
@@ -104,8 +104,9 @@ def find_candidates(solver: Solver, path: str, index: int) -> Values:
     else:
         found = [lookup.find_field(one, 0) for one in solver.evaluate(path, access.owner)]
     # In `dyn Shape + Send`, only one of the traits has the member.
-    candidates = unite([one for one in found if _has_binding(one)] or found) or UNKNOWN
-    candidates = unite([_guess([one]) if _is_delegation(solver, path, index, one) else only(one) for one in candidates])
+    candidates = (found[0] if len(found) == 1 else unite(list(filter(_has_binding, found)) or found)) or UNKNOWN
+    if delegations := [one for one in candidates if _is_delegation(solver, path, index, one)]:
+        candidates = candidates.difference(delegations) | _guess(delegations)
     if access.name in _SELECTED_BY_ARGUMENT and (call := find_call(solver, path, index)) and len(call.arguments) == 1:
         kept = frozenset(one for one in candidates if _may_accept(solver, path, call, one))
         return kept or only(v.OutsideValue(access.name))
@@ -118,7 +119,7 @@ def _has_binding(candidates: Values) -> bool:
 
 def _is_delegation(solver: Solver, path: str, index: int, candidate: v.AbstractValue) -> bool:
     """Check for `fn abs(self) { f32::abs(self) }`. It looks recursive, but the type's own method wins if it has one."""
-    if not isinstance(candidate, v.BindingValue) or candidate.path != path:
+    if not isinstance(candidate, v.BindingValue) or candidate.path != path or candidate.expression < index:
         return False
     form = solver.form(path)
     definition = get_assigned_expression(form, candidate.expression)
@@ -171,6 +172,25 @@ def _bind(functions: Iterable[impls.BlockFunction], receiver: v.AbstractValue | 
     return frozenset(v.BindingValue(*one.binding, receiver) for one in functions)
 
 
+@structure_query
+def _list_own_bindings(solver: Solver, cls: v.ClassValue, name: str, methods_only: bool) -> tuple[Site, ...]:
+    """List the bindings in a type or else in its traits, without fields. A field may be named like a method."""
+    for ancestor in list_ancestors(solver, cls):
+        sites = find_own_bindings(solver, ancestor, name) if isinstance(ancestor, v.ClassValue) else []
+        if sites := [site for site in sites if _is_associated(solver, site, name, methods_only=methods_only)]:
+            return tuple(sites)
+    return ()
+
+
+def _is_associated(solver: Solver, site: Site, name: str, *, methods_only: bool) -> bool:
+    form = solver.form(site[0])
+    value = get_assigned_expression(form, site[1])
+    if isinstance(value, ex.DefinitionExpr):
+        return not methods_only or "static" not in form.scope(value.scope).flags
+    is_derived = isinstance(value, ex.SignatureExpr) and value.generated
+    return is_derived and name == "clone" if methods_only else is_derived or not name[:1].islower()
+
+
 class _Lookup:
     """The lookup of one name from one file."""
 
@@ -211,21 +231,8 @@ class _Lookup:
                 return self.find_method(v.InstanceValue(owner, "constructed"), depth)
         return self._find_in_outside_type(owner, depth)
 
-    def _list_own(self, cls: v.ClassValue, *, methods_only: bool) -> list[Site]:
-        """List the bindings in a type or else in its traits. A field may have the same name as a method."""
-        for ancestor in list_ancestors(self.solver, cls):
-            sites = find_own_bindings(self.solver, ancestor, self.name) if isinstance(ancestor, v.ClassValue) else []
-            if sites := [site for site in sites if self._is_callable(site, methods_only=methods_only)]:
-                return sites
-        return []
-
-    def _is_callable(self, site: Site, *, methods_only: bool) -> bool:
-        form = self.solver.form(site[0])
-        value = get_assigned_expression(form, site[1])
-        if isinstance(value, ex.DefinitionExpr):
-            return not methods_only or "static" not in form.scope(value.scope).flags
-        is_generated = isinstance(value, ex.SignatureExpr) and value.generated
-        return self.name == "clone" if methods_only else is_generated or not self.name[:1].islower()
+    def _list_own(self, cls: v.ClassValue, *, methods_only: bool) -> tuple[Site, ...]:
+        return _list_own_bindings(self.solver, cls, self.name, methods_only)
 
     def _list_functions(self, *, methods_only: bool) -> list[impls.BlockFunction]:
         functions = impls.list_block_functions(self.solver, self.name, self.path)
@@ -258,7 +265,7 @@ class _Lookup:
         has_target = any(one.block.kind == "macro" for one in functions)
         return UNKNOWN if has_target and not is_common_method(self.name) else NOTHING
 
-    def _select_applicable(self, sites: list[Site], owner: v.InstanceValue, receiver: v.AbstractValue) -> Values:
+    def _select_applicable(self, sites: tuple[Site, ...], owner: v.InstanceValue, receiver: v.AbstractValue) -> Values:
         """Choose among the blocks of one type, such as `impl Grid<u8>`, `impl Grid<char>` and `impl Debug for Grid`."""
         solver = self.solver
         if len(sites) < 2:
@@ -322,12 +329,33 @@ class _Lookup:
         return _guess(_bind(functions, receiver))
 
     def _find_in_outside_type(self, owner: v.AbstractValue, depth: int, *, is_method: bool = True) -> Values:
-        solver, receiver = self.solver, owner if is_method else None
+        receiver = owner if is_method else None
         if impls.is_generated(owner):
             if own := self._find_in_generated_type(owner, receiver):
                 return own
             if t.get_path(owner).startswith("$"):
                 return UNKNOWN
+        added = (
+            self._find_in_blocks(owner, is_method=is_method)
+            if self._list_functions(methods_only=is_method)
+            else NOTHING
+        )
+        if _has_binding(added):
+            return added
+        if is_method and impls.is_generated(owner):
+            added |= self._guess_generated_target()
+        if is_method and "." in t.get_path(owner) and not is_standard(t.get_path(owner)) and not t.get_family(owner):
+            # A wrapper of another crate may implement `Deref`.
+            added |= _guess(unite([self.find_method(one, depth + 1) for one in unite(t.get_arguments(owner))]))
+        return added | self._name_outside(owner, is_method=is_method)
+
+    def _find_in_blocks(self, owner: v.AbstractValue, *, is_method: bool) -> Values:
+        solver, receiver = self.solver, owner if is_method else None
+        if not is_method and t.get_name(owner) in library.POINTERS:
+            own = [
+                one for one in self._list_functions(methods_only=False) if one.block.written_name == t.get_name(owner)
+            ]
+            return _guess(_bind(own, None))
         added = self._find_added(owner, is_method=is_method)
         for target in t.dereference_builtin(owner) if is_method and not _has_binding(added) else ():
             added |= self._find_added(target)
@@ -339,13 +367,7 @@ class _Lookup:
         functions = [
             one for one in functions if not one.block.trait and impls.may_satisfy(solver, one.block, only(owner))
         ]
-        added |= _guess(_bind(functions, receiver), is_dispatch=True)
-        if is_method and impls.is_generated(owner):
-            added |= self._guess_generated_target()
-        if is_method and "." in t.get_path(owner) and not is_standard(t.get_path(owner)) and not t.get_family(owner):
-            # A wrapper of another crate may implement `Deref`.
-            added |= _guess(unite([self.find_method(one, depth + 1) for one in unite(t.get_arguments(owner))]))
-        return added | self._name_outside(owner, is_method=is_method)
+        return added | _guess(_bind(functions, receiver), is_dispatch=True)
 
     def _find_in_generated_type(self, owner: v.AbstractValue, receiver: v.AbstractValue | None) -> Values:
         name = t.get_name(owner).partition("@")[0]

@@ -68,8 +68,12 @@ def get_arguments(value: v.AbstractValue) -> tuple[Values, ...]:
 
 def get_family(value: v.AbstractValue) -> str:
     """Return the name of the library table for a type, if the type has the arguments that the table expects."""
-    family, _, variables = library.FAMILIES.get(get_name(value), "").partition("[")
-    count = len(get_arguments(value))
+    return _find_family(get_path(value), len(get_arguments(value)))
+
+
+@lru_cache(_NAMES_CACHED_MAX)
+def _find_family(path: str, count: int) -> str:
+    family, _, variables = library.FAMILIES.get(split_path(path)[-1], "").partition("[")
     expected = sum(map(str.isupper, variables))
     # A map or set may also name its hasher.
     return family if count == expected or (count > expected and family in ("Map", "Set")) else ""
