@@ -13,12 +13,12 @@ from cortex.code.resolve.evaluate.call_sites import (
 )
 from cortex.code.resolve.evaluate.classes import find_scopes_by_key
 from cortex.code.resolve.evaluate.overloads import is_overload_ambiguous
-from cortex.code.resolve.evaluate.rust.guesses import is_dispatched
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
 from cortex.code.resolve.guesses import Use, is_unknown, is_unlikely, may_refer_to
 from cortex.code.resolve.hierarchy import list_overriders, may_dispatch
+from cortex.code.resolve.rust.guesses import is_dispatched
 
 # If more files than this define a name, a call on an unknown receiver gets one edge without a target.
 SAME_NAME_FILES_MAX = 12

@@ -11,9 +11,9 @@ from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import Definition, is_local, list_declaring_classes
 from cortex.code.resolve.evaluate.exposure import may_be_reached
 from cortex.code.resolve.evaluate.overloads import may_take_arguments, may_take_types
-from cortex.code.resolve.evaluate.rust.guesses import may_mean
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.hierarchy import is_accidental_match, may_dispatch
+from cortex.code.resolve.rust.guesses import may_mean
 
 # A query that finds only unlikely uses reports this many, to show that the symbol is not safe to delete.
 UNLIKELY_EDGES_MAX = 3

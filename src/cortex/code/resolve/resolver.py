@@ -18,12 +18,12 @@ from cortex.code.resolve.caller_edges import find_caller_edges
 from cortex.code.resolve.edges import CERTAINTIES, CallGraph, Certainty, CodeEdge, EdgeList
 from cortex.code.resolve.evaluate.call_sites import Definition
 from cortex.code.resolve.evaluate.evaluators import EVALUATORS
-from cortex.code.resolve.evaluate.rust.evaluators import RUST_EVALUATORS
 from cortex.code.resolve.evaluate.solver import ResolutionTimeout, RulesLookup, Solver
 from cortex.code.resolve.evaluate.static.namesakes import find_declared_function
 from cortex.code.resolve.evaluate.values import FunctionValue
 from cortex.code.resolve.imports import find_import_edges, find_importer_edges
 from cortex.code.resolve.references import find_reference_edges, find_variable_calls
+from cortex.code.resolve.rust.evaluators import RUST_EVALUATORS
 from cortex.code.units import MODULE_UNIT, UnitId
 
 GRAPH_LEVEL = 3

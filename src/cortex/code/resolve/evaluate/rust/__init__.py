@@ -1,1 +1,1 @@
-"""Type inference for Rust, which replaces the general evaluators of members, calls and containers."""
+"""The representation of Rust's types, and the lookup of their members."""

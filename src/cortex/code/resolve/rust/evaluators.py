@@ -9,7 +9,6 @@ from cortex.code.resolve.evaluate.generics import instantiate
 from cortex.code.resolve.evaluate.names import look_up
 from cortex.code.resolve.evaluate.parameters import evaluate_parameter
 from cortex.code.resolve.evaluate.rust import types as t
-from cortex.code.resolve.evaluate.rust.calls import Call, fill_holes, infer_closure_parameter, read_position
 from cortex.code.resolve.evaluate.rust.generics import (
     Substitution,
     dereference,
@@ -21,10 +20,11 @@ from cortex.code.resolve.evaluate.rust.generics import (
 )
 from cortex.code.resolve.evaluate.rust.impls import list_trait_names
 from cortex.code.resolve.evaluate.rust.members import GuessValue, find_candidates, find_owner_types, name_generated_type
-from cortex.code.resolve.evaluate.rust.variables import refine_variable
 from cortex.code.resolve.evaluate.solver import Evaluators, Solver
 from cortex.code.resolve.evaluate.static.extensions import find_stored_functions
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
+from cortex.code.resolve.rust.calls import Call, fill_holes, infer_closure_parameter, read_position
+from cortex.code.resolve.rust.variables import refine_variable
 
 _TUPLE_ITEMS_MAX = 16
 

@@ -6,12 +6,12 @@ from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.names import look_up
 from cortex.code.resolve.evaluate.rust import types as t
-from cortex.code.resolve.evaluate.rust.calls import fill_holes
 from cortex.code.resolve.evaluate.rust.generics import Substitution, list_contents
 from cortex.code.resolve.evaluate.rust.library import find_signature, read_owner_arguments, start_substitution
 from cortex.code.resolve.evaluate.rust.members import find_call, find_parameter_types
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
+from cortex.code.resolve.rust.calls import fill_holes
 
 _USES_MAX = 8
 

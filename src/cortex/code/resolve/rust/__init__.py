@@ -1,0 +1,1 @@
+"""Rust's evaluators and its rules for guesses, which build on the general evaluators."""
