@@ -192,6 +192,5 @@ def test_a_target_that_was_a_session_and_has_ended_has_to_be_replaced(shop: Repo
 def test_a_merge_never_replaces_an_ignored_file(shop: Repository) -> None:
     start_virtual(shop.write({"data.db": "rows"}), "task", {"data.db": "other", "a.txt": "a"})
 
-    with pytest.raises(errors.Conflict, match=r"data\.db"):
-        merge(shop)
+    assert [("data.db", "ignored")] == list_conflicts(merge(shop, strategy="force"))
     assert ("rows", False) == (read(shop, "data.db"), (shop.root / "a.txt").exists())

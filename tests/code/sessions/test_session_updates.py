@@ -7,7 +7,7 @@ from tests.code.sessions.team import add_teammate, list_changed, publish
 from tests.repositories import Repository
 
 from cortex.code.sessions import jobs
-from cortex.errors import Conflict
+from cortex.errors import Conflict, Unavailable
 
 
 def update(shop: Repository, **caller: object) -> str:
@@ -131,3 +131,26 @@ def test_ignored_hooks_run_in_a_session(shop: Repository) -> None:
 
     assert ("Checked", ["cart.py"]) == (list_subjects(task)[0], list_changed(shop))
     assert (True, False) == (merge(shop).merged, task.root.exists())
+
+
+def test_a_following_session_gets_commits_as_commits(shop: Repository) -> None:
+    task = start(shop, isolation="read_committed").write({"cart.py": CART}).commit("Cart")
+    shop.write({"a.txt": "a"}).commit("A")
+    start_virtual(shop, "other", {"b.txt": "b"})
+
+    merge(shop, "other")
+
+    assert (["Cart", "A", "Change"], "?? b.txt") == (list_subjects(task), task.git("status", "--short"))
+
+
+def test_an_update_that_could_not_move_the_branch_is_finished_by_the_next(shop: Repository) -> None:
+    task = start(shop).write({"cart.py": CART}).commit("Cart")
+    shop.write({"a.txt": "a"}).commit("A").write({".git/refs/heads/cortex-task.lock": ""})
+    with pytest.raises(Unavailable):
+        update(shop)
+    assert ["cart.py"] == list_changed(shop)
+    shop.write({".git/refs/heads/cortex-task.lock": None})
+
+    update(shop)
+
+    assert (["Cart", "A", "Change"], "") == (list_subjects(task), task.git("status", "--short"))

@@ -17,7 +17,7 @@ from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_trees
 from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, planning, sides
-from cortex.code.sessions.branch_moves import BranchMove, plan_move
+from cortex.code.sessions.head_moves import HeadMove, plan_move
 from cortex.code.sessions.tracking import find_ignored_clashes, is_tracked
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
@@ -110,7 +110,7 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
 
 
 def _plan_update(
-    ctx: JobContext, workspace: Workspace, session: CodeSession, opened: sides.SessionSides, move: BranchMove | None
+    ctx: JobContext, workspace: Workspace, session: CodeSession, opened: sides.SessionSides, move: HeadMove | None
 ) -> _Update:
     base, tree, target = flush_marks.advance_base(workspace, session, opened), opened.tree, opened.target
     assert target is not None
@@ -170,7 +170,7 @@ def _drop_uncommitted(workspace: Workspace, base: Tree, target: Tree, side: Draf
 
 
 def _take_committed_files(
-    workspace: Workspace, move: BranchMove, trees: Three[Tree], target: Tree, result: DraftTree
+    workspace: Workspace, move: HeadMove, trees: Three[Tree], target: Tree, result: DraftTree
 ) -> set[str]:
     """Take the files that are committed on both sides from the new commit, and return their paths.
 

@@ -33,7 +33,7 @@ _QUALIFIER = re.compile(rb"(\w+)(?:\.|::)$")
 _QUALIFIER_BYTES_MAX = 100
 
 
-class Parameter(NamedTuple):
+class DeclaredParameter(NamedTuple):
     """A parameter that takes one argument, by position, by name, or in either way."""
 
     name: bytes
@@ -45,13 +45,13 @@ class Parameter(NamedTuple):
 class Signature(NamedTuple):
     """A function's parameters. `has_receiver` is true if a call through its type passes the object first."""
 
-    parameters: tuple[Parameter, ...]
+    parameters: tuple[DeclaredParameter, ...]
     takes_rest: bool
     takes_any_name: bool
     has_receiver: bool
 
 
-class Call(NamedTuple):
+class CallArguments(NamedTuple):
     """The arguments of a call, whose text is `node`. With `is_spread`, it may pass any number of further ones."""
 
     node: Node
@@ -66,7 +66,7 @@ def read_signatures(declarations: Iterable[MergeNode]) -> set[Signature]:
     return {_read_signature(node, parameters) for node in declarations if (parameters := _find_parameters(node.raw))}
 
 
-def read_calls(root: MergeNode, names: Iterable[Node], unit: str) -> Iterator[Call]:
+def read_calls(root: MergeNode, names: Iterable[Node], unit: str) -> Iterator[CallArguments]:
     """Yield the calls in which one of `names` is the callee. `unit` is the callee's qualified name."""
     owners = {*re.findall(rb"\w+", re.sub(rb"<.*>", b"", unit.encode()))[-2:-1], b"Self"}
     for name in names:
@@ -76,7 +76,7 @@ def read_calls(root: MergeNode, names: Iterable[Node], unit: str) -> Iterator[Ca
         keywords = [_read_keyword(argument) for argument in arguments]
         is_spread = [any(one.type in _SPREADS for one in (each, *each.children[-1:])) for each in arguments]
         qualifier = _QUALIFIER.search(root.source[max(name.start_byte - _QUALIFIER_BYTES_MAX, 0) : name.start_byte])
-        yield Call(
+        yield CallArguments(
             node=node,
             positional=sum(not (keyword or spread) for keyword, spread in zip(keywords, is_spread, strict=True)),
             names=frozenset(filter(None, keywords)),
@@ -86,7 +86,7 @@ def read_calls(root: MergeNode, names: Iterable[Node], unit: str) -> Iterator[Ca
         )
 
 
-def describe_break(call: Call, old: set[Signature], new: set[Signature]) -> str | None:
+def describe_break(call: CallArguments, old: set[Signature], new: set[Signature]) -> str | None:
     """Return what happened to a function if a call fits one of its old signatures and none of its new ones.
 
     The phrase is followed by the function's name.
@@ -97,7 +97,7 @@ def describe_break(call: Call, old: set[Signature], new: set[Signature]) -> str 
     return None
 
 
-def _describe_misfit(call: Call, signature: Signature) -> str | None:
+def _describe_misfit(call: CallArguments, signature: Signature) -> str | None:
     count, names, parameters = call.positional, call.names, signature.parameters
     count = max(0, count - (call.is_through_type and signature.has_receiver))
     named = {one.name for one in parameters if one.by_name}
@@ -127,7 +127,7 @@ def _find_parameters(node: Node) -> Node | None:
 
 
 def _read_signature(declaration: MergeNode, parameter_list: Node) -> Signature:
-    language, parameters = declaration.language, list[Parameter]()
+    language, parameters = declaration.language, list[DeclaredParameter]()
     takes_rest = language in {"javascript", "php"} and _READS_ALL_ARGUMENTS.search(declaration.text) is not None
     has_receiver, takes_any_name = declaration.raw.child_by_field_name("receiver") is not None, False
     is_named_only = False
@@ -161,14 +161,16 @@ def _split_parameters(parameter_list: Node) -> Iterator[list[Node]]:
     yield from [nodes] if nodes else []
 
 
-def _read_parameters(nodes: list[Node], types: set[str], language: str, *, is_named_only: bool) -> list[Parameter]:
+def _read_parameters(
+    nodes: list[Node], types: set[str], language: str, *, is_named_only: bool
+) -> list[DeclaredParameter]:
     node = next((one for one in nodes if "modifier" not in one.type), nodes[0])
     is_keyword = node.type == "keyword_parameter"
     is_optional = bool(types & {"=", "optional_parameter"} or (is_keyword and node.child_by_field_name("value")))
     first = next((child for child in node.children if child.type == "identifier"), node)
     words = (_WORD.search(name.text or b"") for name in node.children_by_field_name("name") or [first])  # `a, b int`
     by_position, by_name = not (is_named_only or is_keyword), is_keyword or language != "ruby"
-    return [Parameter(word[0] if word else b"", not is_optional, by_position, by_name) for word in words]
+    return [DeclaredParameter(word[0] if word else b"", not is_optional, by_position, by_name) for word in words]
 
 
 def _find_call(name: Node, language: str) -> Node | None:

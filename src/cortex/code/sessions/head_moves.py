@@ -21,7 +21,7 @@ from cortex.errors import Conflict, Unavailable
 _OPTIONS = ("-c", f"core.hooksPath={os.devnull}")
 
 
-class BranchMove(NamedTuple):
+class HeadMove(NamedTuple):
     """The move of a worktree's HEAD from the commit `old` to `new`, which contains the target's commit."""
 
     git: Git
@@ -54,7 +54,7 @@ class BranchMove(NamedTuple):
 
 def plan_move(
     ctx: JobContext, workspace: Workspace, session: CodeSession, trees: sides.SessionSides
-) -> BranchMove | None:
+) -> HeadMove | None:
     """Create the commits that bring a session up to date. Return None if it lacks no commit. Raises Conflict."""
     _, tree, target = trees
     if not (isinstance(tree, DiskTree) and tree.git and isinstance(target, DiskTree)):
@@ -83,7 +83,7 @@ def plan_move(
     else:
         new = writer.rebase([(commit, parent) for commit, parent in commits], aimed)
         note = f"Rebased {format_count(len(commits), 'commit')} onto {name}."
-    return BranchMove(git, own, new, read_commit_changes(git, [(new, own)]).get(new, []), note)
+    return HeadMove(git, own, new, read_commit_changes(git, [(new, own)]).get(new, []), note)
 
 
 def _find_rewritten_start(workspace: Workspace, session: CodeSession, tree: DiskTree, target: DiskTree) -> list[str]:
