@@ -61,7 +61,7 @@ def test_text_starts_with_the_tests_and_says_what_it_left_out(shop: Repository) 
     assert lines[1].startswith("Tests to run")
     assert impact.commands == list_commands(text)
     assert text.index("test_wide_7.py:") < text.index(RUN) < text.index("Depth 1:")
-    assert "set the limit to 150" in text
+    assert f"{150 - text.count('-> core')} affected symbols. Set the limit to 150" in text
 
     whole = "\n".join(format_answer(shop.ask(AssessImpact(name="core", limit=150))))
 

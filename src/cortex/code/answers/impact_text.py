@@ -1,8 +1,10 @@
 """The text of impact and test reports. Tests and their commands come first, and are the last to be left out."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate, groupby, takewhile
+
+from msgspec.structs import replace
 
 from cortex.base import token_count
 from cortex.base.plurals import format_count
@@ -30,16 +32,19 @@ def format_impact(report: CallReport) -> Iterator[str]:
         yield from _format_affected(report.affected or ())
 
 
-def fit_impact(report: CallReport, footer: Sequence[str], max_tokens: int) -> list[str]:
+def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[str]], max_tokens: int) -> list[str]:
     """Format a report and its footer within a budget. A command is shown completely or not at all."""
     room = int(max_tokens * (1 - _SPARE_SHARE))
     tests, affected, commands = report.tests or [], report.affected or [], report.commands or []
-    whole = [*format_impact(report), *footer]
+    whole = [*format_impact(report), *format_footer(report)]
     if _count_tokens(whole) <= room:
         return whole
+    tests_total, affected_total = report.tests_total or 0, report.affected_total or 0
+    over_limit = tests_total - len(tests) + affected_total - len(affected)
+    footer = format_footer(replace(report, omitted=max(0, report.omitted - over_limit)))
     title, *closing = _cut_lines([_format_title(report), *_format_risk(report), *footer], int(room * _FRAME_SHARE))
     risk, notes = closing[: len(closing) - len(footer)], closing[len(closing) - len(footer) :]
-    longest_omission = _describe_omissions(report, len(commands), len(tests), len(tests), len(affected))
+    longest_omission = _describe_omissions(report, len(commands), len(tests), tests_total, affected_total)
     room -= _count_tokens([title, *closing, longest_omission])
 
     command_lines = []
@@ -61,8 +66,8 @@ def fit_impact(report: CallReport, footer: Sequence[str], max_tokens: int) -> li
         report,
         commands=len(commands) - len(command_lines),
         files=len(files) - len(shown),
-        names=len(tests) - sum(min(len(names), names_max) for names in shown),
-        symbols=len(affected) - sum(line.startswith(" ") for line in affected_lines),
+        names=tests_total - sum(min(len(names), names_max) for names in shown),
+        symbols=affected_total - sum(line.startswith(" ") for line in affected_lines),
     )
     return [title, *test_lines, *command_lines, *risk, *affected_lines, *filter(None, [omission]), *notes]
 
@@ -113,14 +118,13 @@ def _group_by_file(tests: Sequence[RelatedUnit]) -> dict[str, list[RelatedUnit]]
 
 
 def _describe_omissions(report: CallReport, commands: int, files: int, names: int, symbols: int) -> str:
-    """Say what the text leaves out of the report's lists. The footer counts what those lists omit."""
-    counts = {"command": commands, "test file": files, "test name": names, "affected symbol": symbols}
+    # The files of the tests that are over the report's limit are not known.
+    is_complete = len(report.tests or ()) == report.tests_total
+    counts = {"command": commands, "test file": files * is_complete, "test name": names, "affected symbol": symbols}
     parts = [format_count(count, noun) for noun, count in counts.items() if count]
     limit = max(report.tests_total or 0, report.affected_total or 0, ITEMS_DEFAULT + 1)
     is_default = report.mode == "impact" and report.max_tokens == IMPACT_TOKENS
-    advice = (
-        f"Ask for `tests`, or set the limit to {limit} for the full report." if is_default else "Allow more tokens."
-    )
+    advice = f"Set the limit to {limit} for the full report." if is_default else "Allow more tokens."
     return f"Left out to fit {report.max_tokens:,} tokens: {', '.join(parts)}. {advice}" if parts else ""
 
 

@@ -46,7 +46,7 @@ def format_answer(answer: CodeAnswer) -> list[str]:
     if isinstance(answer, results.CodeMap):
         return answer.text.split("\n") if answer.text else ["No code found.", *format_footer(answer)]
     if isinstance(answer, CallReport) and answer.max_tokens is not None:
-        return [escape_line(line) for line in fit_impact(answer, format_footer(answer), answer.max_tokens)]
+        return [escape_line(line) for line in fit_impact(answer, format_footer, answer.max_tokens)]
     lines = format_uncut(answer)
     if isinstance(answer, UnitListing) and answer.max_tokens is not None:
         return token_count.cut("\n".join(lines), answer.max_tokens - 1).split("\n")

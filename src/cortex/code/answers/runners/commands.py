@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.runners import dotnet, go, javascript, jvm, php, python, ruby, rust
 from cortex.code.answers.runners.project import (
+    NAMED_FILES_MAX,
     Command,
     NoCommand,
     Plan,
@@ -50,6 +51,8 @@ def build_commands(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[str]:
             if plan.note:
                 inquiry.notes.append(plan.note)
     inquiry.notes += [f"No command for {name_some(sorted(paths))}: {reason}." for reason, paths in unknown.items()]
+    if commands and len({test.path for test in selected}) > NAMED_FILES_MAX:
+        inquiry.notes.append(f"A command for more than {NAMED_FILES_MAX} test files may run its whole suite.")
     return sorted(commands)
 
 

@@ -87,10 +87,10 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
         folder, run = suite
         launcher = [] if run.runner in ("node", "bun") else _choose_launcher(files, folder, run.runner)
         names = list_files(members, folder)
-        if run.runner == "node":
+        if run.runner in ("node", "tsx"):
             # Node.js 21 and later read the arguments of `--test` as patterns. A file also runs its tests as a script.
             for name in filter(_GLOB_CHARACTER.search, names):
-                yield Command(folder, ["node", *run.options, name], run.environment)
+                yield Command(folder, [*launcher, run.runner, *run.options, name], run.environment)
             if not (names := [name for name in names if not _GLOB_CHARACTER.search(name)]):
                 continue
         words = [*launcher, *_WORDS[run.runner], *run.options, *_select_files(run, names)]
@@ -113,7 +113,7 @@ def _select_files(run: ScriptRun, names: Sequence[str]) -> list[str]:
             return [name if name.startswith("./") else f"./{name}" for name in names]
         case "cypress":
             return ["--spec", ",".join(_GLOB_CHARACTER.sub("?", name).replace(",", "?") for name in names)]
-        case "ava" | "jasmine" | "tap" | "node":
+        case "ava" | "jasmine" | "tap":
             return [_GLOB_CHARACTER.sub("?", name) for name in names]
     return list(names)
 
