@@ -2,15 +2,14 @@
 
 import hashlib
 import re
-from functools import cached_property
+from collections.abc import Callable
+from functools import cached_property, partial
 
 import msgspec
 from tree_sitter import Tree
 
-from cortex.code.anchors.component_shapes import read_component_shape
 from cortex.code.anchors.syntax_shapes import Shape, read_shape
 from cortex.code.anchors.token_shapes import TOKEN_READERS
-from cortex.code.languages.components.parsing import ComponentSource
 from cortex.code.syntax.detection import COMPONENT_LANGUAGES
 from cortex.code.syntax.parsing import parse_source
 from cortex.code.units import Unit
@@ -44,14 +43,18 @@ class CodeHasher:
         return parse_source(self._source, self._language)
 
     @cached_property
-    def _component(self) -> ComponentSource:
-        return ComponentSource(self._source, self._language)
+    def _read_component_shape(self) -> Callable[[tuple[int, int], int], Shape]:
+        # Imported here to keep start-up fast for repositories without components.
+        from cortex.code.anchors.component_shapes import read_component_shape  # noqa: PLC0415
+        from cortex.code.languages.components.parsing import ComponentSource  # noqa: PLC0415
+
+        return partial(read_component_shape, ComponentSource(self._source, self._language))
 
     def _read_shape(self, unit: Unit) -> Shape:
         source, start, end = self._source, unit.start_byte, unit.end_byte
         name_start, name_end = self._find_name(unit)
         if self._language in COMPONENT_LANGUAGES:
-            return read_component_shape(self._component, (start, end), name_start)
+            return self._read_component_shape((start, end), name_start)
         if read_tokens := TOKEN_READERS.get(self._language):
             text = source[start:end] if name_start < 0 else source[start:name_start] + b"_" + source[name_end:end]
             return list(read_tokens(text.decode(errors="replace")))

@@ -163,7 +163,8 @@ def _find_unit(ctx: JobContext, workspace: Workspace, tree: Tree, folder: str, n
     opened = OpenedTree(workspace, workspace.view(tree, ctx.progress), folder)
     inquiry = Inquiry(opened, time.monotonic() + ctx.settings.deadline_ms / 1000, ctx.check_cancelled)
     matches = {
-        LockTarget(unit.path, inquiry.get_unit(unit).qualified_name if unit.ordinal else "")
+        # A component is its whole file, and the names of its members do not start with its own.
+        LockTarget(unit.path, "" if (symbol := inquiry.get_unit(unit)).kind == "component" else symbol.qualified_name)
         for unit in find_units(inquiry, name)
     }
     if len(matches) > 1:

@@ -11,7 +11,6 @@ from msgspec import Struct
 from tree_sitter import Node, Query, QueryCursor, QueryError
 
 from cortex.base.system.child_main import limit_memory, limit_time, open_response_pipe, read_frame, write_frame
-from cortex.code.languages.components.parsing import TEMPLATE_GRAMMAR, ComponentSource
 from cortex.code.search.pattern import Captures, CodePattern, SyntaxMatch
 from cortex.code.syntax.detection import COMPONENT_LANGUAGES
 from cortex.code.syntax.parsing import load_grammar, parse_source
@@ -56,6 +55,9 @@ def match_file(order: MatchOrder) -> FileMatches:
 
 def _match_component(order: MatchOrder) -> list[SyntaxMatch]:
     """Match the scripts of a component and the code in its template. The query must be valid for TypeScript."""
+    # Imported here to keep start-up fast for repositories without components.
+    from cortex.code.languages.components.parsing import TEMPLATE_GRAMMAR, ComponentSource  # noqa: PLC0415
+
     _compile_query(order.mode, order.query, TEMPLATE_GRAMMAR)
     matches = []
     for code, root, grammar in ComponentSource(order.source, order.language).list_trees():

@@ -14,7 +14,7 @@ from cortex.code.form.lowering import ERROR_LINES_MAX, list_code_children
 from cortex.code.form.scopes import END_OF_FILE, Visibility
 from cortex.code.languages.component_names import to_camel_case, to_pascal_case
 from cortex.code.languages.components.markup import Code, EmbeddedMarkup, Tag
-from cortex.code.languages.components.parsing import ComponentSource
+from cortex.code.languages.components.parsing import ComponentSource, Script
 from cortex.code.languages.components.scripts import COMPONENT_SCOPE, ComponentScriptLowering
 from cortex.code.languages.components.templates import Enter, EnterSnippet, Evaluate, Leave, Render, Step, UseName
 from cortex.code.languages.javascript.declarations import DEFAULT_EXPORT, FUNCTIONS
@@ -76,15 +76,21 @@ class ComponentLowering(ComponentScriptLowering):
         self._is_in_template = False
         for script in component.scripts if has_client_scripts else ():
             if script.tag is not None:
-                place = component.locate(script.tag.start - 1, script.code.end)
-                with builder.function("lambda", "", place), self.lower_as_top_level():
-                    self.lower_script(script)
+                self._lower_client_script(script, component.locate(script.tag.start - 1, script.code.end))
         while self._postponed:
             node, scope, block = self._postponed.popleft()
             builder.move_to(scope, block)
             builder.scope.end = END_OF_FILE
             self.lower(node)
         builder.move_to(COMPONENT_SCOPE, 0)
+
+    def _lower_client_script(self, script: Script, place: Node) -> None:
+        """Lower an Astro script in a scope of its own, and name its symbols `script.name`."""
+        units, first = self.builder.units, len(self.builder.units)
+        with self.builder.function("lambda", "", place), self.lower_as_top_level():
+            self.lower_script(script)
+        for unit in units[first + 1 :]:
+            unit.qualified_name = "script" + unit.qualified_name.removeprefix(units[first].qualified_name)
 
     def _find_rank(self, tag: Tag | None) -> int:
         names = {attribute.name for attribute in tag.attributes} if tag else set()
