@@ -37,8 +37,14 @@ def test_a_new_handler_conflicts_with_the_removal_of_its_function(shop: Reposito
     assert [("Pay.vue", "reference")] == list_conflicts(merge(shop))
 
 
-def test_a_new_call_in_a_script_conflicts_with_a_changed_signature(shop: Repository) -> None:
-    start(shop.write(FILES)).write({"Pay.vue": PAY.replace("pay() {}", "pay() { price(1) }")})
+def test_a_new_call_conflicts_with_a_signature_that_it_does_not_fit(shop: Repository) -> None:
+    start(shop.write(FILES)).write(
+        {
+            "Pay.vue": PAY.replace("pay() {}", "pay() { price(1) }"),
+            "Sum.vue": PAY.replace('@click="pay"', ':title="price(1)"'),
+            "Fits.vue": PAY.replace('@click="pay"', ':title="price(1, 2)"'),
+        }
+    )
     shop.write({"money.ts": "export function price(net: number, tax: number) {}\n"})
 
-    assert [("Pay.vue", "reference")] == list_conflicts(merge(shop))
+    assert [("Pay.vue", "reference"), ("Sum.vue", "reference")] == sorted(list_conflicts(merge(shop)))

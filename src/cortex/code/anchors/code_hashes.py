@@ -45,8 +45,8 @@ class CodeHasher:
     @cached_property
     def _read_component_shape(self) -> Callable[[tuple[int, int], int], Shape]:
         # Imported here to keep start-up fast for repositories without components.
-        from cortex.code.anchors.component_shapes import read_component_shape  # noqa: PLC0415
-        from cortex.code.languages.components.parsing import ComponentSource  # noqa: PLC0415
+        from cortex.code.anchors.component_shapes import read_component_shape
+        from cortex.code.languages.components.parsing import ComponentSource
 
         return partial(read_component_shape, ComponentSource(self._source, self._language))
 

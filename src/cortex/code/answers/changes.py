@@ -11,6 +11,7 @@ from msgspec.structs import asdict, replace
 from cortex.code.answers.inquiry import Inquiry, is_anonymous, locate_unit
 from cortex.code.answers.results import ChangedUnit, ChangeKind
 from cortex.code.answers.steps import UnitStep, merge_edges
+from cortex.code.languages.component_names import name_component
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.syntax.decoding import decode_source
@@ -193,7 +194,9 @@ class _FormerTree:
         return {*self._view.files_mentioning(key), *self._blobs}
 
     def form_key(self, path: str) -> Hashable | None:
-        return (self._blobs[path], self._view.language(path)) if path in self._blobs else self._view.form_key(path)
+        if path not in self._blobs:
+            return self._view.form_key(path)
+        return self._blobs[path], self._view.language(path), name_component(path)
 
     def read_form(self, path: str) -> bytes:
         if path in self._blobs:

@@ -56,7 +56,7 @@ def match_file(order: MatchOrder) -> FileMatches:
 def _match_component(order: MatchOrder) -> list[SyntaxMatch]:
     """Match the scripts of a component and the code in its template. The query must be valid for TypeScript."""
     # Imported here to keep start-up fast for repositories without components.
-    from cortex.code.languages.components.parsing import TEMPLATE_GRAMMAR, ComponentSource  # noqa: PLC0415
+    from cortex.code.languages.components.parsing import TEMPLATE_GRAMMAR, ComponentSource
 
     _compile_query(order.mode, order.query, TEMPLATE_GRAMMAR)
     matches = []

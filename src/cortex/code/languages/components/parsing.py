@@ -13,6 +13,7 @@ from cortex.code.form.lowering import find_error_lines, list_code_children
 from cortex.code.languages.components.markup import Code, EmbeddedMarkup, MarkupScanner, Tag, read_value
 from cortex.code.languages.components.templates import READERS, CodeRole, Enter, Evaluate, Render, Step
 from cortex.code.languages.javascript.parsing import parse_javascript
+from cortex.code.syntax.decoding import normalize_source
 from cortex.code.syntax.parsing import PARSE_BYTES_MAX, PARSE_SECONDS_MAX, load_grammar
 from cortex.code.syntax.recovery import has_broken_nesting, recover_tree
 from cortex.errors import ParseError
@@ -193,3 +194,21 @@ class ComponentSource:
         self.error_lines.difference_update(lines)
         self.error_lines.update(recovered.error_lines)
         return Script(tag, code, recovered.tree.root_node, grammar)
+
+
+def extract_program(data: bytes, language: str) -> tuple[bytes, str]:
+    """Join a component's scripts and template expressions without changing their lines. Return that and a grammar."""
+    source = normalize_source(data)
+    component = ComponentSource(source, language)
+    trees = sorted(component.list_trees(), key=lambda tree: tree[0].start)
+    pieces, position = [], 0
+    for code, root, _ in trees:
+        text = source[code.start : code.end]
+        if root.type != "program":
+            # These would not parse as they are written, or would comment out what follows them.
+            if root.has_error or code.embedded or _ENTITIES.search(text) or b"//" in text.rpartition(b"\n")[2]:
+                continue
+            text = b"{%b}" % text if root.type == "statement_block" else b"[%b]" % text
+        pieces += [b"\n" * source.count(b"\n", position, code.start), text, b";"]
+        position = code.end
+    return b"".join(pieces), "tsx" if any(grammar == "tsx" for _, _, grammar in trees) else TEMPLATE_GRAMMAR

@@ -10,7 +10,7 @@ from cortex.code.merge.gates.contracts import find_broken_calls, find_broken_rea
 from cortex.code.merge.gates.outline import Outline
 from cortex.code.merge.tree.nodes import parse_root
 from cortex.code.merge.worktree.merge_orders import MergeOrder, UseCheckOrder
-from cortex.code.syntax.detection import detect_language
+from cortex.code.syntax.detection import detect_component_language, detect_language
 
 MEMORY_BYTES_MAX = 1 << 30
 
@@ -35,14 +35,25 @@ def answer_order(order: MergeOrder | UseCheckOrder) -> bytes:
 
 
 def _check_uses(order: UseCheckOrder) -> list[tuple[int, str]]:
-    language, user_language = detect_language(order.path, order.before), detect_language(order.user_path, order.user)
+    old, language = _read_code(order.path, order.before)
+    user_text, user_language = _read_code(order.user_path, order.user)
     if language is None or user_language is None:
         return []
-    before, after = (Outline(parse_root(text, language)) for text in (order.before, order.after))
-    user = parse_root(order.user, user_language)
-    calls = find_broken_calls(before, after, user, order.calls, order.merged_user)
+    before, after = (Outline(parse_root(text, language)) for text in (old, _read_code(order.path, order.after)[0]))
+    user = parse_root(user_text, user_language)
+    calls = find_broken_calls(before, after, user, order.calls, _read_code(order.user_path, order.merged_user)[0])
     broken = [(min(new), change) for lines, change in calls if (new := set(lines).intersection(order.lines))]
     return [*broken, *find_broken_reads(before, after, user, order.lines)]
+
+
+def _read_code(path: str, text: bytes) -> tuple[bytes, str | None]:
+    """Return the code of a file and its language. For a component, that is its scripts and template expressions."""
+    if language := detect_component_language(path):
+        # Imported here to keep start-up fast for repositories without components.
+        from cortex.code.languages.components.parsing import extract_program
+
+        return extract_program(text, language)
+    return text, detect_language(path, text)
 
 
 if __name__ == "__main__":
