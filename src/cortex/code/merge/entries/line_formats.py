@@ -54,7 +54,7 @@ _XML_BLOCKS = (
 )
 _NUMBERED_HEADING = re.compile(r"(?i)#* *\[?(?:(?:step|phase|part|version|release) *)?v?\d")
 _LEADING_TERM = re.compile(r"(?:\[[ x]\] )?(?:`([^`]+)`|\[([^\]]+)\]\(|\*\*([^*]+)\*\*)")
-_CHANGELOG_HEADING = re.compile(r"(?i)change|release|history|added|fixe[sd]|\d\.\d")
+_CHANGELOG_HEADING = re.compile(r"(?i)change|release|history|added|fix|\d\.\d")
 _SETTING = re.compile(r"\s*(?:export\s+|ENV\s+|ARG\s+)?([\w.@/\[\]-]+)\s*(?:[:?]?=|:)\s*(.*)", re.DOTALL)
 _GO_REQUIREMENT = re.compile(r"(?m)^(?:require |\t)(\S+) v[^=\n]*$")
 _MAKE_TARGET = re.compile(r"(?m)^(\w[\w./ -]*):(?!=)")

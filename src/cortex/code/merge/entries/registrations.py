@@ -10,9 +10,9 @@ from cortex.code.merge.tree.kinds import SCRIPT_LANGUAGES
 
 # Words that mark a list or a registration as a chain, in which each member sees the result of the previous one.
 ORDERED_WORDS = re.compile(
-    r"(?i)middleware|intercept|filter|plugin|pipe|behaviou?r|chain|migrat|hook|fallback|priorit|preced|(?<![a-z])order$"
-    r"|ordered|sequence|stage|step|transform|processor|resolver|loader|backend|guard|converter|decorator|atexit"
-    r"|shutdown|preset"
+    r"(?i)middleware|intercept|filter|plugin|pipe|behavior|behaviour|chain|migrat|hook|fallback|priorit|precedence"
+    r"|(?<![a-z])order$|ordered|sequence|stage|step|transform|processor|resolver|loader|backend|guard|converter"
+    r"|decorator|atexit|shutdown|preset"
 )
 # Calls that register something under their first argument or type argument.
 _REGISTRATION = re.compile(
