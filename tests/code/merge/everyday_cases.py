@@ -188,6 +188,7 @@ HARMLESS = {
     "variables/.env.example": lines("A=1")("B=", "# Mail\nC=x"),
     "keys/application.properties": lines("a.a=1")("a.b=true", "a.c=true"),
     "keys and sections/setup.cfg": "[a]\nx = 1\n«¦\n[b]\ny = 1\n¦y = 2\n¦y = 2\n\n[b]\ny = 1\n»",
+    "described sections/tox.ini": place("[a]\nx = 1\n", "", "\n# About {}\n[{}]\ny = 1\n")("b", "c"),
     "targets/Makefile": ".PHONY: all«¦ lint¦ docs»\n" + make("lint:\n\truff .", "docs: all\n\tmkdocs build"),
     "own phony lines/Makefile": make(".PHONY: lint\nlint:\n\truff .", ".PHONY: docs\ndocs:\n\tmkdocs build"),
     "owners/CODEOWNERS": lines("* @all")("/api/ @a", "/web/ @b"),

@@ -1,5 +1,7 @@
 """Additions at the same place merge if their order cannot matter, and stay a conflict if it can."""
 
+import random
+
 import pytest
 from tests.code.merge import everyday_cases, everyday_variations
 from tests.code.merge.merge_cases import expand
@@ -36,3 +38,20 @@ def test_harmless_additions_stay_merged_beside_a_conflict() -> None:
 
     assert ["b\n"] == [conflict.ours for conflict in merge.conflicts]
     assert b"# A\n\nc\n\n# B\n\n- x\n- y\n- z\n" == resolve_all(merge, "theirs").content
+
+
+@pytest.mark.parametrize(("path", "line"), [("a.md", "- {}\n"), (".env", "{}=1\n"), ("requirements.txt", "{}\n")])
+def test_random_additions_and_deletions_of_lines_are_all_kept(path: str, line: str) -> None:
+    for seed in range(30):
+        chance, base = random.Random(seed), list("abcd")
+        sides = []
+        for deleted, added in (("ab", "mn"), ("cd", "xy")):
+            names = [name for name in base if name not in deleted or chance.random() < 0.7]
+            for name in added:
+                names.insert(chance.randint(0, len(names)), name)
+            sides.append(names)
+        expected = [name for name in "abcdmnxy" if name not in base or all(name in side for side in sides)]
+
+        merged = merge_file(*("".join(map(line.format, names)).encode() for names in (base, *sides)), path).content
+
+        assert list(map(line.format, expected)) == sorted((merged or b"").decode().splitlines(keepends=True)), seed

@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.diff import merge_lines, merge_lines_preferring
 from cortex.code.merge.entries.line_formats import INDIVISIBLE, LineFormat
-from cortex.code.merge.entries.model import Entry, warns_of_order
+from cortex.code.merge.entries.model import ListEntry, warns_of_order
 from cortex.code.merge.entries.sequences import EntryAligner, Row
-from cortex.code.merge.versions import VERSION_NAMES, Three, VersionName
+from cortex.code.merge.gates.integrity import check_tokens
+from cortex.code.merge.tokens import count_tokens
+from cortex.code.merge.versions import VERSION_NAMES, Three, Unmergeable, VersionName
 
 _BLANK_LINES = re.compile(r"(?:[ \t\r]*\n)*")
 # A line whose words are a set.
@@ -34,9 +36,15 @@ def merge_blocks(texts: Three[bytes], line_format: LineFormat) -> Three[bytes] |
     merged = merger.merge_text(decoded, ())
     if not merger.has_combined_entries or not line_format.is_sound(decoded, merged):
         return None
-    if not merger.has_conflicts:
-        return Three(merged, merged, merged).map(str.encode)
-    return VERSION_NAMES.map(lambda winner: _BlockMerger(line_format, winner).merge_text(decoded, ()).encode())
+    if merger.has_conflicts:
+        return VERSION_NAMES.map(lambda winner: _BlockMerger(line_format, winner).merge_text(decoded, ()).encode())
+    content = merged.encode()
+    try:
+        if content not in texts[1:]:  # A side that has the other's edits already would be counted twice.
+            check_tokens(texts, count_tokens(content))
+    except Unmergeable:
+        return None
+    return Three(content, content, content)
 
 
 class _BlockMerger:
@@ -93,9 +101,9 @@ class _BlockMerger:
             end = start + len(block.text)
         return blocks, text[end:]
 
-    def _read(self, block: _Block, heads: tuple[str, ...]) -> Entry | None:
+    def _read(self, block: _Block, heads: tuple[str, ...]) -> ListEntry | None:
         if block.is_comment:
-            return None if warns_of_order(block.text) else Entry("")
+            return None if warns_of_order(block.text) else ListEntry("")
         return self._format.read(block.text, heads)
 
     def _merge_row(self, row: Row[_Block], heads: tuple[str, ...]) -> str | None:

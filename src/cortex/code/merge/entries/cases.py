@@ -3,7 +3,7 @@
 import re
 
 from cortex.code.merge.entries.expressions import STRING, normalize, split_bracket
-from cortex.code.merge.entries.model import Entry
+from cortex.code.merge.entries.model import ListEntry
 from cortex.code.merge.tree.kinds import parse_kinds
 from cortex.code.merge.tree.names import read_name
 from cortex.code.merge.tree.nodes import MergeNode
@@ -36,7 +36,7 @@ _VARIANT = re.compile(r"([\w:]+)\s*(?:\(.*\)|\{.*\})", re.DOTALL)
 _GO_CONCRETE_TYPE = re.compile(r"\*[\w.]+|\[\][\w.]+|string|bool|u?int\d*|float\d+")
 
 
-def read_case(node: MergeNode) -> Entry | None:
+def read_case(node: MergeNode) -> ListEntry | None:
     if node.kind == "elif_clause" and node.parent:
         return read_branch(*(each.read_field("condition").decode(errors="replace") for each in (node, node.parent)))
     labels = _read_labels(node)
@@ -51,7 +51,7 @@ def read_case(node: MergeNode) -> Entry | None:
     # Without braces, the branches share one scope.
     variables = {f"variable {read_name(each)!r}" for each in node.children if each.kind.endswith("declaration")}
     is_bare = node.kind in _FALLING_CASES and node.text.endswith(b":")
-    return Entry(
+    return ListEntry(
         " ".join(claims),
         frozenset(claims) | variables,
         roles=frozenset(filter(None, [*sorts, "bare label" if is_bare else None])),
@@ -61,16 +61,16 @@ def read_case(node: MergeNode) -> Entry | None:
     )
 
 
-def read_branch(condition: str, first_condition: str) -> Entry | None:
+def read_branch(condition: str, first_condition: str) -> ListEntry | None:
     """Read an `else if` that compares the same variable with a literal as the first branch of its chain."""
     subject = _read_compared_variable(condition)
     if subject is None or subject != _read_compared_variable(first_condition):
         return None
     claims = sorted("case " + normalize(literal) for literal in _LITERAL.findall(condition))
-    return Entry(" ".join(claims), frozenset(claims))
+    return ListEntry(" ".join(claims), frozenset(claims))
 
 
-def read_dispatch(statement: MergeNode, block: MergeNode) -> Entry | None:
+def read_dispatch(statement: MergeNode, block: MergeNode) -> ListEntry | None:
     """Read one of a series of statements such as `if command == "a": return a()`."""
     first, body = block.find_child(statement.kind) or statement, statement.find_field("consequence")
     if body is None or statement.find_field("alternative") or not _ends_with_jump(body):

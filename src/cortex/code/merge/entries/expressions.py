@@ -19,7 +19,7 @@ _PATH_SEPARATOR = re.compile(r"""\??\.|::|->|\[["':]?|["']?\]""")
 _IMPLICIT_THIS = frozenset({"java", "kotlin", "csharp", "cpp"})
 
 
-class Call(NamedTuple):
+class ParsedCall(NamedTuple):
     """The first call of a chain. `rest` is the text after its arguments, such as a block or further calls."""
 
     receiver: str
@@ -29,7 +29,7 @@ class Call(NamedTuple):
     rest: str
 
 
-def parse_call(text: str) -> Call | None:
+def parse_call(text: str) -> ParsedCall | None:
     """Read `a.b(c, d)`, `.b(c, d)` or `a.b c, d` from the start of `text`."""
     match = _CALL.match(text)
     if match is None:
@@ -43,7 +43,7 @@ def parse_call(text: str) -> Call | None:
     else:
         return None
     receiver = re.sub(r"\s+", "", match["receiver"]).rstrip("?.:->")
-    return Call(receiver, match["name"], match["types"] or "", arguments, rest.strip().removesuffix(";"))
+    return ParsedCall(receiver, match["name"], match["types"] or "", arguments, rest.strip().removesuffix(";"))
 
 
 def split_bracket(text: str) -> tuple[list[str], str]:

@@ -3,7 +3,7 @@
 import re
 
 from cortex.code.merge.entries.expressions import normalize, parse_call, read_string, split_bracket
-from cortex.code.merge.entries.model import Entry, Route
+from cortex.code.merge.entries.model import ListEntry, UrlPattern
 from cortex.code.merge.entries.registrations import ORDERED_WORDS
 from cortex.code.merge.entries.routes import list_prefix_routes, read_route
 from cortex.code.merge.entries.steps import read_step
@@ -45,7 +45,7 @@ _LIST_TAGS = re.compile(r"<(li|option|dt|tr|a|meta|\w*(?:Link|Item|Option|Tab|\.
 _ATTRIBUTE = re.compile(r"""\b(to|href|value|key|id|name|path|property|accesskey)=(\{[^{}]*\}|"[^"]*"|'[^']*')""")
 
 
-def read_item(text: str, names: list[str], language: str) -> Entry | None:
+def read_item(text: str, names: list[str], language: str) -> ListEntry | None:
     """Read an item of an array. `names` are those of the array and of what contains it, innermost first."""
     names = [re.sub(r"(?<=[a-z])(?=[A-Z])|\W+", "_", name).lower().strip("_") for name in names] or [""]
     name, is_yaml = names[0], language == "yaml"
@@ -56,12 +56,12 @@ def read_item(text: str, names: list[str], language: str) -> Entry | None:
     if re.match(r"""["']?!|\.\.\.|\*""", text):  # A negation or a spread.
         return None
     if pair := _PAIR.fullmatch(text):
-        return Entry("key " + normalize(pair[pair.lastindex or 0]))
+        return ListEntry("key " + normalize(pair[pair.lastindex or 0]))
     fields = _split_fields(text, language)
     return _read_route_item(text, fields, name, language) or _read_by_list_name(text, fields, names, language)
 
 
-def _read_by_list_name(text: str, fields: list[str], names: list[str], language: str) -> Entry | None:
+def _read_by_list_name(text: str, fields: list[str], names: list[str], language: str) -> ListEntry | None:
     name, value = names[0], read_string(text) or text
     if _TEST_TABLE.fullmatch(name) or (language == "yaml" and "matrix" in names):
         return _read_test_row(text, fields)
@@ -85,13 +85,13 @@ def _read_by_list_name(text: str, fields: list[str], names: list[str], language:
     return _read_scalar(value, name)
 
 
-def read_package(text: str) -> Entry | None:
+def read_package(text: str) -> ListEntry | None:
     """Read a requirement such as `redis[hiredis]>=5`. The entry is the package, whatever its version."""
     package = re.match(r"(@?\w[\w./-]*)\s*(?:$|[\[<>=!~;@(^:#])", text)
-    return Entry("package " + re.sub(r"[-_.]+", "-", package[1]).lower()) if package else None
+    return ListEntry("package " + re.sub(r"[-_.]+", "-", package[1]).lower()) if package else None
 
 
-def read_markup(text: str) -> Entry | None:
+def read_markup(text: str) -> ListEntry | None:
     """Read a route, link, option or list item in HTML or JSX."""
     attributes = _ATTRIBUTE.findall(text)
     if re.match(r"<Route\b", text):
@@ -105,7 +105,7 @@ def read_markup(text: str) -> Entry | None:
     claims = {f"{key} {normalize(value)}" for key, value in attributes if value != '"#"'} | (
         {label} if label else set()
     )
-    return Entry("", frozenset(claims))
+    return ListEntry("", frozenset(claims))
 
 
 def _is_set(name: str, language: str) -> bool:
@@ -123,7 +123,7 @@ def _split_fields(text: str, language: str) -> list[str]:
     return split_bracket(text[opening.end() :])[0] if opening else []
 
 
-def _read_route_item(text: str, fields: list[str], name: str, language: str) -> Entry | None:
+def _read_route_item(text: str, fields: list[str], name: str, language: str) -> ListEntry | None:
     if (call := parse_call(text)) and (route := read_route(call, language)):
         return route
     values = {field[1].lower(): read_string(field[2]) for field in map(_FIELD.fullmatch, fields) if field}
@@ -134,11 +134,11 @@ def _read_route_item(text: str, fields: list[str], name: str, language: str) -> 
     return entry._replace(claims=frozenset(f"route named {each}" for each in [values.get("name")] if each))
 
 
-def _make_route(path: str, *, is_prefix: bool) -> Entry:
-    return Entry(f"route {path}", routes=list_prefix_routes(path) if is_prefix else (Route(path),))
+def _make_route(path: str, *, is_prefix: bool) -> ListEntry:
+    return ListEntry(f"route {path}", routes=list_prefix_routes(path) if is_prefix else (UrlPattern(path),))
 
 
-def _read_test_row(text: str, fields: list[str]) -> Entry:
+def _read_test_row(text: str, fields: list[str]) -> ListEntry:
     """Name a row by its title, or else by its inputs. The last field is taken to be the expected result."""
     titles = [field for field in fields if re.match(r"""(?i)["']?(name|id|title|desc\w*)["']?\s*[:=]""", field)]
     values = [field for field in fields if field not in titles]
@@ -146,10 +146,10 @@ def _read_test_row(text: str, fields: list[str]) -> Entry:
     first = (
         f"title {normalize(fields[0])}" if len(fields) > 2 and re.fullmatch(r'"[a-zA-Z _-]+"', fields[0]) else inputs
     )
-    return Entry("row " + normalize(titles[0]) if titles else inputs, frozenset({inputs, first}))
+    return ListEntry("row " + normalize(titles[0]) if titles else inputs, frozenset({inputs, first}))
 
 
-def _read_record(text: str, fields: list[str]) -> Entry:
+def _read_record(text: str, fields: list[str]) -> ListEntry:
     keys = [f"{field[1].lower()} {normalize(field[2])}" for field in map(_FIELD.fullmatch, fields) if field]
     names = [key.partition(" ")[2] for key in keys if key.startswith("name ")]
     if names:  # The `value` of a named variable need not be unique.
@@ -160,13 +160,13 @@ def _read_record(text: str, fields: list[str]) -> Entry:
     # A positional field that is a character or a number above 1 is probably a unique code.
     keys += [f"field {place} {each}" for place, each in enumerate(fields) if re.fullmatch(r"'.'|[2-9]|\d\w+", each)]
     reads = frozenset((name,) for name in re.findall(r"\$\((\w+)\)", text))
-    return Entry(keys[0], frozenset(keys), writes=frozenset((name,) for name in names), reads=reads)
+    return ListEntry(keys[0], frozenset(keys), writes=frozenset((name,) for name in names), reads=reads)
 
 
-def _read_scalar(value: str, name: str) -> Entry:
+def _read_scalar(value: str, name: str) -> ListEntry:
     if name in {"ports", "volumes"}:  # The host's port and the container's folder must be unique.
         parts = value.split(":")
-        return Entry("item " + parts[-2 if name == "ports" and len(parts) > 1 else min(1, len(parts) - 1)])
+        return ListEntry("item " + parts[-2 if name == "ports" and len(parts) > 1 else min(1, len(parts) - 1)])
     key = re.split(r"[=(]|: ", value)[0]
     reads = frozenset((each,) for each in re.findall(r"\$\{?(\w+)", value))
-    return Entry("item " + normalize(key), writes=frozenset({(key,)}), reads=reads)
+    return ListEntry("item " + normalize(key), writes=frozenset({(key,)}), reads=reads)

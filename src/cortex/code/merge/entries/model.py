@@ -19,14 +19,14 @@ _CATCH_ALL = re.compile(r"\*|:path\}|<path:|\.\.|\?|\+")
 _NUMBER_PARAMETER = re.compile(r"<int:\w+>|\{\w+:(int|long)\}")
 
 
-class Route(NamedTuple):
+class UrlPattern(NamedTuple):
     """A URL pattern and its HTTP methods. Without methods, it matches any."""
 
     path: str
     methods: frozenset[str] = frozenset()
 
 
-class Entry(NamedTuple):
+class ListEntry(NamedTuple):
     """An element of a list whose effect is known well enough to tell whether its position matters.
 
     `name` identifies it across versions. Two entries clash if they share a name or a claim, if one writes what the
@@ -39,7 +39,7 @@ class Entry(NamedTuple):
     reads: frozenset[Path] = frozenset()
     roles: frozenset[str] = frozenset()
     excludes: frozenset[str] = frozenset()
-    routes: tuple[Route, ...] = ()
+    routes: tuple[UrlPattern, ...] = ()
     # The variable that a call configures, and the one that holds a new router or subcommand.
     receiver: str = ""
     creates: str = ""
@@ -55,9 +55,9 @@ def warns_of_order(comment: str) -> bool:
     return bool(_ORDER_WARNING.search(comment))
 
 
-def combine_entries(name: str, entries: Sequence[Entry]) -> Entry:
+def combine_entries(name: str, entries: Sequence[ListEntry]) -> ListEntry:
     """Return one entry with the effects of all the given ones."""
-    return Entry(
+    return ListEntry(
         name,
         claims=frozenset(claim for entry in entries for claim in entry.claims),
         writes=frozenset(path for entry in entries for path in entry.writes),
@@ -68,13 +68,13 @@ def combine_entries(name: str, entries: Sequence[Entry]) -> Entry:
     )
 
 
-def are_independent(ours: Sequence[Entry | None], theirs: Sequence[Entry | None]) -> bool:
+def are_independent(ours: Sequence[ListEntry | None], theirs: Sequence[ListEntry | None]) -> bool:
     """Check whether two sides' entries have the same effect in either order. None stands for unknown code."""
     first, second = _drop_private_effects(ours), _drop_private_effects(theirs)
     return first is not None and second is not None and not any(_clash(*pair) for pair in product(first, second))
 
 
-def are_rivals(ours: Iterable[Entry | None], theirs: Iterable[Entry | None]) -> bool:
+def are_rivals(ours: Iterable[ListEntry | None], theirs: Iterable[ListEntry | None]) -> bool:
     """Check whether two sides' entries compete for a name or a route, wherever they are in their list."""
     first, second = (
         _drop_private_effects([entry for entry in side if entry and not entry.needs_own_receiver]) or []
@@ -100,13 +100,13 @@ def _can_match(pattern: str, segment: str) -> bool:
     return bool(_WILDCARD.search(pattern))
 
 
-def _drop_private_effects(entries: Sequence[Entry | None]) -> list[Entry] | None:
+def _drop_private_effects(entries: Sequence[ListEntry | None]) -> list[ListEntry] | None:
     """Ignore what is registered on a side's own new objects. Return None if other code has unknown effects."""
     created = {entry.creates for entry in entries if entry and entry.creates}
     public = []
     for entry in entries:
         if entry and entry.receiver in created:
-            public.append(Entry("", reads=entry.reads, writes=entry.writes))
+            public.append(ListEntry("", reads=entry.reads, writes=entry.writes))
         elif entry and not entry.needs_own_receiver:
             public.append(entry)
         else:
@@ -114,7 +114,7 @@ def _drop_private_effects(entries: Sequence[Entry | None]) -> list[Entry] | None
     return public
 
 
-def _compete(first: Entry, second: Entry) -> bool:
+def _compete(first: ListEntry, second: ListEntry) -> bool:
     check_deadline()
     if (first.name and first.name == second.name) or first.claims & second.claims:
         return True
@@ -124,10 +124,10 @@ def _compete(first: Entry, second: Entry) -> bool:
     )
 
 
-def _clash(first: Entry, second: Entry) -> bool:
+def _clash(first: ListEntry, second: ListEntry) -> bool:
     return _compete(first, second) or _affects(first, second) or _affects(second, first)
 
 
-def _affects(writer: Entry, other: Entry) -> bool:
+def _affects(writer: ListEntry, other: ListEntry) -> bool:
     pairs = product(writer.writes, other.reads | other.writes)
     return bool(writer.roles & other.excludes) or any(one[: len(two)] == two[: len(one)] for one, two in pairs)

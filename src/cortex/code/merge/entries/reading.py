@@ -7,7 +7,7 @@ from itertools import islice, takewhile
 from cortex.code.merge.entries.cases import CASES, read_case, read_dispatch
 from cortex.code.merge.entries.expressions import normalize, parse_call
 from cortex.code.merge.entries.items import read_item, read_markup
-from cortex.code.merge.entries.model import Entry, combine_entries, warns_of_order
+from cortex.code.merge.entries.model import ListEntry, combine_entries, warns_of_order
 from cortex.code.merge.entries.statements import read_statement
 from cortex.code.merge.entries.styles import read_style
 from cortex.code.merge.entries.values import read_value
@@ -38,7 +38,7 @@ _REPEATED_ANNOTATION = re.compile(r"[@\[](?:click\.option|InlineData|TestCase|Da
 _CONSTANT = re.compile(r"(?:#\s*define\s+(\w+)(?:\([^)]*\))?|(\w+)[^=\n]*=)\s*(.*)", re.DOTALL)
 
 
-def read_entry(node: MergeNode, start: int | None = None) -> Entry | None:
+def read_entry(node: MergeNode, start: int | None = None) -> ListEntry | None:
     """Return the entry that a node is, or None if the effect of its position is unknown.
 
     `start` is where the entry begins if it consists of several tokens of a macro, the last of which is `node`.
@@ -47,7 +47,7 @@ def read_entry(node: MergeNode, start: int | None = None) -> Entry | None:
     if parent is None or _has_order_warning(node, parent):
         return None
     if node.is_comment:
-        return Entry("")
+        return ListEntry("")
     if node.kind in CASES:
         return read_case(node)
     if node.language == "css":
@@ -67,9 +67,9 @@ def _has_order_warning(node: MergeNode, parent: MergeNode) -> bool:
     return False
 
 
-def _read_code(text: str, node: MergeNode, parent: MergeNode) -> Entry | None:
+def _read_code(text: str, node: MergeNode, parent: MergeNode) -> ListEntry | None:
     if node.kind in FUNCTIONS and (name := read_name(node)) and not text.startswith("TEST"):
-        return Entry(f"function {name.decode()}", writes=frozenset({(name.decode(),)}))
+        return ListEntry(f"function {name.decode()}", writes=frozenset({(name.decode(),)}))
     if node.kind == "block" and node.language == "go":
         return _read_route_group(node)
     if node.kind == "if_statement":
@@ -79,14 +79,14 @@ def _read_code(text: str, node: MergeNode, parent: MergeNode) -> Entry | None:
         return read_statement(text.replace("$", " "), "shell") if is_plain else None
     if node.kind in IMPORTS:
         names = re.findall(r"(\w+)\s*(?:[,)]|$)", text) if node.language == "python" else []
-        return Entry("", writes=frozenset((name,) for name in names)) if names else None
+        return ListEntry("", writes=frozenset((name,) for name in names)) if names else None
     if any(each.source.startswith(b"test.describe.serial", each.start) for each in node.list_ancestors()):
         return None
     entry = read_statement(text, node.language)
     return entry and _add_property_reads(entry, node.source)
 
 
-def _read_route_group(block: MergeNode) -> Entry | None:
+def _read_route_group(block: MergeNode) -> ListEntry | None:
     """Read braces that only group the routes of one new router."""
     inner = [read_entry(each) for statements in block.children for each in statements.children if each.is_code]
     known = [entry for entry in inner if entry and entry.receiver]
@@ -96,26 +96,26 @@ def _read_route_group(block: MergeNode) -> Entry | None:
     return combine_entries("", known)._replace(receiver=receivers.pop(), needs_own_receiver=True)
 
 
-def _add_property_reads(entry: Entry, source: bytes) -> Entry:
+def _add_property_reads(entry: ListEntry, source: bytes) -> ListEntry:
     """Let an entry read the whole object if it reads a property, which may be computed from any attribute."""
     members = (path for path in entry.reads if len(path) > 1 and path[0] in {"self", "this"})
     owners = {path[:1] for path in members if any(f"{word} {path[1]}(".encode() in source for word in ("def", "get"))}
     return entry._replace(reads=entry.reads | owners)
 
 
-def _read_child_element(text: str, _node: MergeNode, parent: MergeNode) -> Entry | None:
+def _read_child_element(text: str, _node: MergeNode, parent: MergeNode) -> ListEntry | None:
     return None if parent.text.startswith(b"<ol") else read_markup(text)
 
 
-def _read_alternative(text: str, _node: MergeNode, parent: MergeNode) -> Entry | None:
+def _read_alternative(text: str, _node: MergeNode, parent: MergeNode) -> ListEntry | None:
     owner = parent.parent if parent.kind == "type_parameter" and parent.parent else parent
-    return Entry(normalize(text)) if re.match(rb"(\w+\.)?(Literal|Union)\[", owner.text) else None
+    return ListEntry(normalize(text)) if re.match(rb"(\w+\.)?(Literal|Union)\[", owner.text) else None
 
 
-def _read_argument(text: str, node: MergeNode, arguments: MergeNode) -> Entry | None:
+def _read_argument(text: str, node: MergeNode, arguments: MergeNode) -> ListEntry | None:
     call = arguments.parent or arguments
     if call.read_field("method") == b"permit":
-        return Entry(normalize(text))
+        return ListEntry(normalize(text))
     return _read_array_item(text, node, arguments) if _COLLECTION.match(call.text) else None
 
 
@@ -125,7 +125,7 @@ def read_title(node: MergeNode) -> bytes | None:
     return entry.name.encode() if entry and entry.name.startswith(("test ", "route ")) else None
 
 
-def read_declaration(node: MergeNode) -> Entry:
+def read_declaration(node: MergeNode) -> ListEntry:
     """Return the entry for a declaration that is known to be free to move."""
     text, name = node.text.decode(errors="replace"), (read_name(node) or b"").decode(errors="replace")
     if unwrap_declaration(node) is node and (entry := read_entry(node)) and not entry.needs_own_receiver:
@@ -135,7 +135,7 @@ def read_declaration(node: MergeNode) -> Entry:
     return entry._replace(writes=entry.writes | ({(name,)} if name else set()))
 
 
-def _read_constant(text: str, node: MergeNode, parent: MergeNode) -> Entry | None:
+def _read_constant(text: str, node: MergeNode, parent: MergeNode) -> ListEntry | None:
     """Read a macro or a Go constant. With `iota` or an omitted value, a constant depends on its position."""
     constant = _CONSTANT.fullmatch(text.strip())
     siblings = parent.children if node.kind == "const_spec" else []
@@ -145,17 +145,19 @@ def _read_constant(text: str, node: MergeNode, parent: MergeNode) -> Entry | Non
         return None
     name, value = constant[1] or constant[2], re.split(r"\s*/[/*]", constant[3])[0]
     entry = read_value(f"constant {name}", value, node.language)
-    return Entry(entry.name, frozenset({f"value {normalize(value)}"}), frozenset({(name,)}), entry.reads | entry.writes)
+    return ListEntry(
+        entry.name, frozenset({f"value {normalize(value)}"}), frozenset({(name,)}), entry.reads | entry.writes
+    )
 
 
-def _read_annotation(text: str, node: MergeNode, _parent: MergeNode) -> Entry | None:
+def _read_annotation(text: str, node: MergeNode, _parent: MergeNode) -> ListEntry | None:
     language = node.language
     if not _REPEATED_ANNOTATION.match(text):
         return None
     return read_statement(text[1:], language) if text[0] == "@" else read_item(text[1:-1], ["cases"], language)
 
 
-def _read_parameter(text: str, node: MergeNode, parameters: MergeNode) -> Entry | None:
+def _read_parameter(text: str, node: MergeNode, parameters: MergeNode) -> ListEntry | None:
     """Read a parameter that no caller passes by position: one that is keyword-only, or that a framework injects."""
     name = re.search(r"(\w+)\??\s*(?:[:=]|$)", text)
     if node.language == "python":
@@ -163,10 +165,10 @@ def _read_parameter(text: str, node: MergeNode, parameters: MergeNode) -> Entry 
     else:
         owners = islice(parameters.list_ancestors(), 4)
         is_free = bool(node.find_child("accessibility_modifier")) and any(_INJECTED.match(each.text) for each in owners)
-    return Entry(f"parameter {name[1]}") if name and is_free and not text.startswith("*") else None
+    return ListEntry(f"parameter {name[1]}") if name and is_free and not text.startswith("*") else None
 
 
-def _read_array_item(text: str, node: MergeNode, array: MergeNode) -> Entry | None:
+def _read_array_item(text: str, node: MergeNode, array: MergeNode) -> ListEntry | None:
     if array.kind == "initializer_expression" and node.kind == "assignment_expression" and text[0] != "[":
         return read_statement(text, node.language)
     owners = list(array.list_ancestors())
@@ -204,7 +206,7 @@ def _read_label(node: MergeNode) -> str:
     return re.sub(r"\[\w*\]$", "", name.decode(errors="replace"))
 
 
-_Reader = Callable[[str, MergeNode, MergeNode], Entry | None]
+_Reader = Callable[[str, MergeNode, MergeNode], ListEntry | None]
 _READERS_BY_KIND: dict[str, _Reader] = {
     **dict.fromkeys(("preproc_def", "preproc_function_def", "const_spec"), _read_constant),
     **dict.fromkeys(("decorator", "attribute_list"), _read_annotation),

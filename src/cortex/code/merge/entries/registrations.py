@@ -2,8 +2,8 @@
 
 import re
 
-from cortex.code.merge.entries.expressions import Call, list_strings, normalize, read_string, split_path
-from cortex.code.merge.entries.model import Entry
+from cortex.code.merge.entries.expressions import ParsedCall, list_strings, normalize, read_string, split_path
+from cortex.code.merge.entries.model import ListEntry
 from cortex.code.merge.entries.routes import read_prefix_option, read_route
 from cortex.code.merge.entries.values import is_function, read_value
 from cortex.code.merge.tree.kinds import SCRIPT_LANGUAGES
@@ -46,12 +46,12 @@ _GRADLE_ARTIFACT = re.compile(
 _COLUMN = re.compile(r"string|text|integer|bigint|boolean|datetime|date|decimal|float|jsonb?|uuid|references|timestamp")
 
 
-def read_registration(call: Call, language: str) -> Entry | None:
+def read_registration(call: ParsedCall, language: str) -> ListEntry | None:
     if language == "ruby" and call.name == "group":  # A group of a Gemfile claims its gems.
-        return Entry("", frozenset(f"package {name}" for name in re.findall(r"""gem\W+([\w-]+)""", call.rest)))
+        return ListEntry("", frozenset(f"package {name}" for name in re.findall(r"""gem\W+([\w-]+)""", call.rest)))
     entry = read_route(call, language)
     if entry is None and (keys := _list_keys(call, language)):
-        entry = Entry(keys[0], frozenset(keys), routes=read_prefix_option(call), receiver=call.receiver)
+        entry = ListEntry(keys[0], frozenset(keys), routes=read_prefix_option(call), receiver=call.receiver)
     if entry is None:
         return None
     receiver = split_path(call.receiver, language)
@@ -64,7 +64,7 @@ def read_registration(call: Call, language: str) -> Entry | None:
     return entry._replace(reads=effects.reads | effects.writes, writes=writes)
 
 
-def _list_keys(call: Call, language: str) -> list[str]:
+def _list_keys(call: ParsedCall, language: str) -> list[str]:
     """Return the keys under which a call registers something, or nothing if it is not a known registration."""
     keys = (
         _list_flags(call)
@@ -76,7 +76,7 @@ def _list_keys(call: Call, language: str) -> list[str]:
     return keys and keys + [f"{keys[0].partition(' ')[0]} {name}" for name in second_names]
 
 
-def _list_flags(call: Call) -> list[str]:
+def _list_flags(call: ParsedCall) -> list[str]:
     strings = list_strings(" ".join(call.arguments))
     if _OPTION.fullmatch(call.name) and call.arguments and call.arguments[0][1:2] == "-":
         return [f"flag {flag}" for each in strings if each.startswith("-") for flag in _FLAG.findall(each)]
@@ -84,7 +84,7 @@ def _list_flags(call: Call) -> list[str]:
     return [f"flag {name}" for name in strings[: 2 if flag[1] else 1] if name] if flag else []
 
 
-def _list_map_keys(call: Call, language: str) -> list[str]:
+def _list_map_keys(call: ParsedCall, language: str) -> list[str]:
     is_keyed = (
         _KEYED_CALL.fullmatch(call.name)
         or _KEYED_CALL_BY_LANGUAGE.get(language) == call.name
@@ -99,7 +99,7 @@ def _list_map_keys(call: Call, language: str) -> list[str]:
     return [f"key {call.receiver} {normalize(key).lower()}", *codes]
 
 
-def _list_declared(call: Call, language: str) -> list[str]:
+def _list_declared(call: ParsedCall, language: str) -> list[str]:
     if not call.arguments:
         return []
     if call.receiver in {"t", "$table"} and _COLUMN.fullmatch(call.name):
@@ -115,7 +115,7 @@ def _list_declared(call: Call, language: str) -> list[str]:
     return [f"{namespace} {name}" for name in map(read_string, names) if name and namespace]
 
 
-def _list_registered(call: Call, language: str) -> list[str]:
+def _list_registered(call: ParsedCall, language: str) -> list[str]:
     first = call.arguments[0] if call.arguments else ""
     described = f"{call.receiver} {call.name} {call.types} {first}"
     if ORDERED_WORDS.search(described) or re.search(r"\.(use|layer)\(", call.rest):
@@ -135,7 +135,7 @@ def _list_registered(call: Call, language: str) -> list[str]:
     return [f"registration {'' if is_shared else call.name}{normalize(name)}" for name in [key, *names]]
 
 
-def _is_registration(call: Call, described: str, language: str) -> bool:
+def _is_registration(call: ParsedCall, described: str, language: str) -> bool:
     if _SERVICE.fullmatch(call.name):
         return bool(call.types) or call.name[0].isupper() or bool(re.search(r"[.:]class\b", described))
     if call.receiver.lower().endswith("services") and call.name.startswith("Add"):

@@ -2,8 +2,8 @@
 
 import re
 
-from cortex.code.merge.entries.expressions import Call, read_string
-from cortex.code.merge.entries.model import Entry, Route
+from cortex.code.merge.entries.expressions import ParsedCall, read_string
+from cortex.code.merge.entries.model import ListEntry, UrlPattern
 
 _METHOD = re.compile(r"(?i)(?:map|add_?)?(get|post|put|patch|delete|head|options)")
 _ANY_METHOD = re.compile(
@@ -25,7 +25,7 @@ _LATER_REGISTRATION = re.compile(r"""\.\s*(?:(?i:use|layer)\(|\w+\(\s*["'`]/)"""
 _BARE_CALL_LANGUAGES = frozenset({"ruby", "kotlin", "python", "java"})
 
 
-def read_route(call: Call, language: str) -> Entry | None:
+def read_route(call: ParsedCall, language: str) -> ListEntry | None:
     if language == "ruby" and call.arguments:  # `get "/a" => "pages#a"`
         call = call._replace(arguments=[*call.arguments[0].split(" => "), *call.arguments[1:]])
     written = read_string(call.arguments[0]) if call.arguments else None
@@ -51,13 +51,13 @@ def read_route(call: Call, language: str) -> Entry | None:
             verb[1] if verb else method,
             *_LATER_METHODS.findall(call.rest if call.rest.startswith(".Methods") else ""),
         ]
-        routes = (Route(path, frozenset(each.upper().replace("HEAD", "GET") for each in methods if each)),)
+        routes = (UrlPattern(path, frozenset(each.upper().replace("HEAD", "GET") for each in methods if each)),)
     else:
         return None
     is_inline = "\n" not in call.arguments[-1] + call.rest and "{" not in call.arguments[-1]
     names = _ROUTE_NAME.findall(" ".join([*call.arguments[1:], call.rest])) if is_inline else []
     claims = frozenset(f"route named {string or symbol}" for string, symbol in names)
-    return Entry(
+    return ListEntry(
         f"route {call.receiver} {call.name} {written} {sorted(routes[0].methods)}",
         claims,
         routes=routes,
@@ -65,21 +65,21 @@ def read_route(call: Call, language: str) -> Entry | None:
     )
 
 
-def read_prefix_option(call: Call) -> tuple[Route, ...]:
+def read_prefix_option(call: ParsedCall) -> tuple[UrlPattern, ...]:
     """Return the routes of a call such as `app.include_router(users, prefix="/users")`."""
     prefix = _PREFIX_OPTION.search(" ".join(call.arguments))
     return list_prefix_routes(prefix[1] or "") if prefix else ()
 
 
-def list_prefix_routes(path: str) -> tuple[Route, ...]:
-    return Route(path), Route(path.rstrip("/") + "/*")
+def list_prefix_routes(path: str) -> tuple[UrlPattern, ...]:
+    return UrlPattern(path), UrlPattern(path.rstrip("/") + "/*")
 
 
-def _has_nested_routes(call: Call) -> bool:
+def _has_nested_routes(call: ParsedCall) -> bool:
     has_block = call.name.lower() == "route" and call.rest.startswith(("{", "do"))
     return has_block or bool(_PREFIX.fullmatch(call.name) or _SUBROUTER.match(call.arguments[-1]))
 
 
-def _is_data(call: Call) -> bool:
+def _is_data(call: ParsedCall) -> bool:
     """Check whether the call sends a request. Its last argument is then data instead of a handler."""
     return call.receiver not in {"", "Route"} and bool(_DATA.match(call.arguments[-1]))

@@ -5,7 +5,7 @@ from functools import cache
 from typing import Generic, TypeVar
 
 from cortex.code.merge.diff import DiffChunk, diff_three, match_items
-from cortex.code.merge.entries.model import Entry, are_independent, are_rivals
+from cortex.code.merge.entries.model import ListEntry, are_independent, are_rivals
 from cortex.code.merge.versions import Three
 
 T = TypeVar("T", bound=Hashable)
@@ -17,11 +17,11 @@ class EntryAligner(Generic[T]):
     """Lines up the elements of a list. `read_content` gives equal values for elements that differ only in layout."""
 
     def __init__(
-        self, lists: Three[list[T]], read_content: Callable[[T], Hashable], read_entry: Callable[[T], Entry | None]
+        self, lists: Three[list[T]], read_content: Callable[[T], Hashable], read_entry: Callable[[T], ListEntry | None]
     ) -> None:
         self._lists = lists
         self._read_content: Callable[[T], Hashable] = cache(read_content)
-        self._read_entry: Callable[[T], Entry | None] = cache(read_entry)
+        self._read_entry: Callable[[T], ListEntry | None] = cache(read_entry)
         self._chunks = list(diff_three(lists.map(lambda items: list(map(self._read_content, items)))))
 
     @property
@@ -103,7 +103,7 @@ class EntryAligner(Generic[T]):
         return not any((run[0] and run[0].continues_above) or (run[-1] and run[-1].continues_below) for run in entries)
 
     def _are_changes_independent(self, rows: list[Row[T]], deletions: list[Row[T]]) -> bool:
-        ours, theirs, shared = list[Entry | None](), list[Entry | None](), list[Entry | None]()
+        ours, theirs, shared = list[ListEntry | None](), list[ListEntry | None](), list[ListEntry | None]()
         for row in deletions:
             survivor = row.ours or row.theirs
             if row.base is None or survivor is None or self._read_content(survivor) != self._read_content(row.base):

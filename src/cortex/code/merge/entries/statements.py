@@ -4,7 +4,7 @@ import re
 
 from cortex.code.merge.entries.expressions import (
     STRING,
-    Call,
+    ParsedCall,
     is_path,
     list_paths,
     normalize,
@@ -12,7 +12,7 @@ from cortex.code.merge.entries.expressions import (
     split_bracket,
     split_path,
 )
-from cortex.code.merge.entries.model import Entry
+from cortex.code.merge.entries.model import ListEntry
 from cortex.code.merge.entries.registrations import read_registration
 from cortex.code.merge.entries.routes import read_prefix_option
 from cortex.code.merge.entries.values import has_mutating_operator, is_function, read_value
@@ -45,13 +45,13 @@ _ROUTE_MIDDLEWARE = re.compile(r"^(\w+\.)With\([^()]*\)\.|^(Route::)middleware\(
 _NEW_ROUTER = re.compile(r"\w*Router|Blueprint")
 
 
-def read_statement(text: str, language: str) -> Entry | None:
+def read_statement(text: str, language: str) -> ListEntry | None:
     text = text.strip().removesuffix(";")
     call = parse_call(_ROUTE_MIDDLEWARE.sub(lambda match: match[1] or match[2], text))
     if language == "kotlin" and (binding := _KOIN_BINDING.match(text)):
-        return Entry("binding " + binding[1])
+        return ListEntry("binding " + binding[1])
     if language == "ruby" and call and call.name == "desc":  # It describes the Rake task below it.
-        return Entry("")
+        return ListEntry("")
     if call and (entry := _read_test(call) or read_registration(call, language)):
         return entry
     if _ASSERTION.match(text):
@@ -59,26 +59,26 @@ def read_statement(text: str, language: str) -> Entry | None:
     if assignment := _ASSIGNMENT.fullmatch(text):
         return _read_assignment(assignment["target"], assignment["value"], language)
     if call and call.name == "useEffect":
-        return Entry("", reads=list_paths(text, language), roles=frozenset({"hook"}), excludes=frozenset({"hook"}))
+        return ListEntry("", reads=list_paths(text, language), roles=frozenset({"hook"}), excludes=frozenset({"hook"}))
     if call and call.receiver:
-        return Entry("", reads=list_paths(text, language), receiver=call.receiver, needs_own_receiver=True)
+        return ListEntry("", reads=list_paths(text, language), receiver=call.receiver, needs_own_receiver=True)
     return None
 
 
-def _read_test(call: Call) -> Entry | None:
+def _read_test(call: ParsedCall) -> ListEntry | None:
     callee = f"{call.receiver}.{call.name}".lstrip(".")
     if callee.startswith("test_") and not call.arguments:
-        return Entry("test " + callee)
+        return ListEntry("test " + callee)
     if not _TEST.fullmatch(callee) or not call.arguments:
         return None
     arguments = split_bracket(call.rest)[0] if call.name == "each" else call.arguments
     if callee.isupper():
-        return Entry("test " + normalize(",".join(arguments)))
+        return ListEntry("test " + normalize(",".join(arguments)))
     has_body = len(arguments) > 1 or call.rest.startswith(("do", "{")) or call.name == "todo"
-    return Entry("test " + normalize(arguments[0])) if has_body and arguments else None
+    return ListEntry("test " + normalize(arguments[0])) if has_body and arguments else None
 
 
-def _read_assertion(text: str, language: str) -> Entry | None:
+def _read_assertion(text: str, language: str) -> ListEntry | None:
     """Read an assertion that changes nothing. Two assertions about one expression may contradict each other."""
     if _MUTATING_CALL.search(text) or has_mutating_operator(text):
         return None
@@ -88,10 +88,10 @@ def _read_assertion(text: str, language: str) -> Entry | None:
         operands = split_bracket(text[text.find("(") :])[0]
     subjects = (each for each in operands if re.search(r"[.(\[]|^[a-z_$]\w+\s*$", each) or len(operands) == 1)
     claims = frozenset(f"assertion {normalize(subject)}" for subject in subjects)
-    return Entry("", claims, reads=list_paths(text, language), roles=frozenset({"observer"}))
+    return ListEntry("", claims, reads=list_paths(text, language), roles=frozenset({"observer"}))
 
 
-def _read_assignment(target: str, value: str, language: str) -> Entry | None:
+def _read_assignment(target: str, value: str, language: str) -> ListEntry | None:
     targets = re.findall(r"\w+", target) if target[0] in "[{" else [target]
     is_unsafe = _UNSAFE_VALUE.search(re.sub(STRING, '""', value)) and not is_function(value)
     if is_unsafe or _PROCESS_STATE.match(target) or not all(map(is_path, targets)):

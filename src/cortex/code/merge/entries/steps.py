@@ -2,7 +2,7 @@
 
 import re
 
-from cortex.code.merge.entries.model import Entry
+from cortex.code.merge.entries.model import ListEntry
 
 # The first role whose pattern matches a command or an action is its role. A command without a role is a `change`.
 _ROLES = {
@@ -30,7 +30,7 @@ _KEY = re.compile(r"^[ -]*([\w-]+):[ \t]*(.*)$", re.MULTILINE)
 _SCRIPT = re.compile(r"^[ -]*(?:run|script|command):[ \t]*[|>]?-?(.*(?:\n+ +(?![\w-]+:\s)\S.*)*)", re.MULTILINE)
 
 
-def read_step(text: str) -> Entry | None:
+def read_step(text: str) -> ListEntry | None:
     keys = dict(reversed(_KEY.findall(text)))
     commands = _list_commands(text, keys)
     roles = [next((role for role in _ROLES if re.search(_ROLES[role], each)), "change") for each in commands]
@@ -40,7 +40,7 @@ def read_step(text: str) -> Entry | None:
     outputs = re.findall(r"lint|[a-z]\w+", " ".join([*installs, keys.get("path", "")]).replace("lint", " lint"))
     claims = {f"{key} {keys[key]}" for key in ("id", "name") if key in keys} | {f"command {each}" for each in commands}
     inputs = re.findall(r"\w+", " ".join(commands)) + re.findall(r"steps\.([\w-]+)", text)
-    return Entry(
+    return ListEntry(
         "step " + (keys.get("name") or " ".join(commands)),
         frozenset(re.sub(r"@.*", "", claim) for claim in claims),
         writes=frozenset((name,) for name in [*outputs, keys.get("id")] if name),

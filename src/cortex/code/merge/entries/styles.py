@@ -3,7 +3,7 @@
 import re
 from itertools import takewhile
 
-from cortex.code.merge.entries.model import Entry, Path
+from cortex.code.merge.entries.model import ListEntry, Path
 
 _DECLARATION = re.compile(r"([\w$@-]+)\s*:[^;{}]*(?:;|(?=\})|$)")
 _SELECTOR = re.compile(r"([^{};]+)\{")
@@ -27,10 +27,10 @@ _STATE = re.compile(
 _COMPONENTS_WITH_VARIANTS = frozenset({"btn", "button", "badge", "alert", "tag", "chip", "theme"})
 
 
-def read_style(text: str) -> Entry | None:
+def read_style(text: str) -> ListEntry | None:
     text = re.sub(r"(?s)/\*.*?\*/", "", text).strip()
     if named := _NAMED_RULE.match(text):
-        return Entry(named[0])
+        return ListEntry(named[0])
     if re.search(r"@(?!media|supports|container)\w", text):
         return None
     properties = [_split_property(name) for name in _DECLARATION.findall(_SELECTOR.sub("{", text))]
@@ -38,12 +38,12 @@ def read_style(text: str) -> Entry | None:
         return None
     reads = frozenset((name,) for name in re.findall(r"(?<=[\s(:])\$[\w-]+", text))
     if "{" not in text:
-        return Entry("property " + text.partition(":")[0], writes=frozenset(properties), reads=reads)
+        return ListEntry("property " + text.partition(":")[0], writes=frozenset(properties), reads=reads)
     selectors = [each.strip() for group in _SELECTOR.findall(text) if "@" not in group for each in group.split(",")]
     # A nested selector that starts with `&` concerns the element of its parent.
     stems = {stem for selector in selectors if not selector.startswith("&") for stem in _list_stems(selector)}
     writes = frozenset((path[0], *stem) for path in properties for stem in stems)
-    return Entry("rule " + " ".join(text.partition("{")[0].split()), writes=writes, reads=reads)
+    return ListEntry("rule " + " ".join(text.partition("{")[0].split()), writes=writes, reads=reads)
 
 
 def _split_property(name: str) -> Path:

@@ -3,7 +3,7 @@
 import re
 
 from cortex.code.merge.entries.expressions import STRING, list_paths
-from cortex.code.merge.entries.model import Entry
+from cortex.code.merge.entries.model import ListEntry
 
 _FUNCTION_VALUE = re.compile(
     r"(?:useCallback\(\s*)?(?:async\s+)?(?:function\b|func\(|lambda\b|->|(?:\([^()]*\)|\w+)[^=\n(]*=>)"
@@ -31,18 +31,18 @@ def has_mutating_operator(value: str) -> bool:
     return bool(_MUTATION.search(re.sub(STRING, "", value)))
 
 
-def read_value(name: str, value: str, language: str) -> Entry:
+def read_value(name: str, value: str, language: str) -> ListEntry:
     """Return the effects of an expression. An unknown call may change every object that it mentions."""
     if is_function(value):
-        return Entry(name)
+        return ListEntry(name)
     value = value.replace(".bind(this)", "")
     reads = list_paths(value, language)
     # A member such as `size` may change with any key of its collection.
     excludes = frozenset("changes " + ".".join(path[:-1]) for path in reads)
     unknown = _list_unknown_calls(value, language)
     if all(map(_CLOCK.fullmatch, unknown)) and not has_mutating_operator(value):
-        return Entry(name, reads=reads, roles=frozenset({"observer"} if unknown else ()), excludes=excludes)
-    return Entry(name, writes=reads, roles=frozenset({"effect"}), excludes=excludes | {"effect", "observer"})
+        return ListEntry(name, reads=reads, roles=frozenset({"observer"} if unknown else ()), excludes=excludes)
+    return ListEntry(name, writes=reads, roles=frozenset({"effect"}), excludes=excludes | {"effect", "observer"})
 
 
 def _list_unknown_calls(value: str, language: str) -> list[str]:

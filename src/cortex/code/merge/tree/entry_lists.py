@@ -5,7 +5,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from cortex.code.merge.entries.cases import CASES, read_branch
-from cortex.code.merge.entries.model import Entry
+from cortex.code.merge.entries.model import ListEntry
 from cortex.code.merge.entries.reading import read_entry
 from cortex.code.merge.entries.sequences import EntryAligner, Row
 from cortex.code.merge.entries.statements import read_statement
@@ -44,7 +44,7 @@ class _Link(NamedTuple):
     """A part of a chain, with the white space before it."""
 
     text: bytes
-    entry: Entry | None = None
+    entry: ListEntry | None = None
 
 
 def merge_entries(context: MergeContext, nodes: Three[MergeNode]) -> bytes | None:
@@ -78,7 +78,7 @@ def _merge_list(context: MergeContext, nodes: Three[MergeNode]) -> bytes | None:
     return None if None in merged else join_elements(list(filter(None, merged)), lists, separator)
 
 
-def _read_element(element: ListElement) -> Entry | None:
+def _read_element(element: ListElement) -> ListEntry | None:
     is_in_macro = element.main.parent is not None and element.main.parent.kind == "token_tree"
     return read_entry(element.main, element.start if is_in_macro else None)
 
@@ -117,9 +117,9 @@ def _split_calls(chain: MergeNode) -> list[_Link]:
     return [_Link(text, _read_link(text.decode(errors="replace").strip(), chain.language)) for text in texts]
 
 
-def _read_link(text: str, language: str) -> Entry | None:
+def _read_link(text: str, language: str) -> ListEntry | None:
     if re.fullmatch(r"\|\s*[A-Z][a-z]\w*", text):
-        return Entry(text)
+        return ListEntry(text)
     return read_statement(text, language) if text.startswith(".") else None
 
 

@@ -3,7 +3,7 @@
 import re
 
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.entries.model import Entry, are_independent, are_rivals
+from cortex.code.merge.entries.model import ListEntry, are_independent, are_rivals
 from cortex.code.merge.entries.reading import read_declaration, read_entry
 from cortex.code.merge.tokens import compile_word
 from cortex.code.merge.tree import kinds
@@ -65,7 +65,7 @@ def _rank(node: MergeNode) -> int:
     return 3 if belongs_last(node) else 2
 
 
-def _read_entries(inserted: KeyedElements, rule: ListRule) -> list[Entry | None]:
+def _read_entries(inserted: KeyedElements, rule: ListRule) -> list[ListEntry | None]:
     return [
         read_declaration(element.main) if _is_order_free(key, element, rule) else read_entry(element.main)
         for key, element in inserted.items()
