@@ -18,6 +18,7 @@ from cortex.code.resolve.evaluate.call_sites import (
 )
 from cortex.code.resolve.evaluate.classes import list_ancestors, list_few_descendants
 from cortex.code.resolve.evaluate.members import find_foreign_base
+from cortex.code.resolve.evaluate.overloads import has_wrong_count
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.guesses import UNLIKELY_EDGES_MAX, is_unknown, may_accept_call, may_refer_to
@@ -56,6 +57,12 @@ class _CallerFinder:
     def link_candidates(self) -> Iterator[CodeEdge]:
         for site in self.search.find_calls():
             call, is_indirect = SiteLinker(self.solver, site), site in self.search.indirect
+            if (
+                not is_indirect
+                and isinstance(call.access, ex.CallExpr)
+                and has_wrong_count(self.solver, call.path, call.access, self.definition)
+            ):
+                continue
             targets = find_targets(self.solver, *site) if is_indirect else self._find_named_targets(call)
             if v.PARAMETER in targets:
                 postponed = self._postponed_indirect if is_indirect else self._postponed_named

@@ -18,6 +18,7 @@ from cortex.code.resolve.evaluate.call_sites import (
 )
 from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.names import NamedExpression, look_up
+from cortex.code.resolve.evaluate.overloads import has_wrong_count
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.guesses import UNLIKELY_EDGES_MAX, is_unknown, is_unlikely, may_accept_call, may_refer_to
@@ -39,13 +40,19 @@ def find_reference_edges(
 def _link_definition_uses(solver: Solver, unit: UnitId, definition: Definition, guesses: bool) -> Iterator[CodeEdge]:
     unlikely: list[CodeEdge] = []
     is_used = False
-    for edge in _link_uses(
-        solver, unit, definition, find_definition_uses(solver, definition, guesses=guesses), unlikely
-    ):
+    uses = find_definition_uses(solver, definition, guesses=guesses)
+    if solver.rules(unit.path).overloads:
+        uses = (use for use in uses if not _is_call_of_other(solver, use, definition))
+    for edge in _link_uses(solver, unit, definition, uses, unlikely):
         is_used |= edge.kind != "import"
         yield edge
     if not is_used:
         yield from unlikely[:UNLIKELY_EDGES_MAX]
+
+
+def _is_call_of_other(solver: Solver, use: Site, definition: Definition) -> bool:
+    call = _find_call(solver, *use)
+    return call is not None and has_wrong_count(solver, use[0], call, definition)
 
 
 def find_variable_calls(solver: Solver, unit: UnitId) -> Iterator[CodeEdge]:

@@ -1,7 +1,5 @@
 """Overload resolution by the number and types of a call's arguments."""
 
-from collections.abc import Iterator
-
 from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import find_last_name
 from cortex.code.form.keys import get_last_word
@@ -26,7 +24,7 @@ def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Valu
     """Drop the functions that match a call less well than another function of the same name."""
     if not solver.rules(path).overloads:
         return callees
-    callees = frozenset(_check_argument_count(solver, path, call, callees))
+    callees = _check_argument_count(solver, path, call, callees)
     if len(callees) < 2 and call.kind != "operator":
         return callees
     callees = select_by_arity(solver, callees, len(call.type_arguments))
@@ -46,33 +44,34 @@ def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Valu
     return callees
 
 
-def _check_argument_count(solver: Solver, path: str, call: ex.CallExpr, callees: Values) -> Iterator[v.AbstractValue]:
-    """If no function accepts the number of arguments, the call's target is one that the resolver does not see."""
-    functions = [one for one in callees if isinstance(one, v.FunctionValue)]
-    name = find_last_name(solver.form(path).expression, call.callee)
-    # A macro may change the number of arguments, and a function that is stored in a variable may be bound.
-    if (
-        call.kind != "call"
-        or solver.rules(path).has_prototypes
-        or any(solver.scope(one).name != name or may_take_arguments(solver, path, call, one) for one in functions)
-    ):
-        yield from callees
-        return
-    for callee in callees:
-        if not isinstance(callee, v.FunctionValue):
-            yield callee
-        elif not any(isinstance(one, v.ClassValue) for one in callees):
-            receiver = callee.receiver
-            base = (
-                find_foreign_base(solver, receiver.type)
-                if isinstance(receiver, v.InstanceValue | v.SuperValue)
-                else None
-            )
-            yield (
-                v.OutsideValue(f"{base.name}.{name}", holds_own_type=True)
-                if isinstance(base, v.OutsideValue)
-                else v.ANYTHING
-            )
+def _check_argument_count(solver: Solver, path: str, call: ex.CallExpr, callees: Values) -> Values:
+    """Drop the functions with other numbers of parameters. If none is left, the resolver does not see the target."""
+    unfit = {one for one in callees if has_wrong_count(solver, path, call, one)}
+    if not unfit or any(isinstance(one, v.FunctionValue | v.ClassValue) for one in callees - unfit):
+        return callees - unfit
+    return callees - unfit | {_name_unseen_target(solver, one) for one in unfit if isinstance(one, v.FunctionValue)}
+
+
+def _name_unseen_target(solver: Solver, namesake: v.FunctionValue) -> v.AbstractValue:
+    receiver = namesake.receiver
+    base = find_foreign_base(solver, receiver.type) if isinstance(receiver, v.InstanceValue | v.SuperValue) else None
+    if not isinstance(base, v.OutsideValue):
+        return v.ANYTHING
+    return v.OutsideValue(f"{base.name}.{solver.scope(namesake).name}", holds_own_type=True)
+
+
+def has_wrong_count(solver: Solver, path: str, call: ex.CallExpr, function: v.AbstractValue) -> bool:
+    """Check whether the number of arguments alone excludes a function from a call of its name."""
+    rules = solver.rules(path)
+    return (
+        rules.overloads
+        # A macro may change the number of arguments.
+        and not rules.has_prototypes
+        and call.kind == "call"
+        and isinstance(function, v.FunctionValue)
+        and solver.scope(function).name == find_last_name(solver.form(path).expression, call.callee)
+        and not may_take_arguments(solver, path, call, function)
+    )
 
 
 def list_parameter_types(solver: Solver, function: v.FunctionValue) -> list[Values]:
