@@ -256,6 +256,13 @@ CASES = {
         }
         export const Form = ({ find }: any) => find()""",
     },
+    "javascript: a method call can reach a function of a plug-in": {
+        "plugins/a.js": "export function activate() {} // TARGET",
+        "load.js": """export async function load(name) {
+            const plugin = await import(`./plugins/${name}.js`)
+            plugin.activate() // possible
+        }""",
+    },
     "typescript: a static method needs its class": {
         "a.ts": """export class Cache {
             static get = (key: string) => 1 // TARGET

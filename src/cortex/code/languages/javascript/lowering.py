@@ -30,6 +30,7 @@ _REACT_HOOKS = frozenset({"createContext", "useContext", "useMemo", "useRef", "u
 _BROWSER_OBJECTS = frozenset(
     {"console", "document", "history", "localStorage", "location", "navigator", "sessionStorage"}
 )
+_MODULE_LOADERS = ("import.meta.glob", "require.context", "jest.requireActual", "vi.importActual")
 _SETS_BASE = ("inherits", "util.inherits", "Object.setPrototypeOf")
 
 
@@ -138,6 +139,10 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         arguments = list_code_children(listed) if listed.type == "arguments" else [listed]
         start = function.start_byte
         callee = self.source[start : min(function.end_byte, start + _CALLEE_BYTES_MAX)].decode(errors="replace")
+        if callee.startswith(_MODULE_LOADERS) or (
+            callee in ("require", "import") and arguments and arguments[0].type != "string"
+        ):
+            self.builder.mention(keys.COMPUTED_IMPORTS)
         if arguments and (special := self._lower_special_call(node, callee, arguments)) is not None:
             return special
         types = self.lower_each(node.child_by_field_name("type_arguments"))

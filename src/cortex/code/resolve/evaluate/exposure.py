@@ -68,7 +68,8 @@ def _find_exposure(solver: Solver, definition: Definition) -> tuple[Site, ...]:
     # The functions of a script are properties of the global object, and those of CommonJS are properties anyway.
     if not is_variable or rules.module_value in module.bindings or not form.list_by_key(keys.MODULE_SYNTAX):
         return ((path, scope.start),)
-    for file, index in find_definition_uses(solver, definition):
+    uses = list(find_definition_uses(solver, definition))
+    for file, index in uses:
         consumers = {one: solver.form(file).expression(one) for one in solver.form(file).list_consumers(index)}
         holders = [at for at, one in consumers.items() if isinstance(one, _HOLDERS) or _takes_argument(one, index)]
         if (
@@ -78,7 +79,14 @@ def _find_exposure(solver: Solver, definition: Definition) -> tuple[Site, ...]:
         ):
             return ((file, index),)
     is_exported = any(one.visibility == "scope" for one in module.bindings.get(scope.name, ()))
-    return _find_module_object(solver, path) if is_exported else ()
+    if not is_exported:
+        return ()
+    # A function that no file imports may be in a plug-in, which is loaded by a computed name.
+    if solver.files_mentioning(keys.COMPUTED_IMPORTS, path) and not any(
+        isinstance(solver.form(file).expression(index), ex.ImportExpr) for file, index in uses
+    ):
+        return ((path, scope.start),)
+    return _find_module_object(solver, path)
 
 
 def _is_only_read(solver: Solver, path: str, holder: int) -> bool:
