@@ -90,6 +90,9 @@ quickcheck! {
     fn holds(a: u8) -> bool { a.to_string() != "}" }
     fn holds_too() -> bool { true }
 }
+trait Low { fn low_byte(self) -> u8; }
+impl Low for u32 { fn low_byte(self) -> u8 { 0 } }
+fn main(n: u32) { n.low_byte(); }
 pub struct Lamp;
 #[wasm_bindgen]
 impl Lamp {
@@ -107,7 +110,7 @@ fn dead_after_brace() {}
 }
 LIVE = """use_color sortByDate sizeRule __debugInfo stamp getUnitPrice draw list_node _repr_html_ quit Zip parse_part
 described served deploy step_one onEnter whenOpened Wiring Loaded TextTools Rinse LengthCheck Deconstruct IsExternalInit
-addRoutes Window lamp_on holds holds_too dim Exposed MarshalText"""
+addRoutes Window Low.low_byte lamp_on holds holds_too dim Exposed MarshalText"""
 DEAD = """deadPhp use_dead _dead_python dead_public dead_ruby #deadScript deadJava deadExport DeadExtension DeadSharp
 dead_method dead_rust dead_after_brace deadGo DeadType"""
 

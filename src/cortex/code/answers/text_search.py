@@ -156,6 +156,9 @@ class TextSearch:
     def _list_unrelated(self, unit: UnitId) -> list[UnitId]:
         """List the symbols of the same name whose uses cannot be uses of this one. Return none if they are many."""
         inquiry, definition = self._inquiry, self._inquiry.get_unit(unit)
+        # Any of them may implement an interface's method, even for a type that is not in the tree.
+        if inquiry.list_units(unit.path)[definition.parent or 0].kind in ("interface", "trait"):
+            return []
         named = inquiry.find_named(definition.name, _SAME_NAME_UNITS_MAX + 1)
 
         def is_variant(other: UnitId) -> bool:
