@@ -205,6 +205,15 @@ def test_file_that_the_target_has_but_ignores_is_committed(shop: Repository) -> 
     assert (["seed"], []) == (show_added(shop, "HEAD"), read_status(shop))
 
 
+def test_executable_bit_arrives_on_a_disk_without_modes(shop: Repository) -> None:
+    shop.git("config", "core.fileMode", "false")
+    task = start(shop)
+    task.git("update-index", "--chmod=+x", "billing.py")
+    commit(task, "Make it executable", {})
+    merge(shop, commit=True)
+    assert ("100755", []) == (shop.git("ls-tree", "HEAD", "billing.py")[:6], read_status(shop))
+
+
 def test_refusing_hook_changes_nothing(shop: Repository) -> None:
     task = start(shop)
     commit(task, "Good", {"a.txt": "a\n"})

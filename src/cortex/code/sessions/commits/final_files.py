@@ -10,7 +10,7 @@ from cortex.code.sessions.commits.versions import VersionMerger
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import FileEntry, compare_files, name_some
+from cortex.code.trees.model import LINK, FileEntry, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.errors import Conflict
 
@@ -50,14 +50,28 @@ def store_sides(
     target |= {path: start.files.get(path) for path in paths if not target[path] and checkout.is_hidden(path)}
     tracked = merger.store(plan.trees.tree, _list_newly_tracked(plan, start), commits, attributes)
     result = merger.store(plan.result, [change.path for change in plan.changes], commits, attributes)
+    offered, result = merger.store(plan.offered, paths, commits, attributes) | tracked, target | result | tracked
+    if checkout.walker.repositories[""].config.get("core.filemode") == "false":
+        offered, result = _take_committed_modes(offered, commits), _take_committed_modes(result, commits)
     return StoredSides(
         base=merger.store(base, paths, commits),
-        session=merger.store(plan.offered, paths, commits, attributes) | tracked,
+        session=offered,
         target=target,
-        result=target | result | tracked,
+        result=result,
         session_renames=find_renames(base, plan.offered, own),
         target_renames=target_renames,
     )
+
+
+def _take_committed_modes(entries: dict[str, FileEntry | None], commits: CommitTrees) -> dict[str, FileEntry | None]:
+    """Apply the executable bits that the session committed, since files on this disk do not show them."""
+    changed = {
+        path: FileEntry(entry.blob, last.mode)
+        for path, entry in entries.items()
+        if entry and (last := commits.tip.files.get(path)) and LINK not in {entry.mode, last.mode}
+        if last.mode != commits.base.files.get(path, FileEntry("")).mode
+    }
+    return entries | changed
 
 
 def _list_newly_tracked(plan: MergePlan, start: Tree) -> list[str]:
