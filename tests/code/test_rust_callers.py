@@ -274,6 +274,15 @@ PROGRAMS = {
                 fn b() { Span::from(1..2); }"""
         },
     ),
+    "conversions that differ only in a pointer": (
+        "Span.from",
+        {
+            "src/lib.rs": """struct Span;
+                impl From<char> for Span { fn from(letter: char) -> Span { Span } }
+                impl From<Box<char>> for Span { fn from(letter: Box<char>) -> Span { Span } }
+                fn a(letter: Box<char>) { Span::from(letter); } // possible"""
+        },
+    ),
     "a conversion to a pointer": (
         "Box.from",
         {

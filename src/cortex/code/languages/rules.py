@@ -150,6 +150,8 @@ class LanguageRules:
     invoking_methods: ClassVar[frozenset[str]] = frozenset()
     # With `overloads`, a method hides a base method only if their parameters are the same.
     inherits_overloads: ClassVar[bool] = True
+    # Functions whose overloads may differ only in a pointer or reference, which the resolver does not track.
+    pointer_overloads: ClassVar[frozenset[str]] = frozenset()
     # The separator in specifiers whose last parts may name members of a module instead of files.
     member_separator: ClassVar[str] = ""
     # The specifiers through which a file can import explicitly what `list_auto_imports` provides.

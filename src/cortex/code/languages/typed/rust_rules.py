@@ -62,6 +62,7 @@ class RustRules(TypedRules):
     exports_wildcards = True
     member_separator = "::"
     extends_aliases = True
+    pointer_overloads = frozenset({"from", "try_from"})
     merges_wildcards = True
     # Creating a value leads to a call of `drop`. It says nothing about the methods of other standard traits.
     implicit_methods = frozenset({"drop"})

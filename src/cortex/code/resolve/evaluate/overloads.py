@@ -113,7 +113,10 @@ def is_overload_ambiguous(solver: Solver, function: v.FunctionValue, chosen: Val
         and other != function
         and (solver.scope(other).name, other.receiver) == (solver.scope(function).name, function.receiver)
         and not solver.scope(other).name.startswith("<")
-        and list_parameter_types(solver, other) != list_parameter_types(solver, function)
+        and (
+            solver.scope(other).name in solver.rules(other.path).pointer_overloads
+            or list_parameter_types(solver, other) != list_parameter_types(solver, function)
+        )
         for other in chosen
     )
 
