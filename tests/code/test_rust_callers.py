@@ -233,6 +233,15 @@ PROGRAMS = {
                 fn a(text: &str) { text.chars().pairs() } // possible"""
         },
     ),
+    "an extension trait on a constant of another crate": (
+        "Duration.show",
+        {
+            "src/lib.rs": """use std::time::Duration; trait Show { fn show(&self); }
+                impl Show for Duration { fn show(&self) {} }
+                fn a() { Duration::ZERO.show() } // possible
+                fn b(time: Duration) { time.show() } // certain"""
+        },
+    ),
     "modules for each platform": (
         "stop",
         {

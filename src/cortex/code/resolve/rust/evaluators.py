@@ -45,7 +45,17 @@ def _evaluate_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> V
             if use.name in library.PRELUDE
             else UNKNOWN
         )
+    if values and all(map(_is_outside_constant, values)):
+        return t.make_untracked(NOTHING)
     return refine_variable(solver, path, index, bindings, t.merge(values))
+
+
+def _is_outside_constant(value: v.AbstractValue) -> bool:
+    """Check for `Duration::ZERO` or `Level::Info`, whose last name is not that of their type."""
+    if not isinstance(value, v.OutsideValue):
+        return False
+    *outer, name = t.split_path(value.name)
+    return name.isupper() or (name[:1].isupper() and bool(outer) and outer[-1][:1].isupper())
 
 
 def _make_callable(values: Values) -> Values:
@@ -57,7 +67,8 @@ def _evaluate_attribute(solver: Solver, path: str, index: int, access: ex.Attrib
         return _read_field(solver, find_candidates(solver, path, index))
     bindings = look_up(solver, path, index, access)
     if not any(isinstance(one, v.BindingValue) for one in bindings):
-        return bindings
+        is_constant = not access.is_called and all(map(_is_outside_constant, bindings))
+        return t.make_untracked(NOTHING) if is_constant else bindings
     values = []
     for one in bindings:
         found = evaluate_bindings(solver, only(one))
@@ -117,6 +128,8 @@ def _apply_arguments(solver: Solver, path: str, generic: v.AbstractValue, argume
         return substitution.apply(generic.instances) if has_parameters else generic.instances
     if isinstance(generic, v.TupleValue):
         return only(generic)
+    if isinstance(generic, t.UntrackedValue):
+        return t.make_untracked(generic.contents.union(*[list_contents(solver, one) for one in arguments]))
     if not isinstance(generic, v.OutsideValue) or not arguments:
         return instantiate(solver, path, only(generic), arguments)
     name = t.get_name(generic)
