@@ -65,6 +65,17 @@ _LOOKUPS: dict[str, tuple[str, ...]] = {
 }
 _LOOKUPS |= dict.fromkeys(("typescript", "tsx", "vue", "svelte", "astro"), _LOOKUPS["javascript"])
 _LOOKUPS |= {"cpp": _LOOKUPS["c"], "kotlin": _LOOKUPS["java"]}
+# In these languages every lookup has one of these names, so the index shows which files to read.
+_LOOKUP_NAMES = {
+    "python": "getattr dir vars getmembers globals locals modules Fire methodcaller attrgetter eval import_string"
+    " import_module __getattribute__ __dict__",
+    "java": "getMethod getMethods getDeclaredMethod getDeclaredMethods forName loadClass findVirtual findStatic"
+    " findMethod invokeMethod",
+    "csharp": "GetMethod GetMethods GetProperty GetProperties GetMember GetMembers GetRuntimeMethod GetRuntimeMethods"
+    " GetDeclaredMethod GetDeclaredMethods GetDeclaredProperty GetRuntimeProperty GetRuntimeProperties GetType GetTypes"
+    " GetExportedTypes DeclaredMethods DeclaredProperties InvokeMember CreateDelegate",
+    "go": "MethodByName NumMethod",
+}
 
 _Kind: TypeAlias = Literal["prefix", "suffix", "folder", "owner", "any"]
 _QUOTES = ('"', "'", "`")
@@ -139,11 +150,21 @@ def _find_computing_files(inquiry: Inquiry, word: str, defining_path: str) -> li
     key = _find_computing_files, word, inquiry.view.language(defining_path)
     files: list[str] | None = inquiry.view.memo.get(key)
     if files is None:
-        paths = inquiry.iterate_until_deadline(find_files(inquiry, [word]))
+        paths = inquiry.iterate_until_deadline(one for one in find_files(inquiry, [word]) if _may_look_up(inquiry, one))
         files = [one for one in paths if is_same_language(inquiry, one, defining_path) and _read_parts(inquiry, one)]
         if not inquiry.partial:
             inquiry.view.memo[key] = files
     return files
+
+
+def _may_look_up(inquiry: Inquiry, path: str) -> bool:
+    names = _LOOKUP_NAMES.get(inquiry.view.language(path) or "")
+    if names is None:
+        return True
+    key = _may_look_up, names
+    if key not in inquiry.view.memo:
+        inquiry.view.memo[key] = {one for name in names.split() for one in inquiry.view.files_mentioning(name)}
+    return path in inquiry.view.memo[key]
 
 
 def _read_parts(inquiry: Inquiry, path: str) -> list[_NamePart]:

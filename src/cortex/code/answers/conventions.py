@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from itertools import chain
 from typing import cast
 
 from cortex.code.answers.inquiry import Inquiry
@@ -309,19 +310,24 @@ def _describe_handover(inquiry: Inquiry, member: Unit, owners: list[UnitId], sea
 
 
 def _find_handovers(inquiry: Inquiry, owner: UnitId, search: TextSearch, *, is_public: bool) -> Iterator[str]:
-    name = re.escape(inquiry.get_unit(owner).name)
-    # Other code calls the methods of a class that the tree never instantiates.
-    calls = inquiry.ask(inquiry.resolver.callers, owner) if is_public else ()
-    is_foreign = is_public and not any(edge.certainty == "certain" for edge in calls)
-    as_value = _CLASS_VALUES[inquiry.view.language(owner.path) or ""] + r"""|[.:\\]NAME["':]"""
-    forms = [_REFLECTED_CLASS, as_value] if is_foreign else [_REFLECTED_CLASS]
-    forms += [_REGISTERED_OBJECT] if is_public else []
-    pattern = re.compile(f"(?:{'|'.join(forms).replace('NAME', name)}).*", re.MULTILINE)
-    for path in sorted(filter(inquiry.has_edges, find_files(inquiry, [inquiry.get_unit(owner).name]))):
-        lines = find_lines(inquiry, path, pattern)
-        yield from (f"{path}:{number}" for number, line in lines if not _NO_HANDOVER.search(line))
-    if is_foreign:
-        yield from (mention.place for mention in search.find_in_other_files(owner))
+    name = inquiry.get_unit(owner).name
+    paths = sorted(filter(inquiry.has_edges, find_files(inquiry, [name])))
+
+    def find(*forms: str) -> Iterator[str]:
+        pattern = re.compile(f"(?:{'|'.join(forms).replace('NAME', re.escape(name))}).*", re.MULTILINE)
+        for path in inquiry.iterate_until_deadline(paths):
+            lines = find_lines(inquiry, path, pattern)
+            yield from (f"{path}:{number}" for number, line in lines if not _NO_HANDOVER.search(line))
+
+    if not is_public:
+        yield from find(_REFLECTED_CLASS)
+        return
+    yield from find(_REFLECTED_CLASS, _REGISTERED_OBJECT)
+    as_value = find(_CLASS_VALUES[inquiry.view.language(owner.path) or ""], r"""[.:\\]NAME["':]""")
+    place = next(chain(as_value, (mention.place for mention in search.find_in_other_files(owner))), None)
+    # Other code calls the methods of a class that the tree passes on but never instantiates.
+    if place and not any(edge.certainty == "certain" for edge in inquiry.ask(inquiry.resolver.callers, owner)):
+        yield place
 
 
 def _describe_loaded_module(inquiry: Inquiry, unit: UnitId) -> str | None:
