@@ -353,3 +353,13 @@ def test_method_of_a_standard_trait_always_has_a_possible_caller() -> None:
     )
 
     check_callers("Bag.from", {"src/lib.rs": text})
+
+
+def test_implementation_for_a_primitive_overrides_its_trait_method() -> None:
+    tree = build_tree({"lib.rs": b"trait Low { fn low(self); }\nimpl Low for u32 { fn low(self) {} }"})
+    names, resolver = [unit.qualified_name for unit in tree.parsed["lib.rs"].units], Resolver(tree)
+    declared, implemented = UnitId("lib.rs", names.index("Low.low")), UnitId("lib.rs", names.index("u32.low"))
+
+    assert [implemented] == [edge.source for edge in resolver.overriders(declared).edges]
+    assert [declared] == [edge.target for edge in resolver.overrides(implemented).edges]
+    assert not resolver.callers(implemented).edges

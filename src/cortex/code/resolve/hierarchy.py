@@ -6,8 +6,10 @@ from cortex.code.form import keys
 from cortex.code.form.expressions import OPTIONAL, AttributeExpr, DefinitionExpr, SequenceExpr
 from cortex.code.resolve.edges import CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import classes
+from cortex.code.resolve.evaluate.bindings import get_assigned_expression
 from cortex.code.resolve.evaluate.call_sites import Definition, is_constructor, list_declaring_classes
 from cortex.code.resolve.evaluate.members import find_foreign_base
+from cortex.code.resolve.evaluate.rust.impls import list_block_functions
 from cortex.code.resolve.evaluate.solver import Solver, structure_query
 from cortex.code.resolve.evaluate.values import (
     AbstractValue,
@@ -60,6 +62,8 @@ def _link(solver: Solver, source: Definition, target: AbstractValue, kind: EdgeK
 def list_overridden(solver: Solver, method: Definition) -> tuple[FunctionValue, ...]:
     """List the methods of bases and interfaces that a method overrides."""
     name = solver.scope(method).name
+    if implemented := [one for one, other in _pair_detached(solver, method) if other == method]:
+        return tuple(implemented)
     return tuple(
         other
         for cls in list_declaring_classes(solver, method)
@@ -80,7 +84,24 @@ def list_overriders(solver: Solver, method: Definition) -> tuple[FunctionValue, 
             *_list_implementations(solver, cls),
         )
         for other in _list_counterparts(solver, subtype, method)
-    )
+    ) + tuple(other for one, other in _pair_detached(solver, method) if one == method)
+
+
+def _pair_detached(solver: Solver, method: Definition) -> Iterator[tuple[FunctionValue, FunctionValue]]:
+    """Pair the Rust trait methods of a name with their implementations for types that the tree does not define."""
+    name = solver.scope(method).name
+    for function in (
+        list_block_functions(solver, name, method.path) if solver.rules(method.path).family == "rust" else ()
+    ):
+        path, binding = function.binding
+        definition = get_assigned_expression(solver.form(path), binding)
+        if (
+            function.block.trait
+            and function.block.kind not in ("trait", "class")
+            and isinstance(definition, DefinitionExpr)
+        ):
+            for declared in _list_methods(solver, function.block.trait, name):
+                yield declared, FunctionValue(path, definition.scope)
 
 
 def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> bool:
