@@ -54,8 +54,11 @@ _LOOKUPS: dict[str, tuple[str, ...]] = {
         *(r"find(?:Virtual|Static|Method)\(", r"invokeMethod\(", r"::class\.\w*[mM]ember", r"\.java\.\w*ethods"),
     ),
     "csharp": (
-        rf"GetType\(\)(?P<own>(?<=this\.GetType\(\))|(?<![.\w]GetType\(\)))\s*\.Get(?:Method|Propert)\w*\({_NO_LITERAL}",
-        rf"\.Get(?:Runtime|Declared)?(?:Method|Property|Propertie|Member)s?\({_NO_LITERAL}",
+        (
+            rf"GetType\(\)(?P<own>(?<=this\.GetType\(\))|(?<![.\w]GetType\(\)))"
+            rf"\s*\.Get(?:Method|Property|Properties)\w*\({_NO_LITERAL}"
+        ),
+        rf"\.Get(?:Runtime|Declared)?(?:Method|Property|Properties|Member)s?\({_NO_LITERAL}",
         r"\.Get(?:(?:Exported)?Types\(|Type\((?!\)))",
         *(r"\.Declared(?:Methods|Properties)", r"InvokeMember\(", r"CreateDelegate\("),
     ),

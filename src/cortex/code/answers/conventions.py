@@ -68,7 +68,7 @@ _FRAMEWORK_METHODS = {
 }
 _SCRIPT_FUNCTIONS = r"(de)?activate|handler|getS(erverSide|tatic)P\w+|generate(Metadata|StaticParams)"
 _FRAMEWORK_FUNCTIONS = {
-    "python": r"setup|teardown|pytest_\w+|(up|down)grade\w*|(create|make)_app|app(lication)?|handler|includeme"
+    "python": r"setup|teardown|pytest_\w+|(up|down)grade\w*|(create|make)_app|app|application|handler|includeme"
     r"|load_tests|(setUp|tearDown)Module|(un)?load_\w+_extension|_jupyter_\w+|task_\w+|Meta|Config|Media|Command",
     "ruby": r"\w+(Controller|Helper|Policy|Serializer|Decorator)",
     "php": r"\w+(Controller|Policy|Observer|Listener|Subscriber|Cest|Bench)",
@@ -88,7 +88,7 @@ _SCRIPT_FILE = (
 _LOADED_FILES = {
     "python": r"(^|/)(\w*conf(ig)?|gunicorn[\w.]*|fabfile|noxfile|dodo|environment|\w*hooks|hook-[\w.]+)\.py$"
     r"|(^|/)(migrations|versions)/",
-    "php": r"(^|/)(Listeners|Policies|Observers|Livewire|[cC]ontrollers?|[mM]igrations)/",
+    "php": r"(^|/)(Listeners|Policies|Observers|Livewire|(?i:controllers?|migrations))/",
     **dict.fromkeys(("javascript", "typescript", "tsx"), _SCRIPT_FILE),
 }
 _SUPPORT_FOLDER = re.compile(
@@ -124,7 +124,7 @@ _CLASS_VALUES = {
 _REFLECTED_CLASS = (
     r"(?:typeof\(NAME\)|NAME\.class)\s*(?:\.GetTypeInfo\(\)\s*)?\.\w*(?:Methods|Properties|Method\((?!\"))"
 )
-_REGISTERED_OBJECT = r"(?:[rR]egister|[sS]ubscribe|install|expose|Fire)\w*\((?:new )?NAME\("
+_REGISTERED_OBJECT = r"(?i:register|subscribe|install|expose|Fire)\w*\((?:new )?NAME\("
 _NO_HANDOVER = re.compile(r"^\s*(class|from|import|def|#|\*|//)|isinstance|issubclass|[mM]ock|patch|Log(ger|Factory)")
 _ACCESSOR = re.compile(r"(get|set|is|has)[A-Z]\w*")
 _GO_INTERFACE_NOTE = re.compile(r"(?i)\b(implements?|satisf(y|ies)|interface|templates?)\b")

@@ -20,11 +20,13 @@ _SEARCHED_NAMES_MAX = 20
 
 # Any other file that is not analyzed may be a template, configuration or code.
 _DATA_FILE = re.compile(
-    r"(?i)\.(png|jpe?g|gif|webp|ico|icns|bmp|tiff?|svg|pdf|woff2?|[ot]tf|eot|mp[34]|wav|ogg|webm|zip|t?gz|bz2|xz|zst|jar"
+    r"(?i)\.(png|jpe?g|gif|webp|ico|icns|bmp|tiff?|svg|pdf|woff2?|otf|ttf|eot|mp[34]|wav|ogg|webm|zip"
+    r"|t?gz|bz2|xz|zst|jar"
     r"|dll|exe|so|a|bin|dat|dfa|db|sqlite3?|wasm|pot?|mo|xlf|xliff|s?css|less|map|lock|sum|[ct]sv|jsonl|log|snap|patch"
     r"|diff|license)$|(^|/)(\.git\w+|[\w.-]*-lock\.\w+|[\w.-]*baseline[\w.-]*|PublicAPI\.\w+\.txt"
     r"|[\w.]*\.approved\.txt)$"
-    r"|(^|/)(change|history|news|releas|upgrad|licen[cs]e|copying|authors|notice)[\w-]*(\.(md|rst|txt|adoc))?$"
+    r"|(^|/)(change|history|news|release|upgrade|upgrading|licen[cs]e|copying|authors|notice)"
+    r"[\w-]*(\.(md|rst|txt|adoc))?$"
     r"|(^|/)(change(s|logs?)|release-?notes)/[^/]*\.(md|rst|txt)$"
 )
 _DOCUMENT = re.compile(r"(?i)\.(md|markdown|rst|adoc|txt)$|(^|/)readme$")
@@ -38,8 +40,8 @@ _ACTIVE_COMMENT = re.compile(
 _WORD = re.compile(r"\w+")
 _ACCESSOR = re.compile(r"(?:get|set|is|has)([A-Z]\w*)")
 _PLATFORM = re.compile(
-    r"(?i)(?<![a-z])(unix|posix|linux|win(dows|32|64)?|darwin|mac(os)?|ios|android|\w*bsd|wasm|wasi|web|native|browser"
-    r"|x86|arm|aarch64|fallback|stubs?|compat|dummy|noop|polyfills?|java\d+)(?![a-z])"
+    r"(?i)(?<![a-z])(unix|posix|linux|windows|win(32|64)?|darwin|mac(os)?|ios|android|\w*bsd|wasm|wasi|web"
+    r"|native|browser|x86|arm|aarch64|fallback|stubs?|compat|dummy|noop|polyfills?|java\d+)(?![a-z])"
 )
 _SCRIPT_LANGUAGES = {"javascript", "typescript", "tsx", "vue", "svelte", "astro"}
 
