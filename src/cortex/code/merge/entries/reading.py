@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from functools import lru_cache
 from itertools import islice, takewhile
 
 from cortex.code.merge.entries.cases import CASES, read_case, read_dispatch
@@ -33,6 +34,7 @@ _UNORDERED_COLLECTION = re.compile(rb"Set\.of|\w*[sS]etOf|new \w*(Dictionary|Has
 _INJECTED = re.compile(rb"@(Injectable|Controller|Component|Resolver)\(")
 _COMMENT = re.compile(rb"(?:^\s*|\s)(?:#|//|/?\*)(.*)")
 _COMMENT_BYTES_MAX = 1000
+_CACHED_TITLES_MAX = 256
 _NAME_FIELDS = ("name", "left", "key", "pattern", "declarator")
 _REPEATED_ANNOTATION = re.compile(r"[@\[](?:click\.option|InlineData|TestCase|DataRow)\(")
 _CONSTANT = re.compile(r"(?:#\s*define\s+(\w+)(?:\([^)]*\))?|(\w+)[^=\n]*=)\s*(.*)", re.DOTALL)
@@ -121,7 +123,13 @@ def _read_argument(text: str, node: MergeNode, arguments: MergeNode) -> ListEntr
 
 def read_title(node: MergeNode) -> bytes | None:
     """Return what identifies a statement that is a test or a route, whatever its body is."""
-    entry = read_entry(node) if node.parent and node.parent.kind in _STATEMENT_LISTS else None
+    is_statement = node.parent is not None and node.parent.kind in _STATEMENT_LISTS
+    return _read_title(node.text, node.language) if is_statement else None
+
+
+@lru_cache(maxsize=_CACHED_TITLES_MAX)  # A merge with conflicts matches the same lists many times.
+def _read_title(text: bytes, language: str) -> bytes | None:
+    entry = read_statement(text.decode(errors="replace"), language)
     return entry.name.encode() if entry and entry.name.startswith(("test ", "route ")) else None
 
 

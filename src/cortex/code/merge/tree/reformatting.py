@@ -17,6 +17,7 @@ _LANGUAGES_WITH_TWO_QUOTES = SCRIPT_LANGUAGES | {"python", "ruby", "css"}
 # Formatters add and remove the brackets of these nodes.
 _OPTIONAL_BRACKETS = parse_kinds("parenthesized_expression import_from_statement")
 _PLAIN_STRING = re.compile(rb"""([a-z]*)["']([^"'\\\n#]*)["']""")
+_WORD = re.compile(rb"\w+")
 _LINE_START = re.compile(rb"\n([ \t]*)(?=\S)")
 
 
@@ -35,6 +36,8 @@ class _Code(NamedTuple):
 def merge_reformatted(nodes: Three[MergeNode]) -> bytes | None:
     """Return the reformatted node with the other side's edits, or None if neither side only reformatted it."""
     if nodes.base.language in _SKIPPED_LANGUAGES or any(node.raw.has_error for node in nodes):
+        return None
+    if len({tuple(_WORD.findall(node.text)) for node in nodes}) == len(nodes):  # Much cheaper than reading the trees.
         return None
     base, ours, theirs = nodes.map(_read_code)
     if ours.outline == theirs.outline != base.outline:
