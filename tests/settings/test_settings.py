@@ -281,6 +281,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         file_kb = 14
         versions_mb = 15
         deadline_ms = 15
+        commit_merges = "on"
         """,
     )
 
@@ -303,7 +304,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     hub = ("https://hub.example", "ctx_2", home / "hub.pem")
     cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", *hub, 11)
     surreal = (("ws://one", "wss://two"), "ns", "db", "ann", "word", "database", 160, 0, "off")
-    code = ("off", "off", 12, 53, 14, 15, 15)
+    code = ("off", "off", 12, 53, 14, 15, 15, "on")
     expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *surreal, *code, "on")
     assert expected == msgspec.structs.astuple(loaded.settings)
     assert {"home", "admin_passphrase", "backup_passphrase", "cluster_token", "cluster_secret"} == {
@@ -341,6 +342,7 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "surreal_code": "off",
         "code_enabled": "off",
         "code_worker": "off",
+        "code_commit_merges": "on",
         "resident": "off",
         "code_memory_mb": "70",
         "redis_url": "unix:///run/redis.sock",
