@@ -309,6 +309,22 @@ CASES = {
             window.refresh()
         }""",
     },
+    "typescript: a global type is not the module's class of the same name": {
+        "a.ts": """export class Pen {
+            write() {} // TARGET
+        }
+        declare global { interface Pen { write(): void } }""",
+        "b.ts": "export const use = (pen: Pen) => pen.write() // possible",
+    },
+    "typescript: instanceof can narrow a property": {
+        "a.ts": """export class Failure extends Error {
+            explain() {} // TARGET
+        }
+        new Failure().explain() // certain
+        export function use(c: { error: Error | any }) {
+            if (c.error instanceof Failure) c.error.explain() // possible
+        }"""
+    },
     "typescript: a declared module is found by its name": {
         "pen.d.ts": """declare module "@/pen" {
             export interface Pen {

@@ -19,6 +19,7 @@ REQUIREMENT = "?"  # methods with this name in structural interfaces
 OWN_CALLS = "~"  # marks a file that uses the name only for methods of its own classes (see own_calls.py)
 ADDED_MEMBER = "%"  # marks a file in which an extension adds a member with this name
 GLOBAL_IMPORTS = "*"  # used without a name: wildcard imports that apply to all files
+GLOBAL_TYPE = "global "  # declarations of a type that other files can use without an import
 COMPUTED_IMPORTS = "* computed"  # used without a name: marks a file that chooses a module to load at run time
 
 # Keys that begin with a space are looked up only within a file, and are not stored in the index.

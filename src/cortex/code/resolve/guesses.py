@@ -119,7 +119,26 @@ def is_unlikely(solver: Solver, path: str, index: int, call: ex.CallExpr | None,
         return True
     if call is not None and isinstance(definition, v.FunctionValue) and not _has_room(solver, path, call, definition):
         return True
-    receivers = solver.evaluate(path, use.owner)
+    return _has_other_receiver(solver, path, index, use, definition) and not any(
+        _is_tested_for(solver, path, index, use, cls) for cls in owners
+    )
+
+
+def _is_tested_for(solver: Solver, path: str, index: int, use: ex.AttributeExpr, cls: v.ClassValue) -> bool:
+    """Check for an earlier `instanceof` in the function. Its class is a name whose value nothing consumes."""
+    form = solver.form(path)
+    return any(
+        form.scope(use.scope).start < at < index
+        and isinstance(name := form.expression(at), ex.NameExpr)
+        and not name.is_type
+        and not form.list_consumers(at)
+        for at in form.list_by_key(solver.scope(cls).name)
+    )
+
+
+def _has_other_receiver(solver: Solver, path: str, index: int, use: ex.AttributeExpr, definition: Definition) -> bool:
+    values, receivers = solver.evaluate(path, index), solver.evaluate(path, use.owner)
+    scope, owners = solver.scope(definition), list_declaring_classes(solver, definition)
     if v.FOREIGN in receivers or any(map(_is_library_member, values)):
         return True
     if not owners or values <= v.UNKNOWNS:

@@ -42,9 +42,8 @@ _EMPTY_TYPES = frozenset({"void", "never", "null", "undefined"})
 DEFAULT_EXPORT = "default"
 # The hidden name for a CommonJS module's `module.exports`.
 MODULE_EXPORTS = keys.PRIVATE + "exports"
-# The keys under which the index finds a file by its `declare module "name"`, and by a type that needs no import.
+# The key under which the index finds a file by its `declare module "name"`.
 DECLARED_MODULE_KEY = "module "
-GLOBAL_TYPE_KEY = "global "
 FUNCTIONS = frozenset({"arrow_function", "function_expression", "generator_function"})
 # Library functions whose result is treated as the function passed to them.
 WRAPPERS = frozenset({"memo", "forwardRef", "useCallback", "observer", "debounce", "throttle", "memoize"})
@@ -434,7 +433,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         value = self._lower_type(node, kind, name, node)
         self.bind_merged(name, value)
         if kind in ("interface", "type") and not self.builder.scope_index and self._is_global:
-            self.builder.mention(GLOBAL_TYPE_KEY + name)
+            self.builder.mention(keys.GLOBAL_TYPE + name)
+            self.builder.bind(keys.GLOBAL_TYPE + name, value)
         return value
 
     def on_ambient_declaration(self, node: Node) -> None:

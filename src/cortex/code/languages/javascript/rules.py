@@ -7,7 +7,6 @@ from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.javascript.declarations import (
     DECLARED_MODULE_KEY,
     DEFAULT_EXPORT,
-    GLOBAL_TYPE_KEY,
     MODULE_EXPORTS,
 )
 from cortex.code.languages.javascript.module_finder import ModuleFinder
@@ -96,7 +95,7 @@ class JavaScriptRules(LanguageRules):
     def find_defining_files(self, path: str, name: str) -> Sequence[str]:
         """Find the global declarations of a type. Those that only add to a built-in class do not define it."""
         is_wanted = self.is_type_checked(path) and name not in _GLOBALS
-        return sorted(self.tree.files_mentioning(GLOBAL_TYPE_KEY + name)) if is_wanted else ()
+        return sorted(self.tree.files_mentioning(keys.GLOBAL_TYPE + name)) if is_wanted else ()
 
     def is_called_implicitly(self, name: str) -> bool:
         return name in _HOOKS or name.startswith(_HOOK_PREFIXES)

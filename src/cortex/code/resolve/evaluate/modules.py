@@ -102,11 +102,12 @@ def _read_export_list(solver: Solver, module: ModuleValue) -> tuple[str | int | 
 
 def find_unimported(solver: Solver, rules: LanguageRules, path: str, name: str) -> Values:
     """Find the definitions that a file can use without an import, such as macros."""
-    files = rules.find_defining_files(path, name)
+    scopes = {file: solver.form(file).scope(0) for file in rules.find_defining_files(path, name)}
+    # A module may declare a global type, and also have its own type of that name.
     return frozenset(
         BindingValue(file, one.expression)
-        for file in files
-        for one in solver.form(file).scope(0).bindings.get(name, ())
+        for file, scope in scopes.items()
+        for one in scope.bindings.get(keys.GLOBAL_TYPE + name) or scope.bindings.get(name, ())
     )
 
 
