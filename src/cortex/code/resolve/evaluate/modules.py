@@ -107,7 +107,7 @@ def find_unimported(solver: Solver, rules: LanguageRules, path: str, name: str) 
     return frozenset(
         BindingValue(file, one.expression)
         for file, scope in scopes.items()
-        for one in scope.bindings.get(keys.GLOBAL_TYPE + name) or scope.bindings.get(name, ())
+        for one in scope.bindings.get(keys.GLOBAL_TYPE + name) or scope.bindings.get(name, [])
     )
 
 
