@@ -242,6 +242,14 @@ PROGRAMS = {
                 fn b(time: Duration) { time.show() } // certain"""
         },
     ),
+    "a private import does not hide a re-export": (
+        "Builder.new",
+        {
+            "src/builder.rs": "pub struct Builder; impl Builder { pub fn new() {} }",
+            "src/lib.rs": "mod builder; mod text; pub use crate::{builder::*, text::*};",
+            "src/text.rs": "use crate::Builder; fn a() { Builder::new() } // certain",
+        },
+    ),
     "modules for each platform": (
         "stop",
         {

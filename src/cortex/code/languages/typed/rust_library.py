@@ -79,6 +79,7 @@ FAMILIES = index_results(
         "Conversion[T]": "Into AsRef AsMut Borrow BorrowMut",
         "Text[()]": "str String",
         "Path[()]": "Path PathBuf",
+        "Formatter[()]": "Formatter DebugBuilder",
     }
 )
 _ITERATOR = {
@@ -222,6 +223,10 @@ METHODS: Mapping[str, Mapping[str, str]] = {
         "-> Vec[u8]": "into_bytes",
         "-> Result[X, _]": "parse",
         "U -> ()": "push push_str insert insert_str extend",
+    },
+    "Formatter": {
+        "-> DebugBuilder": "debug_struct debug_tuple debug_list debug_set debug_map field entry entries",
+        "-> Result[(), ()]": "finish finish_non_exhaustive write_str write_fmt pad",
     },
     "Path": {
         "-> PathBuf": "to_owned join to_path_buf with_extension with_file_name",

@@ -57,7 +57,7 @@ def _choose_exports(solver: Solver, first: Values, others: Sequence[ModuleValue 
         and isinstance(get_assigned_expression(solver.form(one.path), one.expression), ex.DefinitionExpr)
         and "private" not in get_definition_flags(solver.form(one.path), one.expression)
     )
-    return max(first, public)
+    return first if public.issubset(first) else public
 
 
 def list_rebinding_modules(solver: Solver, bindings: Values, position: int = END_OF_FILE) -> list[ModuleValue]:

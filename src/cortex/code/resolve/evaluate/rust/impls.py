@@ -8,6 +8,7 @@ from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.form.access_paths import find_last_name
 from cortex.code.languages.typed import rust_library as library
+from cortex.code.languages.typed.rust_rules import RustRules
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.classes import find_scopes_by_key, list_ancestors
 from cortex.code.resolve.evaluate.modules import find_module_member, list_aliases
@@ -160,6 +161,9 @@ def is_in_scope(solver: Solver, block: Block, path: str) -> bool:
     """Check whether a file may have imported the block's trait, which a call on a concrete type requires."""
     if block.trait is None or block.trait.path == path:
         return True
+    rules = solver.rules(path)
+    if isinstance(rules, RustRules) and not rules.can_name(path, block.trait.path, ()):
+        return False
     form, names = solver.form(path), list_aliases(solver, path, block.trait_name)
     return any(form.list_by_key(name) for name in names if name != "_") or any(
         find_module_member(solver, module, name)
