@@ -320,6 +320,13 @@ def test_unknown_runner_is_reported(project: Repository, files: dict[str, object
     assert any(note.startswith("No command for") and reason in note for note in report.notes)
 
 
+def test_command_follows_an_edit_of_the_manifest(project: Repository) -> None:
+    for runner in ("mocha", "jasmine"):
+        files = {"package.json": make_package(runner), "a.test.js": PLAIN}
+
+        assert [f"npx {runner} a.test.js"] == find_tests(project, files).commands
+
+
 def run_commands(project: Repository, report: CallReport) -> str:
     environment = project.home.environ | {"PATH": f"{Path(sys.executable).parent}:{project.home.environ['PATH']}"}
     script = " && ".join(report.commands)

@@ -80,7 +80,8 @@ class _Suite(NamedTuple):
 
 
 def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterator[Plan]:
-    for suite, members in group_tests(tests, _SuiteFinder(files).find_suite).items():
+    find_suite = files.cache_until_change("JavaScript suites", _SuiteFinder(files).find_suite)
+    for suite, members in group_tests(tests, find_suite).items():
         if isinstance(suite, str):
             yield NoCommand(members, suite)
             continue

@@ -16,6 +16,7 @@ from cortex.code.trees import paths
 from cortex.code.units import TYPE_KINDS, Unit
 
 K = TypeVar("K", bound=Hashable)
+V = TypeVar("V")
 
 # With more tests than this, a command lists files instead. With too many files, it runs the whole suite.
 NAMED_TESTS_MAX = 6
@@ -60,6 +61,11 @@ class ProjectFiles:
         self.read_code = cache(partial(_read_code, view))
         self.read_json = cache(partial(_read_json, view))
         self.read_toml = cache(partial(_read_toml, view))
+
+    def cache_until_change(self, name: str, compute: Callable[[K], V]) -> Callable[[K], V]:
+        """Keep a function's small results for later queries, until the tree changes."""
+        results: dict[K, V] = self.view.memo.setdefault(("test runners", name), {})
+        return lambda key: results[key] if key in results else results.setdefault(key, compute(key))
 
     def find_in(self, folder: str, *names: str) -> str | None:
         return next(filter(self.view.has_file, (paths.join(folder, name) for name in names)), None)

@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Sequence
-from functools import cache, partial
+from functools import partial
 from typing import NamedTuple
 
 from cortex.code.answers.runners.project import (
@@ -38,12 +38,14 @@ class _Suite(NamedTuple):
 
 
 def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterator[Plan]:
-    groups = group_tests(tests, partial(_find_suite, files, cache(partial(_list_pytest_packages, files))))
-    for suite, members in groups.items():
+    list_packages = files.cache_until_change("pytest packages", partial(_list_pytest_packages, files))
+    find_suite = files.cache_until_change("Python suites", partial(_find_suite, files, list_packages))
+    choose_launcher = files.cache_until_change("Python launchers", partial(_choose_launcher, files))
+    for suite, members in group_tests(tests, find_suite).items():
         if suite is None:
             yield NoCommand(members, "the test runner is not known")
             continue
-        folder, launcher = _choose_launcher(files, suite)
+        folder, launcher = choose_launcher(suite)
         if suite.runner == "pytest":
             words = ["-m", "pytest", *_select_ids(files, members, folder)]
         else:
