@@ -104,7 +104,7 @@ def merge_files(
 
 def _is_known_format(path: str, content: bytes = b"") -> bool:
     # `cortex --help` imports every command, and must not compile the patterns of the formats.
-    from cortex.code.merge.entries.line_formats import find_line_format
+    from cortex.code.merge.line_formats import find_line_format
 
     return bool(detect_language(path, content) or find_line_format(path))
 

@@ -5,17 +5,17 @@ from collections.abc import Callable, Container, Iterator
 
 from msgspec.structs import replace
 
+from cortex.code.merge.blocks import merge_blocks
 from cortex.code.merge.clean import merge_cleanly
 from cortex.code.merge.conflicts import add_proposals, describe_conflicts, make_conflict
 from cortex.code.merge.deadline import MERGE_SECONDS_MAX, limit_time
 from cortex.code.merge.diff import merge_lines
-from cortex.code.merge.entries.blocks import merge_blocks
-from cortex.code.merge.entries.line_formats import find_line_format
 from cortex.code.merge.gates.additions import find_competing_additions, find_double_increments
 from cortex.code.merge.gates.contracts import find_broken_contracts
 from cortex.code.merge.gates.outline import Outline
 from cortex.code.merge.gates.references import find_broken_references
 from cortex.code.merge.interference import find_interferences
+from cortex.code.merge.line_formats import find_line_format
 from cortex.code.merge.lock_files import advise_on_lock_file
 from cortex.code.merge.repeated import find_merged_side
 from cortex.code.merge.results import FileMerge, LineSpan, MergeWarning

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from itertools import product
 
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.entries.model import can_routes_overlap
 from cortex.code.merge.gates.outline import NamePath, Occurrence, Outline, read_literal
 from cortex.code.merge.gates.registrations import list_command_words, list_route_calls
 from cortex.code.merge.tokens import quote_code, strip_layout
+from cortex.code.merge.tree.entries.model import can_routes_overlap
 from cortex.code.merge.tree.kinds import DATA_LANGUAGES, ENUM_BODIES
 from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.tree.records import is_record_field, is_required_field

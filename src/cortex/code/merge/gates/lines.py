@@ -6,8 +6,8 @@ from itertools import accumulate
 
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.diff import match_items, split_lines
-from cortex.code.merge.entries.reading import read_title
 from cortex.code.merge.tokens import compile_word, measure_indentation, quote_code
+from cortex.code.merge.tree.entries.reading import read_title
 from cortex.code.merge.tree.kinds import COMMENTS, DATA_LANGUAGES, KEYED_ENTRIES
 from cortex.code.merge.tree.names import read_name
 from cortex.code.merge.tree.nodes import MergeNode

@@ -4,14 +4,14 @@ import re
 from itertools import pairwise
 from typing import NamedTuple
 
-from cortex.code.merge.entries.cases import CASES, read_branch
-from cortex.code.merge.entries.model import ListEntry
-from cortex.code.merge.entries.reading import read_entry
-from cortex.code.merge.entries.sequences import EntryAligner, Row
-from cortex.code.merge.entries.statements import read_statement
 from cortex.code.merge.tokens import strip_layout
 from cortex.code.merge.tree.context import MergeContext
 from cortex.code.merge.tree.elements import ListElement, split_list
+from cortex.code.merge.tree.entries.cases import CASES, read_branch
+from cortex.code.merge.tree.entries.model import ListEntry
+from cortex.code.merge.tree.entries.reading import read_entry
+from cortex.code.merge.tree.entries.sequences import EntryAligner, Row
+from cortex.code.merge.tree.entries.statements import read_statement
 from cortex.code.merge.tree.kinds import parse_kinds
 from cortex.code.merge.tree.layout import MergedElement, copy_element, join_elements, merge_gaps, merge_layout
 from cortex.code.merge.tree.list_rules import ListRule, find_list_rule

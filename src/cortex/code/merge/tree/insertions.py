@@ -3,11 +3,11 @@
 import re
 
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.entries.model import ListEntry, are_independent, are_rivals
-from cortex.code.merge.entries.reading import read_declaration, read_entry
 from cortex.code.merge.tokens import compile_word
 from cortex.code.merge.tree import kinds
 from cortex.code.merge.tree.elements import ListElement, is_file_header
+from cortex.code.merge.tree.entries.model import ListEntry, are_independent, are_rivals
+from cortex.code.merge.tree.entries.reading import read_declaration, read_entry
 from cortex.code.merge.tree.list_rules import ListRule
 from cortex.code.merge.tree.matching import ElementKey, KeyedElements
 from cortex.code.merge.tree.names import is_keyword_argument, is_prototype, read_name, read_overload, unwrap_declaration

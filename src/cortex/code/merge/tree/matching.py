@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.entries.reading import read_title
 from cortex.code.merge.tokens import count_tokens, measure_overlap, measure_similarity, strip_layout
 from cortex.code.merge.tree.elements import ElementList, ListElement
+from cortex.code.merge.tree.entries.reading import read_title
 from cortex.code.merge.tree.kinds import MATCHED_EXACTLY, SCRIPT_LANGUAGES, VISIBILITIES, parse_kinds
 from cortex.code.merge.tree.list_rules import ListRule
 from cortex.code.merge.tree.names import read_name, read_overload, read_scalar, unwrap_declaration

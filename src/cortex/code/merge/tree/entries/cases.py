@@ -2,8 +2,8 @@
 
 import re
 
-from cortex.code.merge.entries.expressions import STRING, normalize, split_bracket
-from cortex.code.merge.entries.model import ListEntry
+from cortex.code.merge.tree.entries.expressions import STRING, normalize, split_bracket
+from cortex.code.merge.tree.entries.model import ListEntry
 from cortex.code.merge.tree.kinds import parse_kinds
 from cortex.code.merge.tree.names import read_name
 from cortex.code.merge.tree.nodes import MergeNode

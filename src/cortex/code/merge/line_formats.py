@@ -6,12 +6,12 @@ from collections.abc import Callable
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from cortex.code.merge.entries.expressions import normalize
-from cortex.code.merge.entries.items import read_item, read_package
-from cortex.code.merge.entries.model import ListEntry, UrlPattern, warns_of_order
-from cortex.code.merge.entries.routes import list_prefix_routes
-from cortex.code.merge.entries.statements import read_statement
-from cortex.code.merge.entries.styles import read_style
+from cortex.code.merge.tree.entries.expressions import normalize
+from cortex.code.merge.tree.entries.items import read_item, read_package
+from cortex.code.merge.tree.entries.model import ListEntry, UrlPattern, warns_of_order
+from cortex.code.merge.tree.entries.routes import list_prefix_routes
+from cortex.code.merge.tree.entries.statements import read_statement
+from cortex.code.merge.tree.entries.styles import read_style
 from cortex.code.merge.versions import Three
 
 # The role of a block that conflicts if both sides add it differently, instead of being merged part by part.

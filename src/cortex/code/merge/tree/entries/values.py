@@ -2,8 +2,8 @@
 
 import re
 
-from cortex.code.merge.entries.expressions import STRING, list_paths
-from cortex.code.merge.entries.model import ListEntry
+from cortex.code.merge.tree.entries.expressions import STRING, list_paths
+from cortex.code.merge.tree.entries.model import ListEntry
 
 _FUNCTION_VALUE = re.compile(
     r"(?:useCallback\(\s*)?(?:async\s+)?(?:function\b|func\(|lambda\b|->|(?:\([^()]*\)|\w+)[^=\n(]*=>)"

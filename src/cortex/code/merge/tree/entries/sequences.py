@@ -5,7 +5,7 @@ from functools import cache
 from typing import Generic, TypeVar
 
 from cortex.code.merge.diff import DiffChunk, diff_three, match_items
-from cortex.code.merge.entries.model import ListEntry, are_independent, are_rivals
+from cortex.code.merge.tree.entries.model import ListEntry, are_independent, are_rivals
 from cortex.code.merge.versions import Three
 
 T = TypeVar("T", bound=Hashable)

@@ -2,7 +2,7 @@
 
 import re
 
-from cortex.code.merge.entries.expressions import (
+from cortex.code.merge.tree.entries.expressions import (
     STRING,
     ParsedCall,
     is_path,
@@ -12,10 +12,10 @@ from cortex.code.merge.entries.expressions import (
     split_bracket,
     split_path,
 )
-from cortex.code.merge.entries.model import ListEntry
-from cortex.code.merge.entries.registrations import read_registration
-from cortex.code.merge.entries.routes import read_prefix_option
-from cortex.code.merge.entries.values import has_mutating_operator, is_function, read_value
+from cortex.code.merge.tree.entries.model import ListEntry
+from cortex.code.merge.tree.entries.registrations import read_registration
+from cortex.code.merge.tree.entries.routes import read_prefix_option
+from cortex.code.merge.tree.entries.values import has_mutating_operator, is_function, read_value
 from cortex.code.merge.tree.kinds import SCRIPT_LANGUAGES
 
 _TEST = re.compile(

@@ -2,8 +2,8 @@
 
 import re
 
-from cortex.code.merge.entries.expressions import ParsedCall, read_string
-from cortex.code.merge.entries.model import ListEntry, UrlPattern
+from cortex.code.merge.tree.entries.expressions import ParsedCall, read_string
+from cortex.code.merge.tree.entries.model import ListEntry, UrlPattern
 
 _METHOD = re.compile(r"(?i)(?:map|add_?)?(get|post|put|patch|delete|head|options)")
 _ANY_METHOD = re.compile(

@@ -3,7 +3,7 @@
 import re
 from typing import NamedTuple
 
-from cortex.code.merge.entries.model import Path
+from cortex.code.merge.tree.entries.model import Path
 
 STRING = r""""(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|`[^`]*`"""
 _TOKEN = re.compile(rf"{STRING}|(?://|#\s)[^\n]*|\w+|\s+|.", re.DOTALL)

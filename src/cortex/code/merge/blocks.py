@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.diff import merge_lines, merge_lines_preferring
-from cortex.code.merge.entries.line_formats import INDIVISIBLE, LineFormat
-from cortex.code.merge.entries.model import ListEntry, warns_of_order
-from cortex.code.merge.entries.sequences import EntryAligner, Row
 from cortex.code.merge.gates.integrity import check_tokens
+from cortex.code.merge.line_formats import INDIVISIBLE, LineFormat
 from cortex.code.merge.tokens import count_tokens
+from cortex.code.merge.tree.entries.model import ListEntry, warns_of_order
+from cortex.code.merge.tree.entries.sequences import EntryAligner, Row
 from cortex.code.merge.versions import VERSION_NAMES, Three, Unmergeable, VersionName
 
 _BLANK_LINES = re.compile(r"(?:[ \t\r]*\n)*")

@@ -3,7 +3,7 @@
 import re
 from itertools import takewhile
 
-from cortex.code.merge.entries.model import ListEntry, Path
+from cortex.code.merge.tree.entries.model import ListEntry, Path
 
 _DECLARATION = re.compile(r"([\w$@-]+)\s*:[^;{}]*(?:;|(?=\})|$)")
 _SELECTOR = re.compile(r"([^{};]+)\{")

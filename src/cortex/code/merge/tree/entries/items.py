@@ -2,11 +2,11 @@
 
 import re
 
-from cortex.code.merge.entries.expressions import normalize, parse_call, read_string, split_bracket
-from cortex.code.merge.entries.model import ListEntry, UrlPattern
-from cortex.code.merge.entries.registrations import ORDERED_WORDS
-from cortex.code.merge.entries.routes import list_prefix_routes, read_route
-from cortex.code.merge.entries.steps import read_step
+from cortex.code.merge.tree.entries.expressions import normalize, parse_call, read_string, split_bracket
+from cortex.code.merge.tree.entries.model import ListEntry, UrlPattern
+from cortex.code.merge.tree.entries.registrations import ORDERED_WORDS
+from cortex.code.merge.tree.entries.routes import list_prefix_routes, read_route
+from cortex.code.merge.tree.entries.steps import read_step
 from cortex.code.merge.tree.kinds import DATA_LANGUAGES
 
 # These patterns are matched against a list's name in snake case.

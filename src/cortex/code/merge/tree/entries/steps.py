@@ -2,7 +2,7 @@
 
 import re
 
-from cortex.code.merge.entries.model import ListEntry
+from cortex.code.merge.tree.entries.model import ListEntry
 
 # The first role whose pattern matches a command or an action is its role. A command without a role is a `change`.
 _ROLES = {
