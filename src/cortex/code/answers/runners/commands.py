@@ -8,10 +8,10 @@ from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.runners import dotnet, go, javascript, jvm, php, python, ruby, rust
 from cortex.code.answers.runners.project import (
     NAMED_FILES_MAX,
-    Command,
     NoCommand,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     group_tests,
     protect_path,
@@ -70,7 +70,7 @@ def _refuse_unprintable(files: ProjectFiles, tests: Sequence[SelectedTest]) -> I
     yield NoCommand(tests, "the path has a character that cannot be printed")
 
 
-def _format_command(command: Command) -> str:
+def _format_command(command: RunnerCommand) -> str:
     settings = (setting.partition("=") for setting in command.environment)
     line = " ".join([*(f"{name}={shlex.quote(value)}" for name, _, value in settings), shlex.join(command.words)])
     return f"(cd {shlex.quote(protect_path(command.folder))} && {line})" if command.folder else line

@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 
 from cortex.code.answers.runners.project import (
-    Command,
     NoCommand,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     get_table,
     group_tests,
@@ -27,11 +27,11 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
             platform = get_table(files.read_json(paths.join(folder, "global.json")), "test").get("runner")
             argument = protect_path(make_relative(project, folder))
             if platform == "Microsoft.Testing.Platform":  # its filters differ between test frameworks
-                yield Command(folder, ["dotnet", "test", "--project", argument])
+                yield RunnerCommand(folder, ["dotnet", "test", "--project", argument])
                 continue
             classes = limit_names(files.list_class_names(test)[-1] for test in members)
             chosen = "|".join(f"FullyQualifiedName~{name}" for name in classes)
-            yield Command(folder, ["dotnet", "test", argument, *(["--filter", chosen] if chosen else [])])
+            yield RunnerCommand(folder, ["dotnet", "test", argument, *(["--filter", chosen] if chosen else [])])
 
 
 def _find_projects(files: ProjectFiles, path: str) -> tuple[str, ...]:

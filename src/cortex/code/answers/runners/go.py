@@ -7,10 +7,10 @@ from itertools import combinations
 
 from cortex.code.answers.runners.project import (
     NAMED_TESTS_MAX,
-    Command,
     NoCommand,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     group_tests,
     limit_names,
@@ -42,7 +42,7 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
         options = [*(["-tags", ",".join(tags)] if tags else []), *_select_tests(files, members)]
         environment = ["GOWORK=off"] if _is_outside_workspace(files, module) else []
         is_limited = any(_needs_platform(files, path) for path in {test.path for test in members})
-        yield Command(module, ["go", "test", *packages, *options], environment, _PLATFORM_NOTE * is_limited)
+        yield RunnerCommand(module, ["go", "test", *packages, *options], environment, _PLATFORM_NOTE * is_limited)
 
 
 def _select_tests(files: ProjectFiles, tests: Sequence[SelectedTest]) -> list[str]:

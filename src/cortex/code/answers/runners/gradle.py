@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from cortex.code.answers.runners.project import (
-    Command,
     NoCommand,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     group_tests,
     limit_names,
@@ -59,7 +59,7 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
             words += [word for name in classes for word in ("--tests", name)]
         elif classes:
             words.append(f"{task.option}={','.join(classes)}")
-        yield Command(root, words, note=task.note)
+        yield RunnerCommand(root, words, note=task.note)
 
 
 def _find_source_set(files: ProjectFiles, path: str) -> tuple[str, str]:

@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from cortex.code.answers.runners.package_scripts import ScriptRun, has_unknown_runner, list_runs
 from cortex.code.answers.runners.project import (
-    Command,
     NoCommand,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     get_table,
     group_tests,
@@ -91,11 +91,11 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
         if run.runner in ("node", "tsx"):
             # Node.js 21 and later read the arguments of `--test` as patterns. A file also runs its tests as a script.
             for name in filter(_GLOB_CHARACTER.search, names):
-                yield Command(folder, [*launcher, run.runner, *run.options, name], run.environment)
+                yield RunnerCommand(folder, [*launcher, run.runner, *run.options, name], run.environment)
             if not (names := [name for name in names if not _GLOB_CHARACTER.search(name)]):
                 continue
         words = [*launcher, *_WORDS[run.runner], *run.options, *_select_files(run, names)]
-        yield Command(folder, words, run.environment, _describe_limits(run, names))
+        yield RunnerCommand(folder, words, run.environment, _describe_limits(run, names))
 
 
 def _select_files(run: ScriptRun, names: Sequence[str]) -> list[str]:

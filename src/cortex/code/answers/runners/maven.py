@@ -8,9 +8,9 @@ from typing import NamedTuple
 from xml.etree.ElementTree import Element, ParseError
 
 from cortex.code.answers.runners.project import (
-    Command,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     group_tests,
     limit_names,
@@ -53,7 +53,7 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
             words += ["-Dfailsafe.failIfNoSpecifiedTests=false", "-Dit.failIfNoSpecifiedTests=false"] * has_modules
         elif classes:
             words += [f"-Dtest={classes}", *["-Dsurefire.failIfNoSpecifiedTests=false"] * has_modules]
-        yield Command(build.root, words)
+        yield RunnerCommand(build.root, words)
 
 
 def _find_build(files: ProjectFiles, read_pom: _PomReader, path: str) -> _Build:

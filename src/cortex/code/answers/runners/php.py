@@ -4,10 +4,10 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from cortex.code.answers.runners.project import (
-    Command,
     NoCommand,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     get_table,
     group_tests,
@@ -33,13 +33,13 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
         words = [protect_path(make_relative(program, folder))]
         names = list_files(members, folder)
         if len(names) == 1 or program.endswith("pest"):
-            yield Command(folder, [*words, *limit_names(names)])
+            yield RunnerCommand(folder, [*words, *limit_names(names)])
             continue
         # Before version 10, PHPUnit accepts only one path.
         if not files.find_in(folder, *_CONFIGURATIONS):
             words.append(protect_path(posixpath.commonpath(names) or "."))
         chosen = "|".join(limit_names(files.list_class_names(test)[-1] for test in members))
-        yield Command(folder, [*words, *(["--filter", chosen] if chosen else [])])
+        yield RunnerCommand(folder, [*words, *(["--filter", chosen] if chosen else [])])
 
 
 def _find_suite(files: ProjectFiles, path: str) -> tuple[str, str] | None:

@@ -33,7 +33,7 @@ class SelectedTest(NamedTuple):
     unit: Unit
 
 
-class Command(NamedTuple):
+class RunnerCommand(NamedTuple):
     """A program and its arguments, to be run in `folder` with the `NAME=value` settings of `environment`."""
 
     folder: str
@@ -49,7 +49,7 @@ class NoCommand(NamedTuple):
     reason: str
 
 
-Plan = Command | NoCommand
+Plan = RunnerCommand | NoCommand
 
 
 class ProjectFiles:

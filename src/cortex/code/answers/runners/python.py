@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from cortex.code.answers.runners.project import (
     NAMED_TESTS_MAX,
-    Command,
     NoCommand,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     get_table,
     group_tests,
@@ -51,7 +51,7 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
         else:
             program = ["manage.py", "test"] if suite.runner == "django" else ["-m", "unittest"]
             words = [*program, *_select_labels(files, members, suite)]
-        yield Command(folder, [*launcher, "python", *words])
+        yield RunnerCommand(folder, [*launcher, "python", *words])
 
 
 def is_collected_class(unit: Unit) -> bool:

@@ -4,9 +4,9 @@ import re
 from collections.abc import Iterator, Sequence
 
 from cortex.code.answers.runners.project import (
-    Command,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     group_tests,
     limit_names,
@@ -24,13 +24,13 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
         bundler = ["bundle", "exec"] if files.find_folder(paths.join(folder, "Gemfile"), "Gemfile") is not None else []
         names = list_files(members, folder)
         if is_rspec:
-            yield Command(folder, [*bundler, "rspec", *limit_names(names)])
+            yield RunnerCommand(folder, [*bundler, "rspec", *limit_names(names)])
         elif files.find_in(folder, "bin/rails"):
-            yield Command(folder, ["bin/rails", "test", *limit_names(names)])
+            yield RunnerCommand(folder, ["bin/rails", "test", *limit_names(names)])
         else:
             folders = ["-Ilib", "-Itest", *["-Ispec"] * any(name.startswith("spec/") for name in names)]
             loader = ["-e", _LOAD_ARGUMENTS] if len(names) > 1 else []
-            yield Command(folder, [*bundler, "ruby", *folders, *loader, *names])
+            yield RunnerCommand(folder, [*bundler, "ruby", *folders, *loader, *names])
 
 
 def _find_suite(files: ProjectFiles, path: str) -> tuple[str, bool]:

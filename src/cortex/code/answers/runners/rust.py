@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from cortex.code.answers.runners.project import (
     NAMED_TESTS_MAX,
-    Command,
     NoCommand,
     Plan,
     ProjectFiles,
+    RunnerCommand,
     SelectedTest,
     get_table,
     group_tests,
@@ -52,7 +52,7 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
             re.match(r"(#\[)?ignore\b", attribute) for test in members for attribute in test.unit.decorators
         )
         note = "Cargo skips the tests marked `#[ignore]` unless you pass `--include-ignored` after `--`." * is_ignored
-        yield Command(folder if workspace is None else workspace, words, note=note)
+        yield RunnerCommand(folder if workspace is None else workspace, words, note=note)
 
 
 def _find_workspace(files: ProjectFiles, package: str) -> str | None:
