@@ -117,8 +117,8 @@ def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
 def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
     unit = inquiry.get_unit(unit_id)
     is_method = unit.kind in ("method", "property")
-    if is_method and inquiry.ask(inquiry.resolver.overrides, unit_id):
-        return "override"
+    if is_method and (overridden := inquiry.ask(inquiry.resolver.overrides, unit_id)):
+        return "override" if overridden[0].target else "implements a trait of another crate"
     owners = find_owning_types(inquiry, unit_id)
     if is_method and not owners:
         return "member of an object"

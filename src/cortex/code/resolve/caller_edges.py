@@ -1,7 +1,7 @@
 """The search for the callers of a function or class. At a limit, the remaining candidates are reported as possible."""
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 
 from msgspec.structs import replace
 
@@ -23,7 +23,8 @@ from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.guesses import UNLIKELY_EDGES_MAX, is_unknown, may_accept_call, may_refer_to
 from cortex.code.resolve.handovers import is_handed_over, is_inert_use
-from cortex.code.resolve.hierarchy import list_overridden, may_dispatch, may_replace_member
+from cortex.code.resolve.hierarchy import find_outside_trait, list_overridden, may_dispatch, may_replace_member
+from cortex.code.resolve.rust.creations import find_creation_edges
 
 # Following a parameter is expensive, because it needs the callers of another function. A query follows this many calls
 # found by name, and as many found by value flow. Other calls are reported as possible.
@@ -52,7 +53,7 @@ class _CallerFinder:
         self._unresolved_indirect: list[Site] = []
         self._unlikely: list[CodeEdge] = []
         self._top_level_targets: dict[tuple[str, str], v.Values] = {}
-        self._has_callers = self._has_indirect_callers = False
+        self._has_callers = self._has_sure_callers = self._has_indirect_callers = False
 
     def link_candidates(self) -> Iterator[CodeEdge]:
         for site in self.search.find_calls():
@@ -102,13 +103,16 @@ class _CallerFinder:
         is_function = search.named == [definition] and isinstance(definition, v.FunctionValue)
         if not self._has_callers or (is_function and not (search.flow.is_complete and self._has_indirect_callers)):
             yield from _link_handovers(search, has_callers=self._has_callers)
+        trait = find_outside_trait(solver, definition)
+        if trait and search.guesses and not self._has_sure_callers:
+            yield from islice(_link_creations(solver, definition), FALLBACK_EDGES_MAX)
         if self._has_callers or not search.guesses:
             return
         yield from self._unlikely[:UNLIKELY_EDGES_MAX]
         doubtful = [site for site in search.doubtful_escapes if _may_pass_on(solver, site, definition)]
         for site in ([] if search.escapes else self._unresolved_indirect + doubtful)[:FALLBACK_EDGES_MAX]:
             yield SiteLinker(solver, site).link(definition, "possible", "callback")
-        if "override" in solver.scope(definition).flags:
+        if "override" in solver.scope(definition).flags and not trait:
             yield from _link_outside_dispatch(solver, definition)
         if solver.rules(definition.path).is_called_implicitly(solver.scope(definition).name):
             yield from islice(_link_instantiations(solver, definition), FALLBACK_EDGES_MAX)
@@ -120,6 +124,7 @@ class _CallerFinder:
             self._unlikely += edges
             return []
         self._has_callers |= bool(edges)
+        self._has_sure_callers |= any(edge.certainty != "possible" for edge in edges)
         if site in self.search.indirect:
             self._has_indirect_callers |= any(edge.certainty != "possible" for edge in edges)
             if site in self.search.flow.called and call.is_unresolved(targets):
@@ -158,6 +163,18 @@ def _link_instantiations(solver: Solver, method: Definition) -> Iterator[CodeEdg
         for subclass in (cls, *(list_few_descendants(solver, cls) or ())):
             for edge in find_caller_edges(solver, subclass):
                 yield replace(edge, target=target, certainty="possible", kind="instantiate")
+
+
+def _link_creations(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
+    """Report the places that create a Rust type, because `{}`, `?`, `for` and `into()` call its methods implicitly."""
+    target = solver.unit_id(method.path, method.scope)
+    seen = {target}
+    for cls in list_declaring_classes(solver, method):
+        for edge in chain(find_caller_edges(solver, cls), find_creation_edges(solver, cls)):
+            # With one edge for each function, the limit covers more of them.
+            if edge.kind == "instantiate" and edge.source not in seen:
+                seen.add(edge.source)
+                yield replace(edge, target=target, certainty="possible")
 
 
 def _link_handovers(search: CallSearch, *, has_callers: bool) -> Iterator[CodeEdge]:

@@ -9,7 +9,7 @@ from cortex.code.resolve.evaluate import classes
 from cortex.code.resolve.evaluate.bindings import get_assigned_expression
 from cortex.code.resolve.evaluate.call_sites import Definition, is_constructor, list_declaring_classes
 from cortex.code.resolve.evaluate.members import find_foreign_base
-from cortex.code.resolve.evaluate.rust.impls import list_block_functions
+from cortex.code.resolve.evaluate.rust.impls import describe_block, list_block_functions
 from cortex.code.resolve.evaluate.solver import Solver, structure_query
 from cortex.code.resolve.evaluate.values import (
     AbstractValue,
@@ -40,6 +40,17 @@ def find_subclass_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
 def find_override_edges(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
     for overridden in list_overridden(solver, method):
         yield from _link(solver, method, overridden, "override")
+    if trait := find_outside_trait(solver, method):
+        yield from _link(solver, method, OutsideValue(f"{trait}.{solver.scope(method).name}"), "override")
+
+
+def find_outside_trait(solver: Solver, method: Definition) -> str:
+    """Find the name of the trait that a Rust function implements, if the tree does not define that trait."""
+    scope = solver.scope(method)
+    if "override" not in scope.flags or solver.rules(method.path).family != "rust":
+        return ""
+    block = describe_block(solver, method.path, scope.parent or 0)
+    return "" if block.trait else block.trait_name
 
 
 def find_overrider_edges(solver: Solver, method: Definition) -> Iterator[CodeEdge]:

@@ -64,8 +64,6 @@ class RustRules(TypedRules):
     extends_aliases = True
     pointer_overloads = frozenset({"from", "try_from"})
     merges_wildcards = True
-    # Creating a value leads to a call of `drop`. It says nothing about the methods of other standard traits.
-    implicit_methods = frozenset({"drop"})
 
     def __init__(self, tree: TreeView) -> None:
         super().__init__(tree)
@@ -79,6 +77,10 @@ class RustRules(TypedRules):
         if name in rust_library.PRELUDE or name in self._dependency_names:
             return name
         return super().global_name(name) if name[:1].islower() else None
+
+    def is_called_implicitly(self, name: str) -> bool:
+        """In Rust, a method's trait decides this, not its name."""
+        return False
 
     def can_name(self, user: str, path: str, flags: Collection[ScopeFlag]) -> bool:
         """Check whether code in the file `user` may call a function of the file `path`."""
