@@ -1,10 +1,13 @@
 import com.sun.source.tree.CompilationUnitTree;
+import com.sun.source.tree.ExpressionStatementTree;
 import com.sun.source.tree.MemberReferenceTree;
 import com.sun.source.tree.MethodInvocationTree;
 import com.sun.source.tree.MethodTree;
 import com.sun.source.tree.NewClassTree;
 import com.sun.source.tree.Tree;
+import com.sun.source.tree.TryTree;
 import com.sun.source.util.JavacTask;
+import com.sun.source.util.TreePath;
 import com.sun.source.util.TreePathScanner;
 import com.sun.source.util.Trees;
 import java.io.BufferedOutputStream;
@@ -84,14 +87,32 @@ public class ListCalls extends TreePathScanner<Void, Void> {
 
     @Override
     public Void visitMethodInvocation(MethodInvocationTree tree, Void unused) {
-        listUse("call", tree, findEnd(tree.getMethodSelect()));
+        long namePosition = findEnd(tree.getMethodSelect());
+        // An implicit super() has no end position.
+        listUse(namePosition > 0 ? "call" : "value", tree, Math.max(namePosition, findStart(tree)));
         return super.visitMethodInvocation(tree, unused);
     }
 
     @Override
     public Void visitNewClass(NewClassTree tree, Void unused) {
         listUse("call", tree, findStart(tree));
+        listBaseConstructors(trees.getElement(getCurrentPath()), tree);
         return super.visitNewClass(tree, unused);
+    }
+
+    @Override
+    public Void visitTry(TryTree tree, Void unused) {
+        for (Tree resource : tree.getResources()) {
+            TypeMirror type = trees.getTypeMirror(new TreePath(getCurrentPath(), resource));
+            if (type != null && task.getTypes().asElement(type) instanceof TypeElement owner) {
+                for (ExecutableElement method : ElementFilter.methodsIn(task.getElements().getAllMembers(owner))) {
+                    if (method.getSimpleName().contentEquals("close") && method.getParameters().isEmpty()) {
+                        printUse("value", method, resource, findStart(resource));
+                    }
+                }
+            }
+        }
+        return super.visitTry(tree, unused);
     }
 
     @Override
@@ -115,8 +136,24 @@ public class ListCalls extends TreePathScanner<Void, Void> {
 
     private void listUse(String kind, Tree tree, long namePosition) {
         if (namePosition > 0 && trees.getElement(getCurrentPath()) instanceof ExecutableElement method) {
-            print(kind, identify(method), path, findLine(findStart(tree)), findLine(namePosition));
+            printUse(kind, method, tree, namePosition);
         }
+    }
+
+    /** Lists the constructors that a generated one runs. It has no line of its own, so its caller uses them. */
+    private void listBaseConstructors(Element constructor, Tree caller) {
+        TreePath declared = constructor == null ? null : trees.getPath(constructor);
+        if (declared != null && declared.getLeaf() instanceof MethodTree method
+                && trees.getSourcePositions().getEndPosition(declared.getCompilationUnit(), method) < 0
+                && method.getBody().getStatements().stream().findFirst().orElse(null) instanceof ExpressionStatementTree first
+                && trees.getElement(new TreePath(declared, first.getExpression())) instanceof ExecutableElement base) {
+            printUse("value", base, caller, findStart(caller));
+            listBaseConstructors(base, caller);
+        }
+    }
+
+    private void printUse(String kind, Element method, Tree tree, long namePosition) {
+        print(kind, identify(method), path, findLine(findStart(tree)), findLine(namePosition));
     }
 
     private long findStart(Tree tree) {

@@ -85,11 +85,11 @@ function listUse(checker, name) {
   }
 }
 
-function readOptions(configPath) {
+function readConfig(configPath) {
   const host = { ...ts.sys, onUnRecoverableConfigFileDiagnostic() {} };
-  const options = configPath && ts.getParsedCommandLineOfConfigFile(configPath, {}, host)?.options;
+  const config = configPath && ts.getParsedCommandLineOfConfigFile(configPath, {}, host);
   const defaults = { target: ts.ScriptTarget.ESNext, moduleResolution: ts.ModuleResolutionKind.Bundler, jsx: ts.JsxEmit.Preserve };
-  return { ...defaults, ...options, noEmit: true, skipLibCheck: true };
+  return { options: { ...defaults, ...config?.options, noEmit: true }, included: new Set(config?.fileNames?.map(path.normalize)) };
 }
 
 const filesByConfig = new Map();
@@ -99,8 +99,11 @@ for (const file of fs.readFileSync(0, "utf8").split("\n").filter(Boolean).map((n
   if (!filesByConfig.has(configPath)) filesByConfig.set(configPath, []);
   filesByConfig.get(configPath).push(file);
 }
-for (const [configPath, files] of filesByConfig) {
-  const program = ts.createProgram(files, readOptions(configPath));
+for (const [configPath, nearFiles] of filesByConfig) {
+  const { options, included } = readConfig(configPath);
+  // Projects often leave out their tests. A declaration file that they leave out could hide one of their modules.
+  const files = nearFiles.filter((file) => !included.size || included.has(file) || !/\.d\.[mc]?ts$/.test(file));
+  const program = ts.createProgram(files, options);
   const checker = program.getTypeChecker();
   for (const source of files.map((file) => program.getSourceFile(file)).filter(Boolean)) {
     print("file", getPath(source));

@@ -22,6 +22,13 @@ CASES = {
             void one() { drop("a"); }
         }"""
     },
+    "java: an annotated enum constant calls its constructor on its own line": {
+        "E.java": """enum E {
+            @Deprecated
+            OLD(1); // certain
+            E(int n) {} // TARGET
+        }"""
+    },
     "java: an iterator is not a collection": {
         "J.java": """import java.util.*;
         class J {

@@ -79,8 +79,9 @@ class JavaLowering(TypedLowering):
             self.declare_type_parameters({name: list_code_children(find_child(parameter, "type_bound"))})
 
     def on_enum_constant(self, node: Node) -> None:
-        self.builder.invoke(self.builder.receiver("class"), self.lower_each(get_field(node, "arguments")), node)
-        self.declare_enum_constant(node, get_field(node, "name"), get_field(node, "body"))
+        name = get_field(node, "name")
+        self.builder.invoke(self.builder.receiver("class"), self.lower_each(get_field(node, "arguments")), name or node)
+        self.declare_enum_constant(node, name, get_field(node, "body"))
 
     def on_method_declaration(self, node: Node) -> None:
         body = get_field(node, "body")
