@@ -11,6 +11,7 @@ from cortex.code.merge.gates.contradictions import (
     list_fields_named_like_methods,
     list_twice_implemented,
 )
+from cortex.code.merge.gates.derives import list_derived_claims
 from cortex.code.merge.gates.imports import map_imported_names
 from cortex.code.merge.tokens import quote_code
 from cortex.code.merge.tree.kinds import FUNCTIONS, KEYED_ENTRIES, SCRIPT_LANGUAGES, parse_kinds
@@ -124,6 +125,8 @@ def _list_contradictions(node: MergeNode) -> Iterator[_Clash]:
 
 def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, bytes]]:
     """Yield the (label, text) pairs of a node that must be unique among its siblings."""
+    if node.language == "rust":
+        yield from list_derived_claims(node)
     if _is_definition(node, parent):
         yield from (("name", name) for name in _list_defined_names(node))
     elif node.kind in _CLAIMS:
@@ -142,6 +145,8 @@ def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, byte
 def _list_claims_by_language(node: MergeNode) -> Iterator[tuple[str, bytes]]:
     if node.language == "css" and node.kind == "declaration":
         yield "property", node.children[0].text
+    elif node.kind == "export_statement" and (clause := node.find_child("export_clause")):
+        yield from (("export", specifier.read_field("alias", "name")) for specifier in clause.children)
     elif node.language == "php" and node.kind in FUNCTIONS:
         yield "function", node.read_field("name").lower()
     elif node.language in {"c", "cpp"}:

@@ -12,7 +12,8 @@ from cortex.code.merge.tree.list_rules import ListRule
 from cortex.code.merge.tree.matching import ElementKey, KeyedElements
 from cortex.code.merge.tree.names import is_keyword_argument, is_prototype, read_name, read_overload, unwrap_declaration
 from cortex.code.merge.tree.nodes import MergeNode
-from cortex.code.merge.tree.records import belongs_last, is_positional_field, is_required_field
+from cortex.code.merge.tree.positions import has_fixed_position
+from cortex.code.merge.tree.records import belongs_last, is_required_field
 from cortex.code.merge.versions import Three
 
 _RUN_IN_ORDER = kinds.SCRIPT_LANGUAGES | {"python"}
@@ -131,7 +132,7 @@ def _is_order_significant(element: ListElement) -> bool:
     if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # A base class must come first.
         return element.gap is None or node.find_child("constructor_invocation") is not None
     is_bare_import = node.kind == "import_statement" and node.children[1].field == "source"
-    return is_bare_import or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)
+    return is_bare_import or node.kind in kinds.INITIALIZERS or has_fixed_position(node) or is_file_header(node)
 
 
 def _shadows_overload(first: KeyedElements, second: KeyedElements) -> bool:

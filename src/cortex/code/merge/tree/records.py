@@ -45,19 +45,8 @@ def is_record_field(member: MergeNode) -> bool:
     return bool(_find_field(member) and member.parent and _is_record(member.parent))
 
 
-def is_positional_field(member: MergeNode) -> bool:
-    """Check whether a member belongs to a type with a fixed order: a named tuple, or a packed or `repr(C)` struct."""
-    body = member.parent
-    if body is None or body.parent is None:
-        return False
-    if member.kind != "field_declaration":
-        return bool(_find_field(member)) and b"NamedTuple" in _read_class_head(body)
-    attributes = [child.text for child in body.parent.children if child.kind == "attribute_specifier"]
-    above = body.parent.raw.prev_sibling
-    while above and above.type in {"attribute_item", "line_comment"}:
-        attributes.append(member.source[above.start_byte : above.end_byte])
-        above = above.prev_sibling
-    return any(re.match(rb"#\[repr\(C|__attribute__.*packed", attribute) for attribute in attributes)
+def is_named_tuple_field(member: MergeNode) -> bool:
+    return bool(_find_field(member) and member.parent and b"NamedTuple" in _read_class_head(member.parent))
 
 
 def belongs_last(member: MergeNode) -> bool:

@@ -47,6 +47,8 @@ _ATTRIBUTE = re.compile(r"""\b(to|href|value|key|id|name|path|property|accesskey
 
 def read_item(text: str, names: list[str], language: str) -> ListEntry | None:
     """Read an item of an array. `names` are those of the array and of what contains it, innermost first."""
+    if names[:1] == ["_fields_"]:  # The memory layout of a ctypes structure.
+        return None
     names = [re.sub(r"(?<=[a-z])(?=[A-Z])|\W+", "_", name).lower().strip("_") for name in names] or [""]
     name, is_yaml = names[0], language == "yaml"
     if is_yaml and _STEPS.fullmatch(name):
