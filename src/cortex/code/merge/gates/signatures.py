@@ -42,7 +42,7 @@ class DeclaredParameter(NamedTuple):
     by_name: bool = True
 
 
-class Signature(NamedTuple):
+class FunctionSignature(NamedTuple):
     """A function's parameters. `has_receiver` is true if a call through its type passes the object first."""
 
     parameters: tuple[DeclaredParameter, ...]
@@ -62,7 +62,7 @@ class CallArguments(NamedTuple):
     language: str
 
 
-def read_signatures(declarations: Iterable[MergeNode]) -> set[Signature]:
+def read_signatures(declarations: Iterable[MergeNode]) -> set[FunctionSignature]:
     return {_read_signature(node, parameters) for node in declarations if (parameters := _find_parameters(node.raw))}
 
 
@@ -86,7 +86,7 @@ def read_calls(root: MergeNode, names: Iterable[Node], unit: str) -> Iterator[Ca
         )
 
 
-def describe_break(call: CallArguments, old: set[Signature], new: set[Signature]) -> str | None:
+def describe_break(call: CallArguments, old: set[FunctionSignature], new: set[FunctionSignature]) -> str | None:
     """Return what happened to a function if a call fits one of its old signatures and none of its new ones.
 
     The phrase is followed by the function's name.
@@ -97,7 +97,7 @@ def describe_break(call: CallArguments, old: set[Signature], new: set[Signature]
     return None
 
 
-def _describe_misfit(call: CallArguments, signature: Signature) -> str | None:
+def _describe_misfit(call: CallArguments, signature: FunctionSignature) -> str | None:
     count, names, parameters = call.positional, call.names, signature.parameters
     count = max(0, count - (call.is_through_type and signature.has_receiver))
     named = {one.name for one in parameters if one.by_name}
@@ -126,7 +126,7 @@ def _find_parameters(node: Node) -> Node | None:
     return next(own, None) or (_find_parameters(inner) if inner else None)
 
 
-def _read_signature(declaration: MergeNode, parameter_list: Node) -> Signature:
+def _read_signature(declaration: MergeNode, parameter_list: Node) -> FunctionSignature:
     language, parameters = declaration.language, list[DeclaredParameter]()
     takes_rest = language in {"javascript", "php"} and _READS_ALL_ARGUMENTS.search(declaration.text) is not None
     has_receiver, takes_any_name = declaration.raw.child_by_field_name("receiver") is not None, False
@@ -146,7 +146,7 @@ def _read_signature(declaration: MergeNode, parameter_list: Node) -> Signature:
             is_named_only = language == "python"
         elif text != b"void":
             parameters += _read_parameters(nodes, types, language, is_named_only=is_named_only)
-    return Signature(tuple(parameters), takes_rest, takes_any_name, has_receiver)
+    return FunctionSignature(tuple(parameters), takes_rest, takes_any_name, has_receiver)
 
 
 def _split_parameters(parameter_list: Node) -> Iterator[list[Node]]:
