@@ -41,10 +41,10 @@ Line = tuple[str, int]
 
 
 class Function(NamedTuple):
-    id: str
     path: str
     line: int
     name: str
+    id: str
 
 
 class Use(NamedTuple):
@@ -85,7 +85,7 @@ def parse_records(records: str) -> Compiled:
             case ["file", path]:
                 compiled.files.add(path)
             case ["function", function_id, path, line, name]:
-                compiled.functions.append(Function(function_id, path, int(line), name))
+                compiled.functions.append(Function(path, int(line), name, function_id))
             case ["base", function_id, base_id]:
                 compiled.bases[function_id].add(base_id)
             case ["call" | "value" as kind, function_id, path, first_line, name_line]:

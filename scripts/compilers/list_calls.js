@@ -12,6 +12,7 @@ const records = new Set();
 const print = (...fields) => records.add(fields.join("\t"));
 const getPath = (node) => path.relative(root, node.getSourceFile().fileName).replaceAll(path.sep, "/");
 const getLine = (node) => node.getSourceFile().getLineAndCharacterOfPosition(node.getStart()).line + 1;
+const isInClone = (file) => file && !path.relative(root, file).startsWith("..");
 const isFunctionValue = (node) => node && (ts.isArrowFunction(node) || ts.isFunctionExpression(node));
 
 function walk(node, visit) {
@@ -85,22 +86,38 @@ function listUse(checker, name) {
   }
 }
 
-function readConfig(configPath) {
+/** Map the clone's own packages to their sources, so that their imports resolve without a build. */
+function findOwnPackages(files) {
+  const manifests = new Set(files.map((file) => ts.findConfigFile(path.dirname(file), ts.sys.fileExists, "package.json")));
+  const paths = {};
+  for (const manifest of [...manifests].filter(isInClone)) {
+    const { name, source } = ts.readConfigFile(manifest, ts.sys.readFile).config ?? {};
+    const entry = path.join(path.dirname(manifest), typeof source === "string" ? source : "src/index.ts");
+    if (name && ts.sys.fileExists(entry)) paths[name] = [entry];
+  }
+  return paths;
+}
+
+function readConfig(configPath, ownPackages) {
   const host = { ...ts.sys, onUnRecoverableConfigFileDiagnostic() {} };
   const config = configPath && ts.getParsedCommandLineOfConfigFile(configPath, {}, host);
   const defaults = { target: ts.ScriptTarget.ESNext, moduleResolution: ts.ModuleResolutionKind.Bundler, jsx: ts.JsxEmit.Preserve };
-  return { options: { ...defaults, ...config?.options, noEmit: true }, included: new Set(config?.fileNames?.map(path.normalize)) };
+  const paths = { ...ownPackages, ...config?.options?.paths };
+  const options = { ...defaults, pathsBasePath: root, ...config?.options, paths, noEmit: true };
+  return { options, included: new Set(config?.fileNames?.map(path.normalize)) };
 }
 
+const allFiles = fs.readFileSync(0, "utf8").split("\n").filter(Boolean).map((name) => path.join(root, name));
+const ownPackages = findOwnPackages(allFiles);
 const filesByConfig = new Map();
-for (const file of fs.readFileSync(0, "utf8").split("\n").filter(Boolean).map((name) => path.join(root, name))) {
+for (const file of allFiles) {
   const nearest = ts.findConfigFile(path.dirname(file), ts.sys.fileExists);
-  const configPath = nearest && !path.relative(root, nearest).startsWith("..") ? nearest : "";
+  const configPath = isInClone(nearest) ? nearest : "";
   if (!filesByConfig.has(configPath)) filesByConfig.set(configPath, []);
   filesByConfig.get(configPath).push(file);
 }
 for (const [configPath, nearFiles] of filesByConfig) {
-  const { options, included } = readConfig(configPath);
+  const { options, included } = readConfig(configPath, ownPackages);
   // Projects often leave out their tests. A declaration file that they leave out could hide one of their modules.
   const files = nearFiles.filter((file) => !included.size || included.has(file) || !/\.d\.[mc]?ts$/.test(file));
   const program = ts.createProgram(files, options);
