@@ -1,13 +1,14 @@
 """The stored encoding of a file's intermediate representation (IR), which is read one record at a time.
 
 As Python objects, the IR takes about twenty times as much memory as its source. So it stays in a few byte strings after
-loading, and each expression is decoded when it is needed.
+loading, and each expression is decoded when it is needed. Recently read expressions are kept.
 """
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import accumulate
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from itertools import accumulate, chain
 from typing import Generic, Literal, TypeVar
 from zlib import crc32
 
@@ -24,6 +25,10 @@ LINK_FACTOR = (1 << LINK_SHIFT) - 1
 _SCOPE_BYTES = 1000
 _BINDING_BYTES = 300
 _FORM_OVERHEAD_BYTES = 3000
+_DECODED_EXPRESSIONS_MAX = 4096
+_BATCH_RECORDS = 512
+# The start of a MessagePack array, which is followed by its length in four bytes.
+_ARRAY_MARK = b"\xdd"
 
 _Record = TypeVar("_Record")
 _encode = msgpack.Encoder().encode
@@ -46,6 +51,7 @@ class _StoredForm(Struct, array_like=True):
 
 _FORM = msgpack.Decoder(_StoredForm)
 _EXPRESSION: "msgpack.Decoder[Expression]" = msgpack.Decoder(AnyExpression)
+_EXPRESSIONS: "msgpack.Decoder[list[Expression]]" = msgpack.Decoder(list[AnyExpression])
 _SCOPE = msgpack.Decoder(FormScope)
 _BLOCK = msgpack.Decoder(FormBlock)
 _UNIT = msgpack.Decoder(FormUnit)
@@ -104,6 +110,25 @@ class _TableReader(Generic[_Record]):
     def read(self, index: int) -> _Record:
         return self._decode(self._records[self._offsets[index] : self._offsets[index + 1]])
 
+    def join_records(self, start: int, end: int) -> bytes:
+        """Return a range of records as one encoded list, which is faster to decode than each record alone."""
+        return _ARRAY_MARK + (end - start).to_bytes(4) + self._records[self._offsets[start] : self._offsets[end]]
+
+
+class _DecodedExpressions(dict[int, Expression]):
+    """Expressions by index. A missing one is decoded."""
+
+    __slots__ = ("_read",)
+
+    def __init__(self, read: Callable[[int], Expression]) -> None:
+        self._read = read
+
+    def __missing__(self, index: int) -> Expression:
+        if len(self) >= _DECODED_EXPRESSIONS_MAX:
+            self.clear()
+        expression = self[index] = self._read(index)
+        return expression
+
 
 class Form:
     """A file's loaded intermediate representation. `expression`, `scope`, `block` and `unit` read a record by index."""
@@ -111,7 +136,8 @@ class Form:
     def __init__(self, encoded: bytes) -> None:
         stored = _FORM.decode(encoded)
         expressions, units = _TableReader(stored.expressions, _EXPRESSION), _TableReader(stored.units, _UNIT)
-        self.expression, self.expression_count = expressions.read, expressions.count
+        self._expressions, self.decoded_expressions = expressions, _DecodedExpressions(expressions.read)
+        self.expression, self.expression_count = self.decoded_expressions.__getitem__, expressions.count
         self.unit, self.unit_count = units.read, units.count
         self.block = _TableReader(stored.blocks, _BLOCK).read
         # An estimate, which grows as scopes are decoded.
@@ -121,7 +147,12 @@ class Form:
         self._decoded_scopes: dict[int, FormScope] = {}
         self._lists = _TableReader(stored.lists, _LIST)
         self._list_hashes = array("I", stored.list_hashes)
-        self._links = _unpack_numbers("Q", stored.links)
+        self._packed_links = stored.links
+
+    @cached_property
+    def _links(self) -> "array[int]":
+        links, self._packed_links = _unpack_numbers("Q", self._packed_links), b""
+        return links
 
     def scope(self, index: int) -> FormScope:
         scope = self._decoded_scopes.get(index)
@@ -147,7 +178,12 @@ class Form:
     def read_scope(self, index: int) -> Iterator[tuple[int, Expression]]:
         """Yield the index and expression of everything in a scope, including nested scopes."""
         scope = self.scope(index)
-        return enumerate(map(self.expression, range(scope.start, min(scope.end, self.expression_count))), scope.start)
+        end = min(scope.end, self.expression_count)
+        batches = (
+            _EXPRESSIONS.decode(self._expressions.join_records(start, min(start + _BATCH_RECORDS, end)))
+            for start in range(scope.start, end, _BATCH_RECORDS)
+        )
+        return enumerate(chain.from_iterable(batches), scope.start)
 
     def list_consumers(self, operand: int) -> list[int]:
         links, first, indexes = self._links, operand << LINK_SHIFT, []

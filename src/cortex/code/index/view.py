@@ -24,6 +24,8 @@ from cortex.code.units import Unit
 from cortex.errors import Invalid, NotFound, TooLarge
 
 _CACHED_UNITS_MAX = 8_000
+_CACHED_NAMES_MAX = 2_000
+_CACHED_NAME_FILES_MAX = 200
 _LARGE_RUN_FILES = 200
 # Files in these languages have no calls, so results need not report that one was skipped.
 _LANGUAGES_WITHOUT_CALLS = {None, "json", "yaml", "toml", "html", "css", "sql", "markdown"}
@@ -152,7 +154,7 @@ class IndexedTree:
         return names.rank_mentioned(self.db, self.paths_by_blob, limit)
 
     def find_files_defining(self, name: str) -> list[str]:
-        return self._list_paths(names.find_blobs(self.db, names.DEFINED, name))
+        return self._find_files(names.DEFINED, name)
 
     def find_files_matching(self, pattern: re.Pattern[str]) -> list[str]:
         return self._folders.match_names(pattern)
@@ -164,7 +166,7 @@ class IndexedTree:
     # The remaining public methods implement the resolver's `TreeView`.
 
     def files_mentioning(self, key: str) -> list[str]:
-        return self._list_paths(names.find_blobs(self.db, names.MENTIONED, key))
+        return self._find_files(names.MENTIONED, key)
 
     def paths(self) -> Iterable[str]:
         return sorted(self.files)
@@ -208,8 +210,17 @@ class IndexedTree:
             path, self.read(path) if path in self.script_languages and path in self.sources else b""
         )
 
-    def _list_paths(self, blobs: Iterable[int]) -> list[str]:
-        return sorted([path for blob in blobs for path in self.paths_by_blob.get(blob, ())])
+    def _find_files(self, role: str, name: str) -> list[str]:
+        recent: dict[tuple[str, str], list[str]] = self.memo.setdefault("files by name", {})
+        files = recent.get((role, name))
+        if files is None:
+            blobs = names.find_blobs(self.db, role, name)
+            files = sorted([path for blob in blobs for path in self.paths_by_blob.get(blob, ())])
+            if len(recent) >= _CACHED_NAMES_MAX:
+                recent.clear()
+            if len(files) <= _CACHED_NAME_FILES_MAX:
+                recent[role, name] = files
+        return files.copy()
 
     def _copy_links(self, sibling: "IndexedTree") -> None:
         """Reuse the blob rows of `sibling` for identical changed paths. Skip scripts and files with errors."""

@@ -222,6 +222,10 @@ class LanguageRules:
         """Check whether the file `user` may use a definition in the file `path`. This only limits matches by name."""
         return True
 
+    def may_extend(self, path: str, type_path: str) -> bool:
+        """Check whether the file `path` may add members to a type that is defined in the file `type_path`."""
+        return True
+
     def is_type_checked(self, path: str) -> bool:
         """Check whether a compiler checks this file's types, although the language does not require static types."""
         return False

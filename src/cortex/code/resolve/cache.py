@@ -11,6 +11,9 @@ from cortex.code.resolve.edges import CodeEdge
 
 FORM_BYTES_MAX = 24 * 1024 * 1024
 MEMO_BYTES_MAX = 28 * 1024 * 1024
+# Decoded expressions may take up this fraction of the file cache. They never cause a file to be evicted.
+_DECODED_SHARE = 1 / 8
+_DECODED_EXPRESSION_BYTES = 220
 _RECOUNTS_PER_TURNOVER = 8
 # The estimated growth of the file cache between two memo trims, counted in files.
 _ADDITIONS_PER_TRIM = 8
@@ -34,9 +37,10 @@ class MemoTable:
         self._answer_bytes = 0
         self._distinct: dict[Hashable, Any] = {}
 
-    def put(self, key: Hashable, result: frozenset[Any] | tuple[Any, ...]) -> None:
-        shared = self._distinct.get(result)
-        if shared is None:
+    def put(self, key: Hashable, result: frozenset[Any] | tuple[Any, ...] | int) -> None:
+        if isinstance(result, int):
+            shared: object = result
+        elif (shared := self._distinct.get(result)) is None:
             shared = self._distinct[result] = result
             self.size_bytes += _RESULT_BYTES + _ITEM_BYTES * len(result)
         self.results[key] = shared
@@ -86,8 +90,15 @@ class ResolverCache:
         if self._additions * _RECOUNTS_PER_TURNOVER >= len(self.forms):
             self._counted_bytes = {key: form.size_bytes for key, form in self.forms.items()}
             self.form_bytes, self._additions = sum(self._counted_bytes.values()), 0
+            self._limit_decoded_expressions()
         while self.form_bytes > self.form_bytes_max and len(self.forms) > 1:
             self.form_bytes -= self._counted_bytes.pop(self.forms.popitem(last=False)[0])
+
+    def _limit_decoded_expressions(self) -> None:
+        count = sum([len(form.decoded_expressions) for form in self.forms.values()])
+        if count * _DECODED_EXPRESSION_BYTES > self.form_bytes_max * _DECODED_SHARE:
+            for form in self.forms.values():
+                form.decoded_expressions.clear()
 
     def trim_memos(self, current: MemoTable) -> None:
         """Empty memo tables until the rest fit. Start with the least recently grown, and empty `current` last."""

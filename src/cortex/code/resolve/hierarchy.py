@@ -9,8 +9,9 @@ from cortex.code.resolve.evaluate import classes
 from cortex.code.resolve.evaluate.bindings import get_assigned_expression
 from cortex.code.resolve.evaluate.call_sites import Definition, is_constructor, list_declaring_classes
 from cortex.code.resolve.evaluate.members import find_foreign_base
+from cortex.code.resolve.evaluate.overloads import list_parameter_types
 from cortex.code.resolve.evaluate.rust.impls import describe_block, list_block_functions
-from cortex.code.resolve.evaluate.solver import Solver, structure_query
+from cortex.code.resolve.evaluate.solver import Solver, reuse_results, structure_query
 from cortex.code.resolve.evaluate.values import (
     AbstractValue,
     ClassValue,
@@ -231,10 +232,14 @@ def _has_same_shape(solver: Solver, one: Definition, other: Definition) -> bool:
     rules = solver.rules(one.path)
     if rules.checks_argument_count and not rules.overloads:
         return _describe_signature(solver, one) == _describe_signature(solver, other)
-    return not (rules.overloads and rules.inherits_overloads) or classes.has_same_parameters(
-        [solver.evaluate(one.path, parameter.declared) for parameter in first.parameters],
-        [solver.evaluate(other.path, parameter.declared) for parameter in second.parameters],
+    return not (rules.overloads and rules.inherits_overloads) or _has_same_types(
+        solver, FunctionValue(one.path, one.scope), FunctionValue(other.path, other.scope)
     )
+
+
+@reuse_results
+def _has_same_types(solver: Solver, one: FunctionValue, other: FunctionValue) -> bool:
+    return classes.has_same_parameters(list_parameter_types(solver, one), list_parameter_types(solver, other))
 
 
 def _describe_signature(solver: Solver, method: Definition) -> tuple[int, int]:

@@ -48,13 +48,15 @@ _CONFIGURATION = re.compile(
     r"(vitest|jest|ava|playwright|cypress)\.(?:config|workspace|projects)\.\w+|\.(mocha|tap)rc(?:\.\w+)?"
 )
 _BROWSER_RUNNERS = ("playwright", "cypress")
-_GLOBALS = {"vitest": re.compile(r"\bvi\.\w+\("), "jest": re.compile(r"\bjest\.\w+\(")}
+# The name comes before the lookbehind, so that the regex engine can use a fast literal search.
+_GLOBALS = {"vitest": re.compile(r"vi(?<!\wvi)\.\w+\("), "jest": re.compile(r"jest(?<!\wjest)\.\w+\(")}
 # Comments and strings are matched too, so that an import inside one is skipped.
 _IMPORT = re.compile(
     r"""//[^\n]*|/\*.*?\*/|`(?:[^`\\]|\\.)*`|\bimport\s+type\b[^'"]*['"][^'"\n]*['"]|"""
     r"""\b(?:from|import|require)\s*\(?\s*['"]([^'"\n]+)['"]|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'""",
     re.DOTALL,
 )
+_QUOTED_RUNNER = re.compile(f"""['"](?:{"|".join(map(re.escape, _IMPORTED_RUNNERS))})['"]""")
 _HEADER_CHARS = 8_000
 _GLOB_CHARACTER = re.compile(r"[\[\]{}()*?!]")
 _WORDS = {
@@ -160,7 +162,8 @@ class _SuiteFinder:
 
     def find_suite(self, path: str) -> _Suite | str:
         """Find the folder and the run for a test file, or the reason why there is none."""
-        specifiers = _IMPORT.findall(self._files.read_text(path)[:_HEADER_CHARS])
+        header = self._files.read_text(path)[:_HEADER_CHARS]
+        specifiers = _IMPORT.findall(header) if _QUOTED_RUNNER.search(header) else []
         imported = [_IMPORTED_RUNNERS[name] for name in specifiers if name in _IMPORTED_RUNNERS]
         # A file may import only `expect` from Playwright, or `mock` from Node.js.
         runner = min(imported, key=lambda name: name in ("playwright", "node"), default=None)
@@ -213,7 +216,8 @@ class _SuiteFinder:
         runs = [run for run in runs if run.runner not in _BROWSER_RUNNERS]
         if len({run.runner for run in runs}) > 1:
             code = self._files.read_text(path)
-            return [run for run in runs if run.runner in _GLOBALS and _GLOBALS[run.runner].search(code)] or runs
+            used = [name for name, pattern in _GLOBALS.items() if pattern.search(code)]
+            return [run for run in runs if run.runner in used] or runs
         return runs
 
     def _is_browser_test(self, path: str, folder: str, runner: str) -> bool:

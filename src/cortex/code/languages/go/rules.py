@@ -94,6 +94,9 @@ class GoRules(LanguageRules):
     def can_access(self, user: str, path: str, name: str, flags: Collection[ScopeFlag]) -> bool:
         return name[:1].isupper() or dirname(user) == dirname(path)
 
+    def may_extend(self, path: str, type_path: str) -> bool:
+        return dirname(path) == dirname(type_path)
+
     def returns_outside_type(self, name: str) -> bool:
         """Accept the functions of the standard library, except those that are generic."""
         package, dot, member = name.partition(".")

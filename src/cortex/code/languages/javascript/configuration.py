@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 from cortex.code.syntax.decoding import decode_source
@@ -16,9 +17,11 @@ _TRAILING_COMMA = re.compile(_STRING + r"|,(?=\s*[\]}])")
 
 def parse_configuration(data: bytes | None) -> JsonObject:
     """Parse JSON that may have comments and trailing commas. Return {} if it is missing or malformed."""
-    text = _TRAILING_COMMA.sub(r"\1", _COMMENT.sub(r"\1", decode_source(data or b"")))
-    try:
+    text = decode_source(data or b"")
+    with suppress(ValueError, RecursionError):  # most files are plain JSON, which is much faster to parse
         return as_object(json.loads(text))
+    try:
+        return as_object(json.loads(_TRAILING_COMMA.sub(r"\1", _COMMENT.sub(r"\1", text))))
     except (ValueError, RecursionError):
         return {}
 

@@ -38,11 +38,21 @@ def list_types(values: Values) -> list[AbstractValue]:
                 types.add(OutsideValue(one.name))
             else:
                 types.add(one if isinstance(one, ClassValue) else ANYTHING)
-    return sorted(types, key=repr)
+    return sorted(types, key=repr) if len(types) > 1 else list(types)
 
 
 def find_scopes_by_key(solver: Solver, key: str, asking_path: str) -> Iterator[ScopeValue]:
-    for path, index in solver.find_sites(key, asking_path):
+    return _find_scopes(solver, solver.find_sites(key, asking_path))
+
+
+def _find_extensions(solver: Solver, name: str, type_path: str) -> Iterator[ScopeValue]:
+    key, rules = keys.EXTENSION + name, solver.rules(type_path)
+    files = [path for path in solver.files_mentioning(key, type_path) if rules.may_extend(path, type_path)]
+    return _find_scopes(solver, solver.find_sites_in(files, key))
+
+
+def _find_scopes(solver: Solver, sites: Iterator[Site]) -> Iterator[ScopeValue]:
+    for path, index in sites:
         definition = get_assigned_expression(solver.form(path), index)
         if isinstance(definition, ex.DefinitionExpr):
             yield ScopeValue(path, definition.scope)
@@ -76,7 +86,7 @@ def list_parts(solver: Solver, cls: ClassValue) -> tuple[ScopeValue, ...]:
     """List the scopes that define a class's members: its bodies and its extensions."""
     rules, name = solver.rules(cls.path), solver.scope(cls).name
     names = list_aliases(solver, cls.path, name) if rules.extends_aliases else (name,) * rules.has_extensions
-    extensions = [one for alias in names for one in find_scopes_by_key(solver, keys.EXTENSION + alias, cls.path)]
+    extensions = [one for alias in names for one in _find_extensions(solver, alias, cls.path)]
     return (
         *_list_partial_definitions(solver, ScopeValue(cls.path, cls.scope)),
         *[one for one in extensions if cls in find_owners(solver, one.path, one.scope)],

@@ -5,10 +5,13 @@ from msgspec.structs import replace
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.classes import find_owners, list_ancestors, list_parts
-from cortex.code.resolve.evaluate.solver import Solver
+from cortex.code.resolve.evaluate.solver import Solver, reuse_results
 from cortex.code.resolve.evaluate.values import NOTHING, TYPE_DEPTH_MAX, UNKNOWN, Values, only, unite
 
 Inferred = dict[v.TypeVariableValue, Values]
+_InferredPairs = frozenset[tuple[v.TypeVariableValue, Values]]
+
+_COMPOSED_TYPES = frozenset({v.TypeVariableValue, v.SignatureValue, *v.CONTAINERS})
 
 
 def instantiate(solver: Solver, path: str, types: Values, arguments: tuple[Values, ...] = ()) -> Values:
@@ -39,25 +42,41 @@ def find_receivers(solver: Solver, path: str, scope: int, kind: str = "instance"
     return frozenset(v.SuperValue(cls) if kind == "super" else v.InstanceValue(cls, "receiver") for cls in owners)
 
 
-def specialise(
-    solver: Solver, values: Values, receiver: v.AbstractValue | None, inferred: Inferred, depth: int = 0
-) -> Values:
+def specialise(solver: Solver, values: Values, receiver: v.AbstractValue | None, inferred: Inferred) -> Values:
     """Substitute the type parameters in a member's type, using its receiver and the inferred types."""
-    if depth > TYPE_DEPTH_MAX or (receiver is None and not inferred):
+    if (receiver is None and not inferred) or _are_fixed(values):
         return values
+    return _specialise_values(solver, values, receiver, frozenset(inferred.items()), 0)
+
+
+def _are_fixed(values: Values) -> bool:
+    """Check whether values are the same for every receiver and call."""
+    for one in values:
+        if type(one) in _COMPOSED_TYPES or (
+            type(one) is v.InstanceValue and (one.arguments or one.origin == "receiver")
+        ):
+            return False
+    return True
+
+
+@reuse_results
+def _specialise_values(
+    solver: Solver, values: Values, receiver: v.AbstractValue | None, inferred: _InferredPairs, depth: int
+) -> Values:
     return unite([_specialise_value(solver, value, receiver, inferred, depth) for value in values])
 
 
 def _specialise_value(
-    solver: Solver, value: v.AbstractValue, receiver: v.AbstractValue | None, inferred: Inferred, depth: int
+    solver: Solver, value: v.AbstractValue, receiver: v.AbstractValue | None, inferred: _InferredPairs, depth: int
 ) -> Values:
     def fill(inner: Values) -> Values:
-        return specialise(solver, inner, receiver, inferred, depth + 1)
+        is_done = depth >= TYPE_DEPTH_MAX or _are_fixed(inner)
+        return inner if is_done else _specialise_values(solver, inner, receiver, inferred, depth + 1)
 
     match value:
         case v.TypeVariableValue():
             return (
-                inferred.get(value)
+                dict(inferred).get(value)
                 or fill(_find_base_argument(solver, value, receiver))
                 or _find_own_argument(solver, value, receiver)
             )
@@ -104,13 +123,17 @@ def _find_base_argument(solver: Solver, variable: v.TypeVariableValue, receiver:
     """Find the type argument that an ancestor of the receiver passes to its generic base."""
     if not isinstance(receiver, v.InstanceValue | v.SuperValue):
         return NOTHING
+    return unite([_read_argument(solver, variable, base) for base in _list_base_instances(solver, receiver.type)])
+
+
+@reuse_results
+def _list_base_instances(solver: Solver, cls: v.ClassValue) -> Values:
     return unite(
         [
-            _read_argument(solver, variable, base)
-            for ancestor in list_ancestors(solver, receiver.type)
+            solver.evaluate_all(part.path, solver.scope(part).bases)
+            for ancestor in list_ancestors(solver, cls)
             if isinstance(ancestor, v.ClassValue)
             for part in list_parts(solver, ancestor)
-            for base in solver.evaluate_all(part.path, solver.scope(part).bases)
         ]
     )
 

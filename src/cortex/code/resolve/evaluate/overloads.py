@@ -8,7 +8,7 @@ from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import count_bound_parameters, match_arguments
 from cortex.code.resolve.evaluate.classes import list_ancestors, list_types
 from cortex.code.resolve.evaluate.members import find_foreign_base
-from cortex.code.resolve.evaluate.solver import Solver
+from cortex.code.resolve.evaluate.solver import Solver, reuse_results
 from cortex.code.resolve.evaluate.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import Values
 
@@ -87,17 +87,18 @@ def may_take_arguments(solver: Solver, path: str, call: ex.CallExpr, function: v
     if parameters and (parameters[0].kind == "receiver" or "extension" in scope.flags):
         owner_kind = callee.owner_kind if isinstance(callee := read(call.callee), ex.AttributeExpr) else ""
         supplied = {"value": [1], "path": [0], "": [0, 1]}[owner_kind]
-    required = sum(one.kind in ("positional", "receiver") and one.default is None for one in parameters)
-    rules, arguments = solver.rules(function.path), [read(one) for one in call.arguments]
-    if (
+    if len(parameters) - count in supplied:
+        return True
+    if count + supplied[0] > len(parameters):
+        return "rest" in [one.kind for one in parameters]
+    required = sum([one.kind in ("positional", "receiver") and one.default is None for one in parameters])
+    rules, arguments = solver.rules(function.path), list(map(read, call.arguments))
+    return required <= count + supplied[-1] or (
         rules.has_prototypes
         or (rules.inherits_defaults and "override" in scope.flags)
         or any(isinstance(one, ex.SpreadExpr) for one in arguments)
         or (rules.spreads_results and count == 1 and isinstance(arguments[0], ex.CallExpr))
-    ):
-        required = 0
-    has_rest = any(one.kind == "rest" for one in parameters)
-    return any(required <= count + extra and (has_rest or count + extra <= len(parameters)) for extra in supplied)
+    )
 
 
 def may_take_types(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> bool:
@@ -128,36 +129,40 @@ def _may_have_other_arity(solver: Solver, function: v.FunctionValue) -> bool:
 
 
 def _rate_function(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> int:
-    parameters = solver.scope(function).parameters
+    scope, rules = solver.scope(function), solver.rules(path)
+    parameters = scope.parameters
     matches = match_arguments(solver, call, function)
     filled = {position for _, position in matches} | set(range(count_bound_parameters(solver, function)))
     unfilled = [parameter for position, parameter in enumerate(parameters) if position not in filled]
-    by_position = {position for _, position in matches[: len(call.arguments)]}
-    if None in filled or any(position in by_position for _, position in matches[len(call.arguments) :]):
+    positional, by_keyword = matches[: len(call.arguments)], matches[len(call.arguments) :]
+    if None in filled or (by_keyword and {at for _, at in positional} & {at for _, at in by_keyword}):
         return 2 * _WRONG_COUNT
-    scope = solver.scope(function)
     cost = len(unfilled) + _REST * any(parameter.kind == "rest" for parameter in parameters)
     cost += _WRONG_COUNT * any(one.default is None and one.kind == "positional" for one in unfilled)
     cost += MISMATCH * (0 < len(call.type_arguments) != scope.type_parameters)
     if "extension" in scope.flags and function.receiver is not None and parameters:
         receivers = solver.evaluate(function.path, parameters[0].declared)
-        cost += _EXTENSION + _rate_values(solver, path, receivers, v.only(function.receiver))
+        cost += _EXTENSION + _rate_values(solver, rules, receivers, v.only(function.receiver))
     for argument, position in matches:
         parameter, passed = parameters[position or 0], solver.evaluate(path, argument)
         declared = solver.evaluate(function.path, parameter.declared)
-        as_item = _rate_values(solver, path, declared, passed)
-        arrays = [one for one in passed if isinstance(one, v.CollectionValue) and one.type == "array"]
-        if parameter.kind == "rest" and arrays and len(matches) == len(parameters):
+        as_item = _rate_values(solver, rules, declared, passed)
+        if (
+            parameter.kind == "rest"
+            and len(matches) == len(parameters)
+            and (arrays := [one for one in passed if isinstance(one, v.CollectionValue) and one.type == "array"])
+        ):
             # An array can be passed in place of the variable arguments, as if the parameter were declared as one.
-            as_array = _rate_values(solver, path, declared, v.unite([one.elements for one in arrays]))
+            as_array = _rate_values(solver, rules, declared, v.unite([one.elements for one in arrays]))
             as_item = min(as_item, min(as_array, _NESTED_MAX) - _REST if as_array < MISMATCH else MISMATCH)
         cost += as_item
     return cost
 
 
-def _rate_values(solver: Solver, path: str, declared: Values, passed: Values) -> int:
+@reuse_results
+def _rate_values(solver: Solver, rules: LanguageRules, declared: Values, passed: Values) -> int:
     costs = [
-        rate_argument(solver, path, wanted, one) + min(_NESTED_MAX, _count_differences(wanted, one, 0))
+        rate_argument(solver, rules, wanted, one) + min(_NESTED_MAX, _count_differences(wanted, one, 0))
         for wanted in declared
         for one in passed
     ]
@@ -189,10 +194,9 @@ def _list_type_arguments(value: v.AbstractValue) -> tuple[Values, ...]:
     return (value.elements,) if isinstance(value, v.CollectionValue) else ()
 
 
-def rate_argument(solver: Solver, path: str, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
+def rate_argument(solver: Solver, rules: LanguageRules, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
     if declared == passed and not isinstance(passed, v.UnknownValue):
         return 0
-    rules = solver.rules(path)
     passed = _read_passed_type(rules, declared, passed)
     if (
         isinstance(passed, v.TypeVariableValue)

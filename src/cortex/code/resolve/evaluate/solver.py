@@ -8,9 +8,9 @@ result are pure functions of their key, so any can be evicted, and an interrupti
 """
 
 import time
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from functools import wraps
+from functools import cache, wraps
 from typing import Any, TypeVar, cast
 
 from cortex.code.form.builder import FormBuilder
@@ -45,9 +45,10 @@ Site = tuple[str, int]
 
 _ValueQuery = TypeVar("_ValueQuery", bound=Callable[..., Values])
 _TupleQuery = TypeVar("_TupleQuery", bound=Callable[..., tuple[Any, ...]])
+_Function = TypeVar("_Function", bound=Callable[..., Values | tuple[Any, ...] | int])
 _EMPTY_FORM = FormBuilder(b"").finish().form
 _EXACT = -1
-_CYCLIC = (object(),)
+_CYCLIC: Any = (object(),)
 _TRIMS_PER_BUDGET = 256
 # The function, the level, the remaining depth, and then the function's arguments.
 _Key = tuple[Any, ...]
@@ -55,10 +56,13 @@ _Key = tuple[Any, ...]
 
 def value_query(query: _ValueQuery) -> _ValueQuery:
     """Memoize a function that returns values. All levels reuse its level 0 result, unless that contains PARAMETER."""
+    exact = (query, 0, _EXACT)
 
     @wraps(query)
     def ask(solver: "Solver", *arguments: Hashable) -> Values:
-        values: Values = solver.ask(query, 0, arguments, UNKNOWN)
+        values: Values = solver.table.results.get(exact + arguments, _CYCLIC)
+        if values is _CYCLIC:
+            values = solver.ask(query, 0, arguments, UNKNOWN)
         if solver.level and PARAMETER in values:
             values = solver.ask(query, solver.level, arguments, UNKNOWN)
         return values
@@ -68,12 +72,40 @@ def value_query(query: _ValueQuery) -> _ValueQuery:
 
 def structure_query(query: _TupleQuery) -> _TupleQuery:
     """Memoize a function that returns a tuple and never follows parameters, such as the bases of a class."""
+    exact = (query, 0, _EXACT)
 
     @wraps(query)
     def ask(solver: "Solver", *arguments: Hashable) -> Any:
-        return solver.ask(query, 0, arguments, ())
+        result = solver.table.results.get(exact + arguments, _CYCLIC)
+        return solver.ask(query, 0, arguments, ()) if result is _CYCLIC else result
 
     return cast("_TupleQuery", ask)
+
+
+def reuse_results(function: _Function) -> _Function:
+    """Memoize a function without making it a query, so that it takes no step in the unrolling of a cycle.
+
+    A result is kept only if no cycle was reached, because it then does not depend on the remaining depth.
+    """
+
+    @wraps(function)
+    def run(solver: "Solver", *arguments: Hashable) -> Any:
+        key = (function, solver.level, _EXACT, *arguments)
+        result = solver.table.results.get(key)
+        if result is None:
+            cycles = solver.cycles_reached
+            result = function(solver, *arguments)
+            if solver.cycles_reached == cycles:
+                solver.table.put(key, result)
+        return result
+
+    return cast("_Function", run)
+
+
+def _cache_rules(tree: TreeView, rules_for: RulesLookup) -> Callable[[str], LanguageRules]:
+    """Build the lookup of a file's rules. The files of a language share one instance."""
+    create_rules: Callable[[type[LanguageRules]], LanguageRules] = cache(lambda rules_type: rules_type(tree))
+    return cache(lambda path: create_rules(rules_for(path) or LanguageRules))
 
 
 class ResolutionTimeout(Exception):
@@ -104,15 +136,14 @@ class Solver:
         self.table = MemoTable()
         self.level = 0
         self.deadline: float | None = None
+        self.cycles_reached = 0
         self._depth = UNROLL_DEPTH
         self._nesting = 0
         self._running: set[_Key] = set()
         self._trimmed_at_bytes = 0
         self.tree = tree
-        self._rules_for = rules_for
+        self.rules = _cache_rules(tree, rules_for)
         self._evaluators = evaluators
-        self._rules_by_type: dict[type[LanguageRules], LanguageRules] = {}
-        self._rules_by_path: dict[str, LanguageRules] = {}
         self._form_keys: dict[str, Hashable] = {}
 
     def ask(self, query: Callable[..., Any], level: int, arguments: tuple[Hashable, ...], cut_off: object) -> Any:
@@ -123,6 +154,7 @@ class Solver:
             result = self._run(key) if self._nesting else self._run_outermost(key)
         if result is not _CYCLIC:
             return result
+        self.cycles_reached += 1
         depth = self._depth if level == self.level else UNROLL_DEPTH
         if depth == _EXACT:
             raise _CycleReached
@@ -222,15 +254,6 @@ class Solver:
             self.cache.add_form(key, form)
         return form
 
-    def rules(self, path: str) -> LanguageRules:
-        rules = self._rules_by_path.get(path)
-        if rules is None:
-            rules_type = self._rules_for(path) or LanguageRules
-            if rules_type not in self._rules_by_type:
-                self._rules_by_type[rules_type] = rules_type(self.tree)
-            rules = self._rules_by_path[path] = self._rules_by_type[rules_type]
-        return rules
-
     def scope(self, definition: FunctionValue | ClassValue | ScopeValue) -> FormScope:
         return self.form(definition.path).scope(definition.scope)
 
@@ -247,7 +270,10 @@ class Solver:
         return self._find_files(key, self.rules(asking_path).family)
 
     def find_sites(self, key: str, asking_path: str) -> Iterator[Site]:
-        for path in self.files_mentioning(key, asking_path):
+        return self.find_sites_in(self.files_mentioning(key, asking_path), key)
+
+    def find_sites_in(self, files: Iterable[str], key: str) -> Iterator[Site]:
+        for path in files:
             self.check_deadline()
             for index in self.form(path).list_by_key(key):
                 yield path, index

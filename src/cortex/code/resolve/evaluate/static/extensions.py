@@ -54,7 +54,7 @@ def _bind_receiver(solver: Solver, function: v.ScopeValue, owner: v.AbstractValu
     result = NOTHING
     for declared in solver.evaluate_all(function.path, [one.declared for one in solver.scope(function).parameters[:1]]):
         cost = rate_argument(
-            solver, function.path, _replace_by_bound(solver, declared), _replace_by_bound(solver, owner)
+            solver, solver.rules(function.path), _replace_by_bound(solver, declared), _replace_by_bound(solver, owner)
         )
         # The inheritance between external types is unknown.
         is_derived = isinstance(owner, v.InstanceValue) and find_foreign_base(solver, owner.type) is not None
