@@ -104,8 +104,16 @@ def reuse_results(function: _Function) -> _Function:
 
 def _cache_rules(tree: TreeView, rules_for: RulesLookup) -> Callable[[str], LanguageRules]:
     """Build the lookup of a file's rules. The files of a language share one instance."""
-    create_rules: Callable[[type[LanguageRules]], LanguageRules] = cache(lambda rules_type: rules_type(tree))
-    return cache(lambda path: create_rules(rules_for(path) or LanguageRules))
+    rules_by_type: dict[type[LanguageRules], LanguageRules] = {}
+
+    @cache
+    def find_rules(path: str) -> LanguageRules:
+        rules_type = rules_for(path) or LanguageRules
+        if rules_type not in rules_by_type:
+            rules_by_type[rules_type] = rules_type(tree)
+        return rules_by_type[rules_type]
+
+    return find_rules
 
 
 class ResolutionTimeout(Exception):
