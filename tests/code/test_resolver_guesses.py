@@ -329,7 +329,7 @@ CASES = {
         }
         new Failure().explain() // certain
         export function use(c: { error: Error | any }) {
-            if (c.error instanceof Failure) c.error.explain() // possible
+            if (c.error instanceof Failure) c.error.explain() // certain
         }"""
     },
     "typescript: a declared module is found by its name": {

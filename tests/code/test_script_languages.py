@@ -163,3 +163,82 @@ def test_a_call_with_type_arguments_is_found_after_an_operator(call: str) -> Non
     text = "class A { go<T>() {} }; function go<T>() {}; async function f() { return " + call + " }"
 
     assert [("a.f", "certain")] == list_callers({"a.ts": text}, "A.go" if "A()" in call else "go")
+
+
+SHAPES = """
+class A { readonly kind = 'a'; readonly code: Code.A; wide = 1; go() {}; isB(): this is B {} }
+class B { readonly kind = 'b'; readonly code = Code.B; go() {}; isB(): this is B {} }
+class C { kind: 'c'; code: Code.C; go() {}; isB(): this is B {} }
+function isA(x: unknown): x is A {}
+function isB(y: number, x: any): x is B;
+function isB(y: any, x: any): boolean {}
+function isBig(x: unknown): boolean {}
+function assertA(x: unknown): asserts x is A {}
+function f(x: A | B | C, box: { x: A | B | C }, other: A | B | C) { %s }
+"""
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"),
+    [
+        ("if (isA(x)) x.go()", "A"),
+        ("if (isA(box.x)) box.x.go()", "A"),
+        ("if (isA(x)) {} else if (!isB(1, x)) { x.go() }", "C"),
+        ("if (isA(x) || isB(1, x)) x.go()", "AB"),
+        ("if (isA(x) || isBig(x)) x.go()", "ABC"),
+        ("if (isBig(x) && x.isB()) x.go()", "B"),
+        ("isA(x) && x.go()", "A"),
+        ("isA(x) ? 1 : x.go()", "BC"),
+        ("if (isA(x)) return; if (x instanceof B) { throw 1 }; x.go()", "C"),
+        ("if (other) { if (isA(x)) return }; x.go()", "ABC"),
+        ("if (isA(x)) { x = other; x.go() }", "ABC"),
+        ("if (isA(x)) { [other].map((x: A | B) => x.go()) }", "AB"),
+        ("assertA(x); x.go()", "A"),
+        ("invariant(!isA(x)); x.go()", "BC"),
+        ("if ('wide' in x) x.go()", "A"),
+        ("if (x.kind !== 'c') x.go()", "AB"),
+        ("switch (x.code) { case Code.A: break; case Code.B: case Code.C: x.go() }", "BC"),
+        ("switch (x.kind) { case 'a': f(); case 'b': x.go() }", "AB"),
+        ("const y: any = load(); if (isA(y)) y.go()", "A"),
+    ],
+)
+def test_a_type_test_selects_the_classes_of_a_union(body: str, expected: str) -> None:
+    callers = {name: list_callers({"a.ts": SHAPES % body}, f"{name}.go") for name in "ABC"}
+
+    assert expected == "".join(name for name in callers if "certain" in dict(callers[name]).values())
+
+
+def test_a_guard_for_an_object_type_leaves_the_classes_with_that_method_possible() -> None:
+    text = SHAPES % "const y: any = load(); if (goes(y)) y.go()" + "function goes(x: any): x is { go: () => void } {}"
+
+    assert [("a.f", "possible")] == list_callers({"a.ts": text}, "B.go")
+
+
+def test_an_unknown_type_test_leaves_the_classes_of_a_union_possible() -> None:
+    assert [("a.f", "possible")] == list_callers({"a.ts": SHAPES % "if (isOdd(x)) x.go()"}, "B.go")
+
+
+@pytest.mark.parametrize(
+    ("text", "certainty"),
+    [
+        ("const run = go; function f() { run() }", "certain"),
+        ("const run: () => void = go; function f() { run() }", "certain"),
+        ("function f(slow: boolean) { const run = slow ? go : stop; run() }", "possible"),
+        ("function f(options: { run?: () => void }) { const run = options.run ?? go; run() }", "argument"),
+        ("class K { run: () => void; constructor(o: K) { this.run = o.run ?? go } }; (k: K) => k.run()", "argument"),
+    ],
+)
+def test_a_call_through_a_variable_is_certain_only_if_it_holds_one_function(text: str, certainty: str) -> None:
+    callers = list_callers({"a.ts": "function go() {}; function stop() {}; " + text}, "go")
+
+    assert [certainty] == [found for _, found in callers]
+
+
+def test_an_export_under_the_name_of_an_import_does_not_replace_it_in_the_file() -> None:
+    files = {
+        "a.ts": "import { go } from './b'; function run() { go() }; export { run as go }",
+        "b.ts": "export function go() {}",
+        "c.ts": "import { go } from './a'; go()",
+    }
+
+    assert [("c", "certain")] == list_callers(files, "run")

@@ -114,6 +114,19 @@ class FormBuilder:
             member.owner_kind = kind
         return index
 
+    def test(self, kind: ex.TestKind, operands: tuple[int, ...], name: str = "", *, holds: bool = True) -> int:
+        """Add a test that the owner of a member access has passed, or has failed unless it `holds`.
+
+        `all` and `any` combine tests. The others say that the owner has the operand's `type`, has the type that the
+        operand binds as `name` (`guard`), has the `member` `name`, or has the operand as the `tag` in its field `name`.
+        """
+        return self._add(ex.TestExpr(kind, operands, name, holds))
+
+    def mark_tested(self, index: int, test: int) -> int:
+        if test and isinstance(member := self.expressions[index], ex.AttributeExpr):
+            member.test = test
+        return index
+
     def import_module(self, specifier: str, node: Node, name: str = "", *, types_only: bool = False) -> int:
         """Add an import of a module, or of its member `name`. `LanguageRules.find_module` resolves the specifier.
 

@@ -29,11 +29,15 @@ FORWARD = "<forward>"
 CALL_SIGNATURES = "<call>"
 # The prefix of a name that marks the member of an interface with the rest of the name as optional.
 OPTIONAL = "<optional>"
+# This plus a position is the name under which a type guard binds the type that it proves for that argument.
+GUARDED = "<guarded>"
+GUARDED_RECEIVER = GUARDED + "this"
 
 CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator", "result", "type_of"]
 # What the syntax says about the owner of a member. A `value` has only members that take a receiver. A `path` is a type
 # or module, so a call through it passes any receiver as its first argument.
 OwnerKind = Literal["", "value", "path"]
+TestKind = Literal["all", "any", "type", "guard", "member", "tag"]
 
 
 class Expression(Struct, tag_field="op", array_like=True, omit_defaults=True, gc=False):
@@ -65,6 +69,7 @@ class AttributeExpr(Expression, tag=3):
     owner: int
     is_called: bool = False
     owner_kind: OwnerKind = ""
+    test: int = OPAQUE
 
 
 class ImportExpr(Expression, tag=4):
@@ -201,9 +206,16 @@ class SignatureExpr(Expression, tag=26):
     generated: bool = False
 
 
+class TestExpr(Expression, tag=27):
+    kind: TestKind
+    operands: tuple[int, ...]
+    name: str
+    holds: bool
+
+
 AnyExpression = (
     OpaqueExpr | ConstantExpr | NameExpr | AttributeExpr | ImportExpr | CallExpr | SubscriptExpr | SliceExpr
     | SequenceExpr | MappingExpr | CollectionExpr | UnionExpr | ElementExpr | SpreadExpr | DefinitionExpr
     | ParameterExpr | InstanceExpr | TypeExpr | TypeParameterExpr | ReceiverExpr | NamespaceExpr | DeclaredExpr
-    | AssignExpr | StoreExpr | StoreItemExpr | ReturnExpr | SignatureExpr
+    | AssignExpr | StoreExpr | StoreItemExpr | ReturnExpr | SignatureExpr | TestExpr
 )  # fmt: skip

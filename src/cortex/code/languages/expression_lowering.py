@@ -47,14 +47,17 @@ class ExpressionLowering(Lowering):
         left = self.lower_field(node, "left")
         if operator not in LOGICAL_OPERATORS:
             right = self.lower_field(node, "right")
-            if operator == "instanceof" and node.children[0].type in _VARIABLES and self.builder.scope_index:
-                # From here on the variable may be used as an instance of the class.
-                widened = self.builder.union([left, self.builder.instance(right)])
-                self.builder.bind(self.text(node.children[0]), widened, "block")
+            if operator == "instanceof":
+                self.widen_tested(node.children[0], left, right)
             return self.builder.constant("primitive")
         self.builder.count_branch()
         right = self.lower_alternatives([node.child_by_field_name("right")])
         return right if operator in ("&&", "and") else self.builder.union([left, right])
+
+    def widen_tested(self, variable: Node, value: int, cls: int) -> None:
+        """After `variable instanceof cls`, the variable may be used as an instance of the class."""
+        if variable.type in _VARIABLES and self.builder.scope_index:
+            self.builder.bind(self.text(variable), self.builder.union([value, self.builder.instance(cls)]), "block")
 
     def lower_conditional(self, node: Node) -> int:
         self.lower_field(node, "condition")
@@ -74,9 +77,8 @@ class ExpressionLowering(Lowering):
         return self.lower_null(node)
 
     def lower_guarded(self, node: Node, field: str) -> None:
-        """Lower an `if` condition and the statement in `field`. There, `a instanceof B` narrows `a` to `B`."""
+        """Lower the branch `field` of an `if`, after its condition. There, `a instanceof B` narrows `a` to `B`."""
         condition = node.child_by_field_name("condition")
-        self.lower(condition)
         with self.builder.block():
             for test in find_children(condition, "binary_expression"):
                 variable = test.children[0]

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.form.access_paths import find_last_name
+from cortex.code.resolve.alternatives import rate_indirect_call
 from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import (
@@ -65,6 +66,16 @@ class SiteLinker:
             self.solver.at_level(0, find_targets, self.path, self.index), target
         ):
             certainty = "argument"
+        elif (
+            role == "direct"
+            and isinstance(target, v.FunctionValue)
+            and isinstance(self.access, ex.CallExpr)
+            and not isinstance(self.callee, ex.SubscriptExpr)
+            and self.solver.rules(self.path).is_type_checked(self.path)
+            and self.solver.scope(target).name not in (self.name, "constructor")
+        ):
+            with self.solver.without_parameters():
+                certainty = rate_indirect_call(self.solver, self.path, self.access.callee, target)
         return self.link(target, certainty, _ROLE_KINDS.get(role, "call"))
 
     def link_guess(self, target: Definition) -> CodeEdge:

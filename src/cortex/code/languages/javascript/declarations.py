@@ -7,12 +7,13 @@ from contextlib import contextmanager
 from tree_sitter import Node
 
 from cortex.code.form import keys
-from cortex.code.form.expressions import CALL_SIGNATURES, OPAQUE, OPTIONAL, SignatureExpr
+from cortex.code.form.expressions import CALL_SIGNATURES, GUARDED, GUARDED_RECEIVER, OPAQUE, OPTIONAL, SignatureExpr
 from cortex.code.form.lowering import Lowering, list_code_children
-from cortex.code.form.scopes import ScopeFlag, Visibility
+from cortex.code.form.scopes import NameBinding, ScopeFlag, Visibility
 from cortex.code.languages.comments import read_doc_comment
 from cortex.code.languages.doc_types import lower_doc_type, read_doc_types
 from cortex.code.languages.expression_lowering import ExpressionLowering, find_children
+from cortex.code.languages.javascript.conditions import Conditions
 from cortex.code.units import TYPE_KINDS, Unit
 
 SEQUENCE_TYPES = frozenset(
@@ -79,6 +80,10 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         self._type_variables: dict[str, int | None] = {}
         # The result types of the overload signatures above the next function.
         self._overload_results: list[int] = []
+        # The subjects and types of the predicates, such as `item is Cart`, in the next function's signatures.
+        self._predicates: list[tuple[str, int]] = []
+        self._last_predicate = ("", OPAQUE)
+        self.conditions = Conditions(self.builder)
         owners = _PROTOTYPE_OWNER.findall(source) if b".prototype" in source else ()
         self.constructor_functions = {name.decode() for name in owners}
 
@@ -95,6 +100,20 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     def on_predefined_type(self, node: Node) -> int:
         name = self.text(node)
         return OPAQUE if name in ("any", "unknown", "object") else self._lower_named_type(name, node)
+
+    def on_type_predicate(self, node: Node) -> None:
+        self._last_predicate = self.field_text(node, "name"), self.lower_field(node, "type")
+
+    def _collect_predicate(self, function: Node) -> None:
+        """Keep the predicate of a function whose result type was just lowered."""
+        result = function.child_by_field_name("return_type")
+        if result is not None and result.type != "type_annotation" and " is " in self.text(result):
+            self._predicates.append(self._last_predicate)
+
+    def _bind_predicates(self, predicates: Sequence[tuple[str, int]]) -> None:
+        names = {one.name: f"{GUARDED}{position}" for position, one in enumerate(self.builder.scope.parameters)}
+        for subject, value in predicates:
+            self.builder.bind(names.get(subject, GUARDED_RECEIVER), value)
 
     def on_this_type(self, node: Node) -> int:
         return self.builder.receiver()
@@ -306,6 +325,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.lower(node)
 
     def bind_name(self, name: str, value: int, visibility: Visibility | None) -> None:
+        self.conditions.note_assignment(name)
         if visibility is None:
             self.builder.assign(name, value)
         else:
@@ -356,7 +376,11 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             if statement.child_by_field_name("source"):
                 self.export(alias, self._import_source(statement, name, specifier))
             elif alias != name:
+                local = self.builder.scope.bindings.get(alias, [])[-1:]
                 self.export(alias, self.builder.name(name, specifier), specifier)
+                # An export does not replace what its name means inside the file.
+                for binding in local:
+                    self.builder.scope.bindings[alias].append(NameBinding(binding.expression, binding.block, "file"))
             else:
                 self._visible_names.add(name)
                 self.mark_exported(specifier)
@@ -560,6 +584,11 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self._lower_parameter(parameter, doc_types, next(values, OPAQUE))
         result, text = self.lower_annotation(node, "return_type", doc_types.get("", ""))
         self.builder.declare_result(self.builder.union(overloads) if overloads and not result else result, text)
+        if text:
+            self._collect_predicate(node)
+        if self._predicates:
+            self._bind_predicates(self._predicates)
+            self._predicates = []
 
     def _lower_parameter(self, node: Node, doc_types: dict[str, str], passed: int) -> None:
         builder = self.builder
@@ -573,6 +602,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             return
         for decorator in find_children(node, "decorator"):
             self.lower(decorator)
+        self.conditions.note_assignment(name)
         is_rest, is_optional = pattern.type == "rest_pattern", node.type == "optional_parameter"
         value = builder.parameter(
             name,
@@ -704,6 +734,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         signature = self.builder.expressions[self.on_function_type(node)]
         assert isinstance(signature, SignatureExpr)
         self._overload_results.append(signature.result)
+        self._collect_predicate(node)
 
     def _is_overload(self, node: Node) -> bool:
         following = find_statement(node).next_named_sibling if node.type in _SIGNATURES else None

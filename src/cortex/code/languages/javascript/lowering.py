@@ -31,6 +31,7 @@ _BROWSER_OBJECTS = frozenset(
     {"console", "document", "history", "localStorage", "location", "navigator", "sessionStorage"}
 )
 _MODULE_LOADERS = ("import.meta.glob", "require.context", "jest.requireActual", "vi.importActual")
+_ASSERTIONS = ("assert", "invariant", "ensure")
 _SETS_BASE = ("inherits", "util.inherits", "Object.setPrototypeOf")
 
 
@@ -51,13 +52,31 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
     on_string = on_template_string = ExpressionLowering.lower_string
     on_number = ExpressionLowering.lower_number
     on_null = on_undefined = on_true = on_false = ExpressionLowering.lower_null
-    on_binary_expression = ExpressionLowering.lower_binary
-    on_ternary_expression = ExpressionLowering.lower_conditional
     on_return_statement = ExpressionLowering.lower_return
 
     def on_identifier(self, node: Node) -> int:
         name = self.text(node)
         return self.builder.name(MODULE_EXPORTS if name == "exports" else name, node)
+
+    def on_binary_expression(self, node: Node) -> int:
+        left, right, operator = node.children[0], node.children[-1], self.field_text(node, "operator")
+        if operator == "instanceof":
+            value = self.lower(left)
+            cls = self.conditions.values[node.id] = self.lower(right)
+            self.widen_tested(left, value, cls)
+            return self.builder.constant("primitive")
+        if operator not in ("&&", "||"):
+            return self.lower_binary(node)
+        value = self.lower(left)
+        self.builder.count_branch()
+        self.conditions.add(left, right.start_byte, right.end_byte, holds=operator == "&&")
+        other = self.lower_alternatives([right])
+        return other if operator == "&&" else self.builder.union([value, other])
+
+    def on_ternary_expression(self, node: Node) -> int:
+        self.lower_field(node, "condition")
+        self.conditions.add_branches(node)
+        return self.lower_alternatives(map(node.child_by_field_name, ("consequence", "alternative")))
 
     def on_regex(self, node: Node) -> int:
         return self.builder.constant("RegExp")
@@ -119,6 +138,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         else:
             value = self.lower_named(right, target, node, left)
             self.builder.assign(target, value)
+        self.conditions.note_assignment(target)
         return value
 
     def on_augmented_assignment_expression(self, node: Node) -> int:
@@ -151,12 +171,22 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         else:
             called = self.lower(function)
             value = self.builder.call(called, [self.lower(one) for one in arguments], node, type_arguments=types)
+        self.conditions.values[node.id] = value
+        if arguments and callee.startswith(_ASSERTIONS):
+            self._add_assertion(node, arguments[0])
         if callee == "Object.assign" and isinstance(call := self.builder.expressions[value], CallExpr):
             # The result also has the members of the objects that are copied into it.
             copied = [one for one in call.arguments[1:] if isinstance(self.builder.expressions[one], MappingExpr)]
             return self.builder.union([value, *copied])
         hook = callee.removeprefix("React.")
         return self._add_hook_type(hook, value, types, node) if hook in _REACT_HOOKS else value
+
+    def _add_assertion(self, call: Node, first: Node) -> None:
+        """Add the condition of `assert(isCart(item))` or `assertCart(item)` for the rest of the block."""
+        statement = call.parent
+        if statement is not None and statement.type == "expression_statement" and call.children[0].type == "identifier":
+            is_subject = first.type in ("identifier", "member_expression")
+            self.conditions.add_following(call if is_subject else first, statement, holds=True)
 
     def _add_hook_type(self, hook: str, value: int, types: list[int], node: Node) -> int:
         """Add the type that a React function returns. A context is treated as its value."""
@@ -201,8 +231,16 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
     on_jsx_self_closing_element = on_jsx_opening_element
 
     def on_if_statement(self, node: Node) -> None:
+        self.lower_field(node, "condition")
+        self.conditions.add_branches(node)
         self.lower_guarded(node, "consequence")
         self.lower_field(node, "alternative")
+        self.conditions.add_exit(node)
+
+    def on_switch_statement(self, node: Node) -> None:
+        self.lower_field(node, "value")
+        self.conditions.add_cases(node)
+        self.lower_field(node, "body")
 
     def on_for_in_statement(self, node: Node) -> None:
         builder, left = self.builder, node.child_by_field_name("left")
@@ -304,6 +342,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
     def _call_method(self, function: Node, arguments: list[Node], types: list[int]) -> int:
         builder, member = self.builder, function.children[-1]
         owner, name = self.lower_field(function, "object"), self.text(member)
+        test = self.conditions.lower_test(function.children[0])
         if name == "reduce" and len(arguments) == 2:
             initial = self.lower(arguments[1])
             # The first total is not always of the later ones' type, such as `null`.
@@ -319,7 +358,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
             builder.call(owner, passed, member, kind="operator")
         elif values and name in ("push", "unshift", "add", "set"):
             builder.store_item(owner, values[0] if name == "set" else OPAQUE, values[-1])
-        return builder.call(builder.attribute(owner, name, member), values, member, type_arguments=types)
+        method = builder.mark_tested(builder.attribute(owner, name, member), test)
+        return builder.call(method, values, member, type_arguments=types)
 
     def _lower_argument(self, node: Node, owner: int, method: str, total: int = OPAQUE) -> int:
         if node.type not in FUNCTIONS or node.child_by_field_name("name") or method not in CALLBACK_METHODS:

@@ -297,6 +297,7 @@ class PhpLowering(ExpressionLowering):
         return self.lower_alternatives(list_code_children(node))
 
     def on_if_statement(self, node: Node) -> None:
+        self.lower_field(node, "condition")
         self.lower_guarded(node, "body")
         self.lower_alternatives(node.children_by_field_name("alternative"))
 

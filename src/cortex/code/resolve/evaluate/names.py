@@ -16,6 +16,7 @@ from cortex.code.resolve.evaluate.modules import (
     is_hidden_from_wildcard,
     list_rebinding_modules,
 )
+from cortex.code.resolve.evaluate.narrowing import find_narrowed_members
 from cortex.code.resolve.evaluate.rust.members import look_up_member
 from cortex.code.resolve.evaluate.shared_variables import apply_call_order
 from cortex.code.resolve.evaluate.solver import Solver, value_query
@@ -42,6 +43,8 @@ def look_up(solver: Solver, path: str, index: int, expression: NamedExpression) 
             return bindings
     else:
         owners = solver.evaluate(path, expression.owner)
+        if isinstance(expression, ex.AttributeExpr) and expression.test and solver.rules(path).is_type_checked(path):
+            return find_narrowed_members(solver, path, owners, expression)
         bindings = find_members(solver, owners, expression.name, path)
         if solver.rules(path).overloads and (
             extensions := find_extension_functions(solver, owners, expression.name, path)
