@@ -319,6 +319,91 @@ PROGRAMS = {
                 }"""
         },
     ),
+    "a benchmark that is named like the crate": (
+        "fill",
+        {
+            "src/lib.rs": "pub fn fill() {}",
+            "benches/shop.rs": "pub fn fill() {}",
+            "benches/other.rs": """use shop::fill; fn a() { fill() } // certain
+                fn b() { shop::fill() } // certain""",
+            "benches/third.rs": "mod shop; fn a() { shop::fill() }",
+            "Cargo.toml": PACKAGE % "shop",
+        },
+    ),
+    "a leading :: skips the modules of the file": (
+        "fill",
+        {
+            "src/lib.rs": "pub fn fill() {}",
+            "tests/all.rs": """use ::shop::fill; use ::shop::{fill as pour};
+                mod shop { pub fn fill() {} }
+                fn a() { fill() } // certain
+                fn b() { pour() } // certain
+                fn c() { ::shop::fill() } // certain
+                fn d() { shop::fill() }""",
+            "Cargo.toml": PACKAGE % "shop",
+        },
+    ),
+    "a leading :: in the 2015 edition": (
+        "inner.fill",
+        {
+            "src/lib.rs": """mod inner { pub fn fill() {} }
+                mod app { use ::inner::fill; fn a() { fill() } } // certain
+                fn b() { ::inner::fill() } // possible
+                use ::self; use inner::{::other};"""
+        },
+    ),
+    "variants from a glob import of another crate": (
+        "Theme.plain",
+        {
+            "src/lib.rs": """use paint::Colour::*;
+                struct Theme; impl Theme { fn plain(&self) {} }
+                fn a() { Red.plain(); Fixed(1).plain(); }
+                fn b() { GENERATED.plain() } // possible
+                fn c() { Theme.plain() } // certain"""
+        },
+    ),
+    "the argument selects a comparison of a standard type": (
+        "str.eq",
+        {
+            "src/lib.rs": """struct Name; impl PartialEq<Name> for str { fn eq(&self, name: &Name) -> bool { true } }
+                fn a(text: &str) { text.eq(text); <str as PartialEq<str>>::eq(text, "a"); }
+                fn b(text: &str) { text.eq(&Name); } // certain
+                fn c(text: &str) { <str as PartialEq<Name>>::eq(text, &Name); } // certain"""
+        },
+    ),
+    "macros of one name in several files": (
+        "Size.read",
+        {
+            "src/size.rs": """pub struct Size; impl Size { pub fn read() {} }
+                macro_rules! check { ($t:ident) => { $t::read() } } // possible
+                fn a() { check!(Size); }""",
+            "src/mode.rs": """struct Mode; impl Mode { fn read() {} }
+                macro_rules! check { ($t:ident) => { $t::read() } }
+                fn a() { check!(Mode); }""",
+        },
+    ),
+    "an explicit dereference": (
+        "Name.len",
+        {
+            "src/lib.rs": """struct Name; impl std::ops::Deref for Name { type Target = str; }
+                impl Name { fn len(&self) -> usize { (**self).len() } }
+                fn a(name: &Name) { (*name).len(); } // certain
+                fn b(name: &&Name) { (**name).len(); } // possible
+                impl Size for &Name { fn size(&self) { (**self).len(); } } // possible"""
+        },
+    ),
+    "a type of another crate may dereference to any conversion": (
+        "Width.from",
+        {
+            "src/lib.rs": """struct Width;
+                impl From<&str> for Width { fn from(text: &str) -> Width { Width } }
+                impl From<usize> for Width { fn from(size: usize) -> Width { Width } }
+                fn a(text: &paint::Text) { Width::from(&**text); } // possible
+                fn b(text: paint::Text) { Width::from(&*text); } // possible
+                fn c(text: &String) { Width::from(&**text); } // certain
+                fn d() { Width::from(1); }"""
+        },
+    ),
     "tests that are modules of one crate": (
         "prepare",
         {

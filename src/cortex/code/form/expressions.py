@@ -16,9 +16,12 @@ LAMBDA_RECEIVER = -1
 ALIAS_SCOPE = 0
 # The position of a `TypeParameterExpr` for a trait's associated type is this plus the ordinal of its symbol.
 ASSOCIATED_TYPE = 1000
-# The positions of an `ElementExpr` for the output of a future, and for the error of a `Result`.
+# The positions of an `ElementExpr` for the output of a future, the error of a `Result`, and the target of a `Deref`.
 AWAITED = -1
 FAILURE = -2
+TARGET = -3
+# The position for a value that is either its owner or the target of the owner's `Deref`.
+OWNER_OR_TARGET = -4
 # This plus a position is the name under which a class binds the default of a type parameter.
 DEFAULT_TYPE = "<default>"
 # The keyword for a trailing lambda. Such a lambda follows a call's parentheses and goes to the last parameter.

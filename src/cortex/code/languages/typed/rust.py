@@ -5,7 +5,7 @@ from typing import ClassVar
 
 from tree_sitter import Node
 
-from cortex.code.form.expressions import AWAITED, DEFAULT_TYPE, FAILURE, OPAQUE, ConstantExpr
+from cortex.code.form.expressions import AWAITED, DEFAULT_TYPE, FAILURE, OPAQUE, OWNER_OR_TARGET, TARGET, ConstantExpr
 from cortex.code.form.lowering import list_code_children
 from cortex.code.form.scopes import FormScope, ScopeFlag
 from cortex.code.languages.expression_lowering import find_children
@@ -116,6 +116,16 @@ class RustLowering(TypedLowering):
         if isinstance(self.builder.expressions[left], ConstantExpr):
             return right
         return self.builder.declared(self.builder.call_operator(left, self.operators[operator], [right], node), left)
+
+    def on_unary_expression(self, node: Node) -> int:
+        """Lower `**value`. References are not tracked, so only for `self` is it known that this goes past them."""
+        operand, value = last_child(node), self.lower_last(node)
+        if operand is None or not self.source.startswith(b"**", node.start_byte):
+            return value
+        owner = self.builder.scopes[self.builder.find_enclosing_type() or 0]
+        is_pointer = "reference" in owner.flags or owner.name in rust_library.POINTERS
+        is_own = self.text(last_child(operand)) == "self" and not is_pointer
+        return self.builder.element(value, TARGET if is_own else OWNER_OR_TARGET)
 
     def on_range_expression(self, node: Node) -> int:
         shape = "".join("x" if one.is_named else one.type for one in node.children if not one.is_extra)
@@ -336,7 +346,7 @@ class RustLowering(TypedLowering):
     on_self = TypedLowering.lower_name
     on_block = TypedLowering.lower_value_block
     on_while_expression = on_loop_expression = TypedLowering.lower_loop
-    on_reference_expression = on_unary_expression = on_else_clause = TypedLowering.lower_last
+    on_reference_expression = on_else_clause = TypedLowering.lower_last
     on_unsafe_block = on_async_block = on_dynamic_type = on_abstract_type = TypedLowering.lower_last
     on_generic_type = on_scoped_type_identifier = TypedLowering.lower_named_type
     on_reference_type = on_pointer_type = on_type_binding = on_higher_ranked_trait_bound = (
@@ -382,7 +392,7 @@ class RustLowering(TypedLowering):
                 inner = first_child(node)
                 return self.builder.type_of(self.lower_type(get_field(inner, "type") or inner))
             if text == "Self" or _MODULE_PATH.fullmatch(text):
-                return self._lower_segments(text.removeprefix("::").split("::"), node)
+                return self._lower_segments(text.split("::"), node)
             if qualifier := get_field(node, "path"):
                 return self.lower_path(get_field(node, "name"), self._lower_qualifier(qualifier))
         member = super().lower_path(node, owner)
@@ -442,7 +452,12 @@ class RustLowering(TypedLowering):
         return self.builder.scopes[self.builder.find_enclosing_type() or 0].extends or self.builder.receiver()
 
     def _lower_segments(self, segments: list[str], node: Node) -> int:
+        """Lower a path. If it starts with `::`, its first segment is empty."""
         head, modules = segments[0], self._list_enclosing_modules()
+        if not head and len(segments) > 1:
+            head, *rest = segments[1:]
+            is_hidden = head in self._named_modules
+            return self._import([f"::{head}", *rest], node) if is_hidden else self._lower_segments([head, *rest], node)
         if head in ("self", "super") and modules:
             levels = min(segments.count("super"), len(modules))
             segments = ["self", *segments[levels or 1 :]]
@@ -487,7 +502,7 @@ class RustLowering(TypedLowering):
         path = {"use_list": None, "use_wildcard": first_child(node)}.get(node.type, node)
         if node.type in ("scoped_use_list", "use_as_clause"):
             path = get_field(node, "path")
-        segments = [*prefix, *self.text(path).replace("::", " ").split()]
+        segments = [*prefix, *_split_path(self.text(path))]
         if len(segments) > 1 and segments[-1] == "self":
             segments.pop()
         if node.type.endswith("use_list"):
@@ -677,6 +692,11 @@ def _unwrap_repetitions(source: bytes) -> bytes:
         elif opened and (start := opened.pop())[0] == b"$(" and mark[1]:
             text[start.start() : start.end()] = text[mark.end() - 2 : mark.end()] = b"  "
     return bytes(text)
+
+
+def _split_path(text: str) -> list[str]:
+    segments = text.replace("::", " ").split()
+    return ["", *segments] if segments and text.startswith("::") else segments
 
 
 def _list_patterns(node: Node | None) -> list[Node]:

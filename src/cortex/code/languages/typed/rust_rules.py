@@ -82,6 +82,11 @@ class RustRules(TypedRules):
         """In Rust, a method's trait decides this, not its name."""
         return False
 
+    def accepts_type(self, declared: str, passed: str) -> bool:
+        """Accept a type of another crate anywhere, because it may be an alias or implement `Deref`."""
+        is_known = passed in rust_library.PRELUDE or passed in rust_library.FAMILIES or not passed[:1].isupper()
+        return not is_known or super().accepts_type(declared, passed)
+
     def can_name(self, user: str, path: str, flags: Collection[ScopeFlag]) -> bool:
         """Check whether code in the file `user` may call a function of the file `path`."""
         if user == path or "override" in flags:
@@ -152,8 +157,14 @@ class RustRules(TypedRules):
     def find_module(self, path: str, specifier: str) -> str | None:
         if specifier.endswith(".rs"):
             return self._find_file(join_path(posixpath.dirname(path), specifier))
-        head, *rest = specifier.split("::")
-        module = self._follow_segment(path, head) or self.find_global_module(path, head)
+        if not specifier:
+            # In the 2015 edition, a leading `::` names the crate's root.
+            return self._find_root(path)
+        head, *rest = specifier.removeprefix("::").split("::")
+        module, library = self._follow_segment(path, head), self.find_global_module(path, head)
+        is_crate = library is not None or self._is_dependency(path, head)
+        if module is None or specifier.startswith("::") or (is_crate and not self._declares_module(path, head)):
+            module = library
         if module is None and head not in rust_library.STANDARD_CRATES and not self._is_dependency(path, head):
             # In the 2015 edition, an import starts at the crate's root.
             module = self._follow_segment(self._find_root(path), head)
@@ -161,6 +172,10 @@ class RustRules(TypedRules):
             module = module and self._follow_segment(module, segment)
         # A module declared inside an inline module has a parent folder but no parent file.
         return module or (self.find_submodule(path, "/".join(rest)) if head == "self" else None)
+
+    def _declares_module(self, path: str, name: str) -> bool:
+        declaration = rf"\bmod\s+(r#)?{re.escape(name)}\b".encode(errors="replace")
+        return re.search(declaration, self.tree.read_file(path) or b"") is not None
 
     def _is_dependency(self, path: str, name: str) -> bool:
         package = self._find_package(path)
@@ -222,10 +237,7 @@ class RustRules(TypedRules):
                 file for file in self.tree.files_in(folder) if file.endswith(".rs") and self._is_root(file)
             ):
                 top = path.removeprefix(folder).lstrip("/").partition("/")[0].removesuffix(".rs")
-                declaration = re.compile(rf"\bmod\s+{re.escape(top)}\b".encode(errors="replace"))
-                return next(
-                    (root for root in roots[:-1] if declaration.search(self.tree.read_file(root) or b"")), roots[-1]
-                )
+                return next((root for root in roots[:-1] if self._declares_module(root, top)), roots[-1])
         return path
 
     @cached_property

@@ -1,6 +1,7 @@
 """The evaluators that differ for Rust."""
 
 from cortex.code.form import expressions as ex
+from cortex.code.form import keys
 from cortex.code.languages.typed import rust_library as library
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.evaluators import EVALUATORS
@@ -34,6 +35,9 @@ def _evaluate_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> V
     values = evaluate_bindings(solver, bindings)
     if use.is_type:
         return values
+    may_be_variant = bindings == UNKNOWN and use.name[:1].isupper() and not use.name.isupper()
+    if may_be_variant and (enum := _find_outside_enum(solver, path)):
+        return only(v.OutsideValue(f"{enum}.{use.name}")) if use.is_called else t.make_untracked(NOTHING)
     if use.is_called:
         return _make_callable(values)
     if bindings == only(v.OutsideValue(use.name)):
@@ -48,6 +52,13 @@ def _evaluate_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> V
     if values and all(map(_is_outside_constant, values)):
         return t.make_untracked(NOTHING)
     return refine_variable(solver, path, index, bindings, t.merge(values))
+
+
+def _find_outside_enum(solver: Solver, path: str) -> str:
+    """Find an enum of another crate whose variants a file imports, if all its glob imports are resolved."""
+    owners = solver.evaluate_all(path, solver.form(path).list_by_key(keys.WILDCARDS))
+    enums = [t.get_path(one) for one in owners if t.get_name(one)[:1].isupper()]
+    return min(enums) if enums and owners.isdisjoint(v.UNKNOWNS) else ""
 
 
 def _is_outside_constant(value: v.AbstractValue) -> bool:
@@ -165,9 +176,18 @@ def _evaluate_element(solver: Solver, path: str, _index: int, element: ex.Elemen
     owners = solver.evaluate(path, element.owner)
     if element.position is None:
         return find_elements(solver, owners) or UNKNOWN
+    if element.position in (ex.TARGET, ex.OWNER_OR_TARGET):
+        return unite([_follow_stars(solver, one, is_target=element.position == ex.TARGET) for one in owners])
     if element.position == ex.AWAITED:
         return unite([_await(solver, one) for one in owners])
     return read_position(solver, owners, 1 if element.position == ex.FAILURE else element.position)
+
+
+def _follow_stars(solver: Solver, value: v.AbstractValue, *, is_target: bool) -> Values:
+    targets = dereference(solver, value) if isinstance(value, v.InstanceValue) else NOTHING
+    if not targets or is_target:
+        return targets or only(value)
+    return t.make_untracked(list_contents(solver, targets | {value}))
 
 
 def _await(solver: Solver, value: v.AbstractValue) -> Values:

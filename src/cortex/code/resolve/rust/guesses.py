@@ -1,6 +1,7 @@
 """The rules that exclude a match by name in Rust."""
 
 from cortex.code.form import expressions as ex
+from cortex.code.form import keys
 from cortex.code.form.access_paths import find_last_name
 from cortex.code.languages.typed.rust_rules import RustRules
 from cortex.code.resolve.evaluate import values as v
@@ -59,7 +60,10 @@ def _may_qualify(solver: Solver, path: str, use: ex.AttributeExpr, macro: str, f
     aliases = {alias for name in filter(None, (*names, block.trait_name)) for alias in list_aliases(solver, path, name)}
     if not written.name.startswith("$"):
         return written.name in aliases
-    invoking = {path, *solver.files_mentioning(macro + "!", path)}
+    # A file that defines a macro of the same name invokes its own.
+    defining = set(solver.files_mentioning(keys.DEFINITION + macro, path))
+    defining.intersection_update(solver.files_mentioning(keys.ALIAS + macro, path))
+    invoking = {path} | set(solver.files_mentioning(macro + "!", path)) - defining
     return (
         any(not invoking.isdisjoint(solver.files_mentioning(one, path)) for one in aliases) or function.path in invoking
     )

@@ -29,6 +29,7 @@ from cortex.code.resolve.evaluate.values import NOTHING, TYPE_DEPTH_MAX, UNKNOWN
 
 # The traits whose implementation is selected by the type of the argument, which is not converted.
 _SELECTED_BY_ARGUMENT = frozenset({"from", "try_from", "index", "add", "sub", "mul", "div"})
+_COMPARISONS = frozenset({"eq", "ne", "partial_cmp", "lt", "le", "gt", "ge"})
 
 
 class GuessValue(v.UnknownValue, frozen=True, kw_only=True):
@@ -110,7 +111,22 @@ def find_candidates(solver: Solver, path: str, index: int) -> Values:
     if access.name in _SELECTED_BY_ARGUMENT and (call := find_call(solver, path, index)) and len(call.arguments) == 1:
         kept = frozenset(one for one in candidates if _may_accept(solver, path, call, one))
         return kept or only(v.OutsideValue(access.name))
+    if access.name in _COMPARISONS and (call := find_call(solver, path, index)) and call.arguments:
+        # With a single implementation, the argument may be converted. A standard type has implementations of its own.
+        kept = frozenset(
+            one for one in candidates if not _extends_outside_type(solver, one) or _may_accept(solver, path, call, one)
+        )
+        return kept or only(v.OutsideValue(access.name))
     return candidates
+
+
+def _extends_outside_type(solver: Solver, candidate: v.AbstractValue) -> bool:
+    binding = candidate.binding if isinstance(candidate, GuessValue) else candidate
+    return (
+        isinstance(binding, v.BindingValue)
+        and "override" in get_definition_flags(solver.form(binding.path), binding.expression)
+        and impls.describe_declaring_block(solver, (binding.path, binding.expression)).kind == "named"
+    )
 
 
 def _has_binding(candidates: Values) -> bool:
@@ -144,7 +160,7 @@ def _may_accept(solver: Solver, path: str, call: ex.CallExpr, candidate: v.Abstr
         return True
     declared, passed = (
         solver.evaluate(binding.path, scope.parameters[-1].declared),
-        solver.evaluate(path, call.arguments[0]),
+        solver.evaluate(path, call.arguments[-1]),
     )
     if call.kind == "operator" and block.kind != "class":
         # The standard library implements the operator too, so only an operand of the tree's type selects this one.
