@@ -80,6 +80,16 @@ def test_implicitly_called_methods_are_not_unused(project: Repository) -> None:
     )
 
 
+def test_type_with_many_creations_still_has_tests(
+    project: Repository, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    more = "".join(f"fn make_{size}() -> Bag {{ Bag {{ size: {size} }} }}\n" for size in range(20))
+    other = Repository(tmp_path_factory.mktemp("many"), project.home).write({"src/lib.rs": SOURCE + more})
+
+    assert [one.name for one in other.ask(ask.FindTests(name="Bag.fmt")).tests] == ["shows_a_bag"]
+    assert not other.ask(ask.FindCallers(name="Bag.fmt")).guesses
+
+
 def test_guessed_caller_does_not_hide_the_tests(project: Repository, tmp_path_factory: pytest.TempPathFactory) -> None:
     generic = "fn show<T: Display>(item: T, f: &mut Formatter) { item.fmt(f); }"
     other = Repository(tmp_path_factory.mktemp("other"), project.home).write({"src/lib.rs": SOURCE + generic})

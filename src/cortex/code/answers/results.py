@@ -18,7 +18,7 @@ UnusedCertainty: TypeAlias = Literal["private", "exported", "possibly_used"]
 ChangeKind: TypeAlias = Literal["added", "removed", "signature", "body"]
 
 # A `possible` edge of one of these kinds is based on more evidence than a matching name.
-_REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload")
+_REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload", "instantiate")
 
 
 def is_guess(certainty: str, relation: str) -> bool:
