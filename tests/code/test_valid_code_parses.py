@@ -26,6 +26,7 @@ VALID = [
     ("csharp", "class A { int F(bool async) => async ? G(async) : H(async: false); }"),
     ("rust", 'unsafe extern "C" { pub safe fn f(); }\nfn g(a: impl async Fn()) { try!(a); }'),
     ("rust", "fn f() { let S { #[cfg(a)] x, .. } = g(); }"),
+    ("rust", "macro_rules! m { ( $ ty: ident ) => { impl A for $ty {} }; }"),
     ("php", "<?php class A { function __construct(public private(set) int $a) {} }"),
     ("python", "class A[T: int = str, U = list[int]]: pass\ndef f[T = int](a: T, B = 1): pass"),
     ("go", "package a\nfunc f() { p := new(g(1)) }"),

@@ -98,6 +98,8 @@ _WORKAROUNDS: dict[str, tuple[_Workaround, ...]] = {
         _Workaround(rb"[,({]\s*(#\[\w+\([^\]\n]*\)\])(?=\s*(?:ref |mut )*[\w.]+\s*[,:(})])"),
         _Workaround(rb"(~)(?!const)", _swap(b"~", b"+")),
         _Workaround(rb"= (for<[' ,\w]+>) ?(?:move )?\|"),
+        # A space in the name of a macro's variable.
+        _Workaround(rb"\$( +)(?=\w)", _make_identifier),
     ),
     "php": (
         _Workaround(rb"\b(?:public|protected|private) ((?:public|protected|private)\(set\))"),
