@@ -28,7 +28,10 @@ _LOCAL_DECORATOR = re.compile(
     r"|allow(?!\((dead_code|unused))|deprecated|async_trait|repr|non_exhaustive|macro_use|rustfmt|expect|warn)\b"
 )
 _DOC_ANNOTATION = re.compile(r"(?m)^@(?:[A-Z]|(?:test|before|after|hook|filter|command|api|required)\b)")
-_IMPLICIT_USE_NOTE = re.compile(r"(?i)\b(?:via|by|through|using) reflection|\breflectively|\bJNI\b|\bfrom native")
+_IMPLICIT_USE_NOTE = re.compile(
+    r"(?i)\b(?:(?:via|by|through|using) reflection|reflectively|JNI\b|from native|x?gettext|implement\w+ (?:of )?hook_"
+    r"|(?:never|not) (?:called|used),? but|(?:do not|don't|never) (?:remove|delete) (?:this|it|me)\b)"
+)
 
 _COMMON_HOOKS = (
     r"__\w+__|operator\b.*|[^\w#$].*|constructor|initialize|method_missing|to_s|[tT]oString|toJSON|valueOf|[eE]quals"
@@ -45,6 +48,7 @@ _LANGUAGE_HOOKS = {
     "csharp": r"this\[\]|Get(Async)?Enumerator|MoveNext(Async)?|Current|GetAwaiter|GetResult|IsCompleted|Deconstruct"
     r"|DisposeAsync|GetPinnableReference|PrintMembers|Append(Literal|Formatted)|ShouldSerialize\w+|\w+Specified",
     "rust": r"_\w+",
+    **dict.fromkeys(("c", "cpp"), r"Java_\w+|JNI_On\w+"),
     "go": r"String|GoString|Error|Unwrap|Is|As|Format|(Unm|M)arshal\w+|Gob(En|De)code",
 }
 _SCRIPT_METHODS = r"then|next|return|throw|handleEvent|ng[A-Z]\w+|\w+Callback"
@@ -54,7 +58,7 @@ _FRAMEWORK_METHODS = {
     r"|has_\w*perms?|db_for_\w+|allow_(relation|migrate)|to_(python|url)"
     r"|read(line|lines|into|able)?|write(lines)?|writable|flush|close"
     r"|seek(able)?|tell|fileno|isatty|keys|(find|create|exec|load)_(spec|module)|invalidate_caches|time_\w+|on_\w+"
-    r"|resolve_\w+|model_post_init|utcoffset",
+    r"|resolve_\w+|model_post_init|utcoffset|GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS",
     "php": r"handle|failed|boot\w*|initialize\w+|scope[A-Z]\w*|[gs]et\w+Attribute|compose|subscribe|terminate"
     r"|middleware|render|report|context|broadcast\w+"
     r"|routeNotificationFor\w+|retryUntil|backoff|uniqueId|tags|up|down|\w+Action",
@@ -71,7 +75,7 @@ _FRAMEWORK_FUNCTIONS = {
     "python": r"setup|teardown|pytest_\w+|(up|down)grade\w*|(create|make)_app|app|application|handler|includeme"
     r"|load_tests|(setUp|tearDown)Module|(un)?load_\w+_extension|_jupyter_\w+|task_\w+|Meta|Config|Media|Command",
     "ruby": r"\w+(Controller|Helper|Policy|Serializer|Decorator)",
-    "php": r"\w+(Controller|Policy|Observer|Listener|Subscriber|Cest|Bench)",
+    "php": r"\w+(Controller|Policy|Observer|Listener|Subscriber|Cest|Bench)|smarty_\w+",
     "java": r"\w+MX?Bean",
     "csharp": r"Startup\w*|Program|\w+(Controller|ViewComponent)",
     "rust": r"(de)?serialize",
@@ -124,7 +128,10 @@ _CLASS_VALUES = {
 _REFLECTED_CLASS = (
     r"(?:typeof\(NAME\)|NAME\.class)\s*(?:\.GetTypeInfo\(\)\s*)?\.\w*(?:Methods|Properties|Method\((?!\"))"
 )
-_REGISTERED_OBJECT = r"(?i:register|subscribe|install|expose|Fire)\w*\((?:new )?NAME\("
+_REGISTERED_OBJECT = (
+    r"(?i:register|subscribe|install|expose|Fire)\w*\((?:new )?NAME\("
+    r"|(?:target|handler|listener|observer|callback|delegate|plugin)s?=\[?NAME\("
+)
 _NO_HANDOVER = re.compile(r"^\s*(class|from|import|def|#|\*|//)|isinstance|issubclass|[mM]ock|patch|Log(ger|Factory)")
 _ACCESSOR = re.compile(r"(get|set|is|has)[A-Z]\w*")
 _GO_INTERFACE_NOTE = re.compile(r"(?i)\b(implements?|satisf(y|ies)|interface|templates?)\b")
@@ -142,6 +149,9 @@ def is_language_hook(language: str, unit: Unit) -> bool:
         or re.fullmatch(_COMMON_HOOKS, unit.name)
         or _matches(_LANGUAGE_HOOKS, language, unit)
     ):
+        return True
+    # In PHP before version 8, a method with the name of its class is the constructor.
+    if language == "php" and unit.kind == "method" and unit.qualified_name.split(".")[-2:] == [unit.name] * 2:
         return True
     # The C# compiler looks for types such as `System.Runtime.CompilerServices.IsExternalInit`.
     return unit.qualified_name.startswith("System." if language == "csharp" else "JSX.")
@@ -270,8 +280,12 @@ def _describe_outside_trait(inquiry: Inquiry, owners: list[UnitId]) -> str | Non
 
 def _list_member_reasons(inquiry: Inquiry, unit: UnitId, owners: list[UnitId], language: str) -> Iterator[str]:
     definition, owner = inquiry.get_unit(unit), inquiry.get_unit(owners[0])
-    if "private " in definition.signature or not (definition.exported or language == "java"):
+    # A member of a private interface is not exported, but it is as visible as the interface.
+    is_visible = definition.exported or language == "java" or owner.kind == "interface"
+    if "private " in definition.signature or not is_visible:
         return
+    if definition.name == "value" and "@interface" in owner.signature:
+        yield "an annotation can set it without its name"
     if language != "rust" and any(_exposes_others(language, inquiry.get_unit(one)) for one in owners):
         yield f"its class {owner.name} is decorated"
     if language in ("php", "csharp", "ruby", "java") and _matches(_FRAMEWORK_FUNCTIONS, language, owner):

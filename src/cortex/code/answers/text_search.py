@@ -10,7 +10,7 @@ from cortex.code.answers.inquiry import Inquiry
 from cortex.code.index import search_rows
 from cortex.code.index.terms import list_terms
 from cortex.code.syntax.decoding import decode_source, is_binary
-from cortex.code.units import Unit, UnitId
+from cortex.code.units import TYPE_KINDS, Unit, UnitId
 from cortex.code.versions.secret_files import is_secret_file
 
 # If more symbols than this share a name, their uses are not resolved, so every mention of the name is reported.
@@ -39,10 +39,13 @@ _ACTIVE_COMMENT = re.compile(
 )
 _WORD = re.compile(r"\w+")
 _ACCESSOR = re.compile(r"(?:get|set|is|has)([A-Z]\w*)")
+_CAPITALIZED_WORD = re.compile(r"[A-Z]+(?![a-z])[^A-Z]*|[A-Z][^A-Z]*")
 _PLATFORM = re.compile(
     r"(?i)(?<![a-z])(unix|posix|linux|windows|win(32|64)?|darwin|mac(os)?|ios|android|\w*bsd|wasm|wasi|web"
     r"|native|browser|x86|arm|aarch64|fallback|stubs?|compat|dummy|noop|polyfills?|java\d+)(?![a-z])"
 )
+_PHP_CALL = r"\b(?<!\$)(?<!function )NAME ?\("
+_PHP_TYPE_USE = r"\b(?:(?:new|extends|implements|instanceof) +[\w\\]*\bNAME\b|(?<!\$)NAME::)"
 _SCRIPT_LANGUAGES = {"javascript", "typescript", "tsx", "vue", "svelte", "astro"}
 
 
@@ -98,11 +101,13 @@ class TextSearch:
         name = f"(?:{'|'.join(map(re.escape, names))})"
         in_string = re.compile(rf"""(?:["']{name}["']|[#$]\{{[\w.]*\b{name}\b).*""")
         in_kotlin = re.compile(rf"\b{name}\b.*")
-        for path in sorted(find_files(inquiry, names)):
+        for path in sorted(find_files(inquiry, filter(str.isidentifier, names))):
             if is_same_language(inquiry, path, unit.path):
                 pattern = in_kotlin if inquiry.view.language(path) == "kotlin" else in_string
                 yield from (Mention(f"{path}:{number}") for number, _ in find_lines(inquiry, path, pattern))
-        in_template = re.compile(rf"""(?:[.<{{"']{name}\b|^[\s-]*{name} ?[:=]).*""", re.MULTILINE)
+        # A name of several words counts anywhere. A single word must look like a member, a key or an argument.
+        context = r"\b{0}\b" if len(names) > 1 else r"""[.<{{"']{0}\b|(?:^[ \t-]*|[(,\[] *){0} ?[:=]|\s{0}=["']"""
+        in_template = re.compile(f"(?:{context.format(name)}).*", re.MULTILINE)
         yield from self._find_outside_code(names, in_template)
 
     def _find_outside_code(
@@ -146,14 +151,19 @@ class TextSearch:
         if accessor is None or self._inquiry.view.language(unit.path) not in ("java", "php"):
             return []
         name = accessor[1][0].lower() + accessor[1][1:]
-        return list(dict.fromkeys([name, re.sub(r"(?=[A-Z])", "_", name).lower()]))
+        words = [word.lower() for word in _CAPITALIZED_WORD.findall(accessor[1])]
+        # The property of `getURL` is `URL`.
+        kept = [accessor[1]] if accessor[1][:2].isupper() else []
+        return list(dict.fromkeys([name, *kept, "_".join(words), "-".join(words)]))
 
     def _compile(self, unit: UnitId, names: list[str]) -> re.Pattern[str]:
         # The name comes before the lookbehind, so that the regex engine can use a fast literal search.
         pattern = "|".join(rf"{name}(?<!\w{name})(?!\w).*" for name in map(re.escape, names))
-        is_php = self._inquiry.view.language(unit.path) == "php"
-        # PHP ignores the case of a method's name.
-        return re.compile(rf"{pattern}|(?:->|::)(?i:{re.escape(names[0])})\(.*" if is_php else pattern)
+        if self._inquiry.view.language(unit.path) != "php":
+            return re.compile(pattern)
+        # PHP ignores the case of the names of functions, methods and types.
+        form = _PHP_TYPE_USE if self._inquiry.get_unit(unit).kind in TYPE_KINDS else _PHP_CALL
+        return re.compile(f"{pattern}|(?i:{form.replace('NAME', re.escape(names[0]))}).*")
 
     def _list_unrelated(self, unit: UnitId) -> list[UnitId]:
         """List the symbols of the same name whose uses cannot be uses of this one. Return none if they are many."""
@@ -216,7 +226,12 @@ def _find_names(text: str, names: set[str]) -> list[str]:
     if len(names) <= _SEARCHED_NAMES_MAX:
         return [name for name in names if name in text]
     words = set(_WORD.findall(text))
-    return [name for name in names if name in words or (not name.isidentifier() and name in text)]
+    return [name for name in names if name in words or (_has_words(name, words) and name in text)]
+
+
+def _has_words(name: str, words: set[str]) -> bool:
+    """Check whether a name with punctuation, such as `pool-size`, may occur in a text with these words."""
+    return not name.isidentifier() and words.issuperset(_WORD.findall(name))
 
 
 def _is_prose(line: str, units: list[Unit]) -> bool:

@@ -1,0 +1,80 @@
+"""Uses that do not spell a symbol's name as it is defined: slots, properties, other cases and protocols."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from cortex.code.answers import questions as ask
+from cortex.code.answers.text import format_answer
+from repositories import CodeHome, Repository
+
+FILES = {
+    "cs/Link.cs": """class Link {
+  [ComImport, Guid("0")] private interface IShell { void FirstSlot(); void Save(); }
+  private interface IPlain { void DeadPlain(); void Load(); }
+  static void Main(IShell shell, IPlain plain) { shell.Save(); plain.Load(); }
+}
+""",
+    "java/Limits.java": """public class Limits {
+  @interface Unit { String value(); int deadElement() default 1; }
+  @Unit("s") int wait;
+  public static void main(String[] a) { new Limits(); }
+  public void setWaitSeconds(int n) {}
+  public void setDepth(int n) {}
+  public void setRetryCount(int n) {}
+  public void setPoolSize(int n) {}
+  public void setURL(String s) {}
+  public void setDead(int n) {}
+}
+""",
+    "java/LimitsSpec.groovy": "new Limits(depth: 2\n  , waitSeconds: 1).URL = 'a'\n// a dead end",
+    "java/build.xml": '<limits name="a" retryCount="3"/>',
+    "java/application.yml": "limits:\n  pool-size: 3",
+    "java/glue.c": "void Java_Limits_probe(void *env) {}",
+    "php/plugin.php": """<?php
+/** This function is never called, but gettext extracts its strings. */
+function list_texts() { t('Title'); }
+/** Implements hook_menu(). */
+function shop_menu() {}
+/** Does nothing. */
+function dead_function() {}
+function smarty_modifier_shout($text) {}
+function drawBox() {}
+class Basket { function Basket() {} }
+class Prices { const TAX = 1; }
+""",
+    "php/index.php": "<?php\nDrawbox();\nnew basket();\necho PRICES::TAX;\n$dead_Function = 1;",
+    "py/site.py": """class Home:
+    def GET(self): pass
+    def dead_method(self): pass
+class Collector:
+    def comment(self, text): pass
+routes = ("/", "Home")
+XMLParser(target=Collector())
+""",
+}
+LIVE = """FirstSlot Unit.value setWaitSeconds setDepth setRetryCount setPoolSize setURL Java_Limits_probe list_texts
+shop_menu smarty_modifier_shout drawBox Basket.Basket Prices GET comment"""
+DEAD = {"DeadPlain", "deadElement", "setDead", "dead_function", "dead_method"}
+
+pytestmark = pytest.mark.xdist_group("unused with implicit uses")
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
+    with CodeHome(tmp_path_factory.mktemp("home")) as home:
+        yield Repository(tmp_path_factory.mktemp("project"), home).write(FILES)
+
+
+def test_exactly_the_dead_code_is_unused(project: Repository) -> None:
+    report = project.ask(ask.FindUnused())
+
+    assert {unit.name for unit in report.units + report.exported} == DEAD
+
+
+@pytest.mark.parametrize("name", LIVE.split())
+def test_callers_says_how_live_code_may_be_used(project: Repository, name: str) -> None:
+    answer = project.ask(ask.FindCallers(name=name))
+
+    assert answer.edges.total or any("possibly used" in note or "implicitly" in note for note in answer.notes)
+    assert not format_answer(answer)[0].startswith("No callers")
