@@ -52,10 +52,44 @@ class Collector:
 routes = ("/", "Home")
 XMLParser(target=Collector())
 """,
+    "py/ducks.py": """import sys, outside
+class Log:
+    def warning(self, text): pass
+class Socket:
+    def makefile(self): pass
+class Reply:
+    def getheaders(self): pass
+class Screen:
+    def erase(self): pass
+class Target:
+    def __init__(self): outside.Parser(target=self)
+    def doctype(self): pass
+class Made:
+    def greet(self): pass
+class Local:
+    def __init__(self): print(self)
+    def used(self): return 1
+    def dead_local(self): pass
+def keep(local): local.used()
+def make(): return Made()
+outside.run({"logger": Log()}, factory=make)
+outside.Handler(
+    Socket(), None
+)
+reply = Reply()
+outside.extract(1, reply)
+sys.screen = Screen()
+Target()
+local = Local()
+keep(local)
+outside.show(local.used(), Local().used())
+""",
+    "js/ducks.js": 'import {run} from "outside"\nclass Plugin { apply() {} }\nrun({plugins: [new Plugin()]})',
 }
 LIVE = """FirstSlot Unit.value setWaitSeconds setDepth setRetryCount setPoolSize setURL Java_Limits_probe list_texts
-shop_menu smarty_modifier_shout drawBox Basket.Basket Prices GET comment"""
-DEAD = {"DeadPlain", "deadElement", "setDead", "dead_function", "dead_method"}
+shop_menu smarty_modifier_shout drawBox Basket.Basket Prices GET comment warning makefile getheaders erase
+doctype greet apply"""
+DEAD = {"DeadPlain", "deadElement", "setDead", "dead_function", "dead_method", "dead_local"}
 
 pytestmark = pytest.mark.xdist_group("unused with implicit uses")
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import cast
 
+from cortex.code.answers.duck_typing import find_passed_instance
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.text_search import TextSearch, find_files, find_lines, is_same_language
 from cortex.code.answers.type_family import find_owning_types, list_bases, list_descendants
@@ -128,10 +129,7 @@ _CLASS_VALUES = {
 _REFLECTED_CLASS = (
     r"(?:typeof\(NAME\)|NAME\.class)\s*(?:\.GetTypeInfo\(\)\s*)?\.\w*(?:Methods|Properties|Method\((?!\"))"
 )
-_REGISTERED_OBJECT = (
-    r"(?i:register|subscribe|install|expose|Fire)\w*\((?:new )?NAME\("
-    r"|(?:target|handler|listener|observer|callback|delegate|plugin)s?=\[?NAME\("
-)
+_REGISTERED_OBJECT = r"(?i:register|subscribe|install|expose|Fire)\w*\((?:new )?NAME\("
 _NO_HANDOVER = re.compile(r"^\s*(class|from|import|def|#|\*|//)|isinstance|issubclass|[mM]ock|patch|Log(ger|Factory)")
 _ACCESSOR = re.compile(r"(get|set|is|has)[A-Z]\w*")
 _GO_INTERFACE_NOTE = re.compile(r"(?i)\b(implements?|satisf(y|ies)|interface|templates?)\b")
@@ -187,6 +185,16 @@ def _list_reasons(inquiry: Inquiry, unit: UnitId, search: TextSearch) -> Iterato
         yield from _list_member_reasons(inquiry, unit, owners, language)
     if definition.exported:
         yield from _list_public_reasons(inquiry, unit, language)
+    yield _describe_passed_object(inquiry, definition, owners)
+
+
+def _describe_passed_object(inquiry: Inquiry, member: Unit, owners: list[UnitId]) -> str | None:
+    # `exported` does not fit here, because it is also false if only the class is hidden.
+    is_hidden = member.name.startswith(("_", "#")) or re.search(r"\b(private|protected|static) ", member.signature)
+    if is_hidden or not owners or member.kind not in ("method", "property"):
+        return None
+    place = find_passed_instance(inquiry, owners)
+    return place and f"an object of its class is passed on at {place}"
 
 
 def _list_public_reasons(inquiry: Inquiry, unit: UnitId, language: str) -> Iterator[str | None]:
