@@ -1,20 +1,16 @@
 """Moving a base tree along the history, so that commits which are not a side's own work are not its changes."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 
-from cortex.code.merge.deadline import limit_time
-from cortex.code.merge.diff import merge_lines
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
 from cortex.code.sessions.history import find_pulled_commits, find_shared_commit
+from cortex.code.sessions.line_merges import try_merge_lines
 from cortex.code.trees.filtered_files import select_checked_out
 from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
-
-_LINE_MERGE_SECONDS_MAX = 2
 
 
 def move_base(
@@ -57,11 +53,7 @@ def skip_pulled_commits(workspace: Workspace, base: Tree, tree: Tree) -> Tree:
 
 
 def merge_file_lines(trees: Three[Tree], path: str) -> bytes | None:
-    base, ours, theirs = (read_available(tree, path) for tree in trees)
-    if base is not None and ours is not None and theirs is not None:
-        with suppress(TimeoutError), limit_time(_LINE_MERGE_SECONDS_MAX):
-            return merge_lines(Three(base, ours, theirs))
-    return None
+    return try_merge_lines(trees.map(lambda tree: read_available(tree, path)))
 
 
 def _apply_commits(

@@ -5,13 +5,19 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
-from cortex.code.sessions.landing import find_landed_commit
+from cortex.code.sessions.landing import LANDED_COMMITS_MAX, OWN_COMMITS_MAX, find_landed_commit
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.remotes import RemoteBranch, read_remotes
 from cortex.errors import Unavailable
 
 _CACHED_ANSWERS = 512
+_CACHED_OUTLINES = 64
 _REFLOG_ENTRIES_MAX = 1_000
+# No path starts with a slash. The other options undo what a user may have configured for `git log`.
+_OUTLINE = (
+    *("-c", "log.diffMerges=separate", "-c", "log.showRoot=true", "log", "--format=/%P", "--name-only", "-z", "-m"),
+    *("--topo-order", "--no-renames", "--no-show-signature", "--no-notes", "--ignore-submodules=none"),
+)
 # The reflog messages of commands that write a new change, and of those that copy one during a rebase.
 _AUTHORED = re.compile(r"commit(?! \(merge\))|cherry-pick|revert|am:")
 _REWRITTEN = re.compile(r"[^:]*\((pick|reword|edit|squash|fixup|continue)\):")
@@ -34,6 +40,13 @@ class SessionHistory(NamedTuple):
         return any(commit != self.shared for commit in self.settled)
 
 
+class _Outline(NamedTuple):
+    """The parents of each of some commits, newest first, and all the paths that those commits change."""
+
+    parents: list[list[str]]
+    paths: frozenset[str]
+
+
 class LocalCommit(NamedTuple):
     """A commit that was created in a worktree. `is_authored` is false for a copy that a rebase made."""
 
@@ -51,9 +64,8 @@ class WorkLine(NamedTuple):
 def divide_history(git: Git, commit: str, line: WorkLine, target: GitHead) -> SessionHistory:
     """Divide the history of one of a session's commits. The target must have a commit."""
     aimed = str(target.commit)
-    common = find_shared_commit(git, commit, aimed)
-    if common in {None, commit}:
-        return SessionHistory((common,) if common else (), common)
+    if commit == aimed:
+        return SessionHistory((commit,), commit)
     remotes = read_remotes(git)
     others = tuple(one for one in remotes.branches if one.fetched and one.name != line.branch)
     return _divide(git, commit, line, aimed, remotes.find_upstream(target.branch), others)
@@ -102,9 +114,12 @@ def list_commits(git: Git, commit: str, excluded: Iterable[str], *options: str) 
 def _divide(
     git: Git, commit: str, line: WorkLine, aimed: str, upstream: str | None, others: tuple[RemoteBranch, ...]
 ) -> SessionHistory:
-    common = find_shared_commit(git, commit, aimed)
-    assert common is not None
     tips = tuple(dict.fromkeys(filter(None, (aimed, upstream))))
+    if plain := _find_plain_start(git, commit, tips, others):
+        return SessionHistory((plain,), plain)
+    common = find_shared_commit(git, commit, aimed)
+    if common is None or common == commit:
+        return SessionHistory((common,) if common else (), common)
     frontier = _find_frontier(git, commit, tips) if len(tips) > 1 else (common,)
     if others := tuple(one for one in others if one.fetched not in tips):
         frontier = _add_pulled_branches(git, commit, line, frontier, others)
@@ -115,6 +130,37 @@ def _divide(
         landed = in_target
     settled = _drop_ancestors(git, (landed, *rest)) if landed else (start, *rest)
     return SessionHistory(settled, (start == common and in_target) or common, landed is not None)
+
+
+def _find_plain_start(git: Git, commit: str, tips: tuple[str, ...], others: Sequence[RemoteBranch]) -> str | None:
+    """Return the commit of the first tip at which a session branched off, if it has pulled and landed nothing since.
+
+    This is the usual case, and it costs one git command for each session. Sessions share the results of the others.
+    """
+    own = _read_outline(git, commit, (*tips, *(str(one.fetched) for one in others)), OWN_COMMITS_MAX)
+    if own is None or any(len(parents) != 1 for parents in own.parents):
+        return None
+    start = own.parents[-1][0] if own.parents else commit
+    if find_shared_commit(git, start, tips[0]) != start:
+        return None
+    if start == commit:
+        return start
+    moves = (_read_outline(git, tip, (start,), LANDED_COMMITS_MAX, "--first-parent") for tip in tips if tip != start)
+    return start if all(move and move.paths.isdisjoint(own.paths) for move in moves) else None
+
+
+@lru_cache(_CACHED_OUTLINES)
+def _read_outline(git: Git, commit: str, excluded: tuple[str, ...], limit: int, *options: str) -> _Outline | None:
+    """Outline the ancestors of `commit` that none of `excluded` has. Return None if that is not possible in `limit`."""
+    revisions = "".join([f"{commit}\n", *(f"^{other}\n" for other in excluded)]).encode()
+    try:
+        listing = git.run(*_OUTLINE, *options, f"--max-count={limit}", "--stdin", stdin=revisions)
+    except Unavailable:  # git has pruned a commit, or a partial clone lacks a tree
+        return None
+    fields = [field.removeprefix("\n") for field in listing.split("\0")]
+    parents = [field[1:].split() for field in fields if field.startswith("/")]
+    paths = frozenset(field for field in fields if field and not field.startswith("/"))
+    return _Outline(parents, paths) if len(parents) < limit else None
 
 
 def _add_pulled_branches(

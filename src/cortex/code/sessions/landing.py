@@ -5,9 +5,8 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
-from cortex.code.merge.deadline import limit_time
-from cortex.code.merge.diff import merge_lines
 from cortex.code.merge.versions import Three
+from cortex.code.sessions.line_merges import try_merge_lines
 from cortex.code.trees.git import Git
 from cortex.code.trees.model import EXECUTABLE, REGULAR, FileEntry, PathChange
 from cortex.errors import TooLarge
@@ -16,7 +15,6 @@ from cortex.errors import TooLarge
 OWN_COMMITS_MAX = 200
 LANDED_COMMITS_MAX = 1_000
 _LINE_MERGES_MAX = 500
-_LINE_MERGE_SECONDS_MAX = 2
 
 _Files: TypeAlias = Mapping[str, FileEntry | None]
 
@@ -106,11 +104,9 @@ class _LandingSearch:
         if not set(modes) <= {REGULAR, EXECUTABLE} or modes.merge_trivially() != entry.mode:
             return False
         self._merges_left -= 1
-        with suppress(TimeoutError, TooLarge):
-            base, ours, theirs = (self._git.read_blob(one.blob) for one in entries)
-            if base is not None and ours is not None and theirs is not None:
-                with limit_time(_LINE_MERGE_SECONDS_MAX):
-                    return merge_lines(Three(base, ours, theirs)) == ours
+        with suppress(TooLarge):
+            texts = entries.map(lambda one: self._git.read_blob(one.blob))
+            return texts.ours is not None and try_merge_lines(texts) == texts.ours
         return False
 
 
