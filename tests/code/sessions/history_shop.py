@@ -40,16 +40,6 @@ def add_hook(repository: Repository, name: str, script: str, folder: str = ".git
     return hook
 
 
-def add_remote(repository: Repository) -> Repository:
-    """Push to a new bare remote, and return a teammate's clone of it."""
-    remote, clone = repository.root.parent / "remote.git", repository.root.parent / "teammate"
-    repository.git("init", "-q", "--bare", "-b", "main", str(remote))
-    repository.git("remote", "add", "origin", str(remote))
-    repository.git("push", "-q", "-u", "origin", "main")
-    repository.git("clone", "-q", str(remote), str(clone))
-    return Repository(clone, repository.home)
-
-
 def list_debris(repository: Repository) -> list[str]:
     """The locks, temporary files and scratch folders that a merge has left."""
     git, code = repository.root / ".git", repository.home.settings.code_folder

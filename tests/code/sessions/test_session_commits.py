@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 from tests.code.sessions.history_shop import (
     add_hook,
-    add_remote,
     commit,
     list_branches,
     list_debris,
@@ -16,6 +15,7 @@ from tests.code.sessions.history_shop import (
     read_status,
 )
 from tests.code.sessions.shop import BILLING, NOTES, list_conflicts, merge, read, start, start_virtual
+from tests.code.sessions.team import add_teammate
 from tests.repositories import CodeHome, Repository
 from tests.suites import needs_program
 
@@ -160,7 +160,7 @@ def test_picked_and_merged_commits_arrive_once(shop: Repository) -> None:
 
 
 def test_target_fast_forwards_to_pulled_commits(shop: Repository) -> None:
-    teammate, task = add_remote(shop), start(shop)
+    teammate, task = add_teammate(shop), start(shop)
     pulled = commit(teammate, "Team", {"team.txt": NOTES}, author="Tim <tim@example.org>")
     teammate.git("push", "-q")
     task.git("pull", "-q", "--rebase", "origin", "main")
@@ -344,7 +344,7 @@ def test_sparse_checkout_keeps_its_hidden_files(shop: Repository) -> None:
 
 @pytest.mark.parametrize("name", ["feature/notes", "cortex-task"])
 def test_session_ends_as_a_clean_branch(shop: Repository, name: str) -> None:
-    add_remote(shop)
+    add_teammate(shop)
     task = start(shop.write({"draft.txt": "mine\n"}))
     commit(task, "Edit", edit_notes(n5="session"))
     commit(shop.write({"draft.txt": None}), "Meanwhile", {"b.txt": "b\n"})

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 from tests.code.sessions.history_shop import (
     add_hook,
-    add_remote,
     commit,
     list_branches,
     list_debris,
@@ -21,6 +20,7 @@ from tests.code.sessions.history_shop import (
     read_status,
 )
 from tests.code.sessions.shop import BILLING, CART, FILES, NOTES, merge, read, start
+from tests.code.sessions.team import add_teammate
 from tests.kills import run_job, run_until_step
 from tests.mcp.client import connected
 from tests.nodes import running
@@ -42,7 +42,7 @@ def define(name: str) -> str:
 
 
 def test_three_agents_and_a_teammate_leave_a_clean_history(shop: Repository) -> None:
-    teammate, expected = add_remote(shop), []
+    teammate, expected = add_teammate(shop), []
 
     def work(folder: Repository, name: str, subject: str, path: str) -> None:
         before = read(folder, path) if (folder.root / path).exists() else ""

@@ -17,6 +17,7 @@ from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_trees
 from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, planning, sides
+from cortex.code.sessions.copied_work import CommittedCopies, find_committed_copies
 from cortex.code.sessions.head_moves import HeadMove, plan_move
 from cortex.code.sessions.tracking import find_ignored_clashes, is_tracked
 from cortex.code.storage import transaction
@@ -80,12 +81,13 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
     sides.require_current(session, opened.tree, "update")
     target = planning.require_target(session, opened.target)
     opened = opened._replace(base=sides.open_target_base(workspace, session, opened))
+    copies = find_committed_copies(workspace, session, opened)
     try:
-        move = plan_move(ctx, workspace, session, opened)
-        update = _plan_update(ctx, workspace, session, opened, move)
+        move = plan_move(ctx, workspace, session, opened, copies)
+        update = _plan_update(ctx, workspace, session, opened, move, copies)
         blocking = sorted(update.skipped.intersection(change.path for change in move.changes)) if move else []
         if move and blocking:
-            move, update = None, _plan_update(ctx, workspace, session, opened, None)
+            move, update = None, _plan_update(ctx, workspace, session, opened, None, copies)
         if move:
             move.check()
     except Conflict as error:
@@ -96,6 +98,8 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
         ) from None
     if update.obstacles:
         return ["Nothing was updated.", *update.obstacles]
+    if move:
+        move.remove_copies()
     _write_update(ctx, workspace, session, opened, update)
     notes = [f"Updated {format_count(len(update.incoming), 'file')}.", *update.notes]
     if move and isinstance(target, DiskTree):
@@ -110,7 +114,12 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
 
 
 def _plan_update(
-    ctx: JobContext, workspace: Workspace, session: CodeSession, opened: sides.SessionSides, move: HeadMove | None
+    ctx: JobContext,
+    workspace: Workspace,
+    session: CodeSession,
+    opened: sides.SessionSides,
+    move: HeadMove | None,
+    copies: CommittedCopies,
 ) -> _Update:
     base, tree, target = flush_marks.advance_base(workspace, session, opened), opened.tree, opened.target
     assert target is not None
@@ -124,7 +133,9 @@ def _plan_update(
     discarded = sides.list_discarded(workspace, base, tree, changes) if session.folder else []
     skipped = _list_skipped_paths(merged, trees.theirs, discarded, partial(_can_copy, workspace, opened))
     if move:
-        skipped -= _take_committed_files(workspace, move, trees, target, merged.tree)
+        skipped -= _take_committed_files(workspace, move, trees, target, merged.tree) - copies.entangled
+    if not (move and move.cleaned):  # the base must go on showing which lines of the commits are the user's
+        skipped |= copies.separable
     skipped.update(find_ignored_clashes(tree, compare_files(trees.theirs.files, merged.tree.files)))
     merged.tree.take_files(trees.theirs, skipped)
     if waiting := sorted(path for path in skipped if base.files.get(path) != ours.files.get(path)):

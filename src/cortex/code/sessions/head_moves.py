@@ -8,12 +8,13 @@ from cortex.code.context import JobContext
 from cortex.code.merge.versions import Three
 from cortex.code.model import CodeSession
 from cortex.code.sessions import history, sides
+from cortex.code.sessions.copied_work import CommittedCopies
 from cortex.code.sessions.landing import OWN_COMMITS_MAX, read_commit_changes
 from cortex.code.sessions.replaying import CommitWriter
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
-from cortex.code.trees.model import PathChange
+from cortex.code.trees.model import PathChange, name_some
 from cortex.code.trees.remotes import read_remotes
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Unavailable
@@ -22,40 +23,53 @@ _OPTIONS = ("-c", f"core.hooksPath={os.devnull}")
 
 
 class HeadMove(NamedTuple):
-    """The move of a worktree's HEAD from the commit `old` to `new`, which contains the target's commit."""
+    """The move of a worktree's HEAD from the commit `old` to `new`, which contains the target's commit.
+
+    `cleaned` is `old` without the outdated copies of the user's work, if this move takes them out.
+    """
 
     git: Git
     old: str
     new: str
     changes: list[PathChange]
     note: str
+    cleaned: str | None = None
 
     def check(self) -> None:
         """Raise Conflict if git's index has staged changes that the move would overwrite."""
         try:
-            self._move_index("--dry-run")
+            self._move_index(self.old, self.new, "--dry-run")
         except Unavailable as error:
             raise Conflict(error.message) from None
 
+    def remove_copies(self) -> None:
+        """Move the index and HEAD to `cleaned`. Do this before the base forgets which work was copied."""
+        if self.cleaned:
+            self._move_index(self.old, self.cleaned)
+            self._move_head(self.old, self.cleaned)
+
     def apply(self, target: DiskTree) -> None:
         """Move the index, then HEAD. If this is interrupted, the next update finishes it."""
-        self._move_index()
+        self._move_index(self.cleaned or self.old, self.new)
         added = (change.path for change in self.changes if change.old is None)
         hidden = [path for path in added if target.is_hidden(path) and not os.path.lexists(self.git.root / path)]
         if hidden:  # without this mark, files outside a sparse checkout would look deleted
             names = os.fsencode("".join(f"{path}\0" for path in hidden))
             self.git.run(*_OPTIONS, "update-index", "--skip-worktree", "-z", "--stdin", stdin=names, writing={})
-        self.git.run(*_OPTIONS, "update-ref", "-m", "cortex session update", "HEAD", self.new, self.old, writing={})
+        self._move_head(self.cleaned or self.old, self.new)
 
-    def _move_index(self, *options: str) -> None:
-        command = ("read-tree", "-i", "-m", *options, self.old, self.new)
+    def _move_head(self, old: str, new: str) -> None:
+        self.git.run(*_OPTIONS, "update-ref", "-m", "cortex session update", "HEAD", new, old, writing={})
+
+    def _move_index(self, old: str, new: str, *options: str) -> None:
+        command = ("read-tree", "-i", "-m", *options, old, new)
         self.git.run(*_OPTIONS, *self.git.disable_filters(), *command, writing={})
 
 
 def plan_move(
-    ctx: JobContext, workspace: Workspace, session: CodeSession, trees: sides.SessionSides
+    ctx: JobContext, workspace: Workspace, session: CodeSession, trees: sides.SessionSides, copies: CommittedCopies
 ) -> HeadMove | None:
-    """Create the commits that bring a session up to date. Return None if it lacks no commit. Raises Conflict."""
+    """Create the commits that bring a session up to date. Return None if it needs none. Raises Conflict."""
     _, tree, target = trees
     if not (isinstance(tree, DiskTree) and tree.git and isinstance(target, DiskTree)):
         return None
@@ -65,7 +79,10 @@ def plan_move(
         target.head.commit,
         sides.read_history(workspace, tree, target),
     )
-    if not (own and aimed and divided and divided.shared) or history.find_shared_commit(git, own, aimed) == aimed:
+    if not (own and aimed and divided and divided.shared):
+        return None
+    is_level = history.find_shared_commit(git, own, aimed) == aimed
+    if is_level and not copies.cleaned:
         return None
     if (command := find_unfinished_command(tree)) or list_unmerged(tree):
         raise Conflict(f"a git {command or 'merge'} is unfinished in its folder")
@@ -75,15 +92,21 @@ def plan_move(
     commits = [line.split() for line in history.list_commits(git, own, known, "--topo-order", "--reverse", "--parents")]
     remote = (branch.commit for branch in read_remotes(git).branches)
     is_published = len(history.list_commits(git, own, [*known, *remote])) < len(commits)
-    if not commits:
-        new, note = aimed, f"Moved its branch to {name}."
-    elif is_published or len(commits) > OWN_COMMITS_MAX or any(len(parents) != 1 for _, *parents in commits):
+    must_merge = is_published or len(commits) > OWN_COMMITS_MAX or any(len(parents) != 1 for _, *parents in commits)
+    if is_level and must_merge:
+        return None
+    cleaned = None
+    if must_merge:
         new = writer.merge(Three(divided.shared, aimed, own), f"Merge {name} into {tree.head.branch or session.name}")
         note = f"Merged {name} into its branch, since a rebase would rewrite pushed commits or merges."
     else:
-        new = writer.rebase([(commit, parent) for commit, parent in commits], aimed)
-        note = f"Rebased {format_count(len(commits), 'commit')} onto {name}."
-    return HeadMove(git, own, new, read_commit_changes(git, [(new, own)]).get(new, []), note)
+        pairs = [(commit, parent) for commit, parent in commits]
+        new = writer.rebase(pairs, aimed, copies.cleaned)
+        note = f"Rebased {format_count(len(pairs), 'commit')} onto {name}." if pairs else f"Moved its branch to {name}."
+        if pairs and copies.cleaned:
+            cleaned = writer.rebase(pairs, pairs[0][1], copies.cleaned)
+            note += f" Took your earlier uncommitted work out of its commits: {name_some(sorted(copies.separable))}."
+    return HeadMove(git, own, new, read_commit_changes(git, [(new, own)]).get(new, []), note, cleaned)
 
 
 def _find_rewritten_start(workspace: Workspace, session: CodeSession, tree: DiskTree, target: DiskTree) -> list[str]:

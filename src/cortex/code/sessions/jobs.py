@@ -143,6 +143,7 @@ class UpdateSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tru
     """Bring the target's changes into a session, with git if they are committed. Conflicting files are skipped."""
 
     writes: ClassVar[bool] = True
+    needs_environment: ClassVar[bool] = True
 
 
 class MergeJob(SessionJob[R], frozen=True, kw_only=True):

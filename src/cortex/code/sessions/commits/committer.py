@@ -1,6 +1,5 @@
 """The steps of a merge that creates commits: drafting them, running git's hooks, and moving the branch."""
 
-import shlex
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
@@ -20,6 +19,7 @@ from cortex.code.sessions.commits import checkouts, hooks, listing
 from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits
 from cortex.code.sessions.commits.final_files import CommitTrees, compute_final_files, store_sides
 from cortex.code.sessions.commits.listing import OwnCommit
+from cortex.code.sessions.commits.pushing import advise_on_push
 from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
 from cortex.code.sessions.commits.versions import VersionMerger
 from cortex.code.sessions.jobs import MergeSession
@@ -154,9 +154,11 @@ class Committer:
         assert self._series is not None
         created, notes = self._created, list(self._series.notes)
         if created and created.failure:
-            return replace(report, ok=False, commit_failure=created.failure)
+            return replace(report, ok=False, commit_failure=created.failure, notes=[*report.notes, str(created.advice)])
         if edits := self._list_hook_edits(workspace):
             notes.append(f"Changed by git hooks: {_name_edits(edits)}.")
+            if self._job.keep_open and not self._job.branch:
+                notes.append("Update the session before you edit those files again, or the next merge may conflict.")
         planned = self._series.drafts[: self._job.limit] if self._job.preview else []
         notes += [f"Would commit {_name_commit(one.source) if one.source else 'uncommitted work'}." for one in planned]
         return replace(report, notes=report.notes + notes)
@@ -200,10 +202,8 @@ class Committer:
     def describe_outcome(self, plan: MergePlan, report: SessionMerge) -> SessionMerge:
         assert self._created is not None
         name, notes, commits = self._job.branch, [], self._created.commits
-        if name and (remote := _choose_remote(self._get_repository().origin, plan.target.head.branch)):
-            notes.append(f"To push it: {shlex.join(['git', 'push', '-u', remote, name])}")
-        elif name:
-            notes.append(f"The repository has no remote. To push it: git push -u REMOTE {shlex.quote(name)}")
+        if name:
+            notes += advise_on_push(self._get_repository().origin, plan, name, str(self.tip))
         elif commits and plan.target.head.branch is None:
             notes.append("The target's HEAD is detached, so the commits are on no branch.")
         return replace(
@@ -290,7 +290,8 @@ class Committer:
         committed = {path for draft in drafts for path in draft.files}
         touched = {change.path for commit in own for change in commit.changes} - stored.target_renames.keys()
         if left_out := sorted(touched - committed):
-            notes.append(f"Not committed (already in the target, secret or declined): {name_some(left_out)}.")
+            reasons = "your own uncommitted work, a secret, declined, or already committed"
+            notes.append(f"Left out of the commits ({reasons}): {name_some(left_out)}.")
         if start != checkout.head.commit:
             notes.append(f"Includes the commits that the session pulled, up to {str(start)[:8]}.")
         earlier = session_rows.list_merges(workspace.work_db, plan.session)
@@ -383,12 +384,6 @@ def _read_replaced_branch(git: Git, plan: MergePlan, name: str) -> str | None:
     if name == plan.target.head.branch or (commit and not is_own):
         raise Conflict(f"the branch {name} already exists", "choose another name")
     return commit
-
-
-def _choose_remote(git: Git, branch: str | None) -> str | None:
-    config, remotes = git.read_config(), git.run("remote").split()
-    wanted = (config.get("remote.pushdefault"), config.get(f"branch.{branch}.remote"), "origin", *remotes)
-    return next((remote for remote in wanted if remote in remotes), None)
 
 
 def _name_edits(edits: list[checkouts.HookEdit]) -> str:

@@ -36,6 +36,7 @@ class CreatedCommits(NamedTuple):
 
     commits: list[SessionCommit]
     failure: str | None = None
+    advice: str | None = None
 
 
 def select_environment(environ: Mapping[str, str]) -> dict[str, str]:
@@ -74,11 +75,17 @@ def create_commits(
         text = draft.source.message if draft.source else f"{message.strip()}\n"
         if failure := _run_commit(ctx, repository, draft, text, launchers):
             subject = quote(text.partition("\n")[0], _OUTPUT_CHARS_MAX)
-            return CreatedCommits([], f"git refused the commit {subject}:\n{failure}")
+            return CreatedCommits([], f"git refused the commit {subject}:\n{failure}", _advise(draft))
         commits.append(_read_commit(repository, draft, parent))
         if hooks:  # as in git, changes that a hook did not stage are not committed
             repository.run("reset", "--quiet", "--hard")
     return CreatedCommits(commits)
+
+
+def _advise(refused: DraftCommit) -> str:
+    if refused.source is None:
+        return "If a hook objects, fix the session's files, or pass another commit message with `--message`."
+    return f"If a hook objects, amend {refused.source.id[:8]} in the session, since hooks check every commit."
 
 
 def run_later_hooks(ctx: JobContext, git: Git, environ: Mapping[str, str]) -> list[str]:

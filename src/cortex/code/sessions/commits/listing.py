@@ -1,5 +1,6 @@
 """Finding the commits that are a session's own, and the pulled commits that its target can fast-forward to."""
 
+import re
 from collections.abc import Collection
 from typing import NamedTuple
 
@@ -15,6 +16,7 @@ COMMITS_MAX = 1_000
 # The target's newest commits that are searched for a copy with a different patch.
 _COMPARED_COMMITS_MAX = 2_000
 _LOG = ("log", "-z", "--no-show-signature", "--no-notes", "--encoding=UTF-8", "--date=raw", "--no-merges")
+_WORD = re.compile(r"\w+")
 _FORMAT = "--format=%H%n%P%n%an%n%ae%n%ad%n%B"
 
 
@@ -65,9 +67,20 @@ def _remove_copies(repository: ScratchRepository, own: list[OwnCommit], tip: str
         if other is None:
             return bool(commit.changes) and f"={commit.id}" in marked
         paths = {change.path for change in repository.list_changes(other.parent, other.id)}
-        return paths == {change.path for change in commit.changes}
+        if paths != {change.path for change in commit.changes}:
+            return False
+        # Two agents can commit in the same second, with the same message and files.
+        ours, theirs = _list_changed_lines(git, commit), _list_changed_lines(git, other)
+        return ours == theirs or not ours.isdisjoint(theirs)
 
     return [commit for commit in own if not is_copied(commit)]
+
+
+def _list_changed_lines(git: Git, commit: OwnCommit) -> set[tuple[str, ...]]:
+    """Return the words of the lines that a commit adds or removes, since a hook may have changed their spacing."""
+    patch = git.run("diff-tree", "--root", "--no-commit-id", "-r", "--unified=0", "--no-renames", commit.id)
+    lines = (line for line in patch.split("\n") if line.startswith(("+", "-")) and not line.startswith(("+++", "---")))
+    return {(line[0], *words) for line in lines if (words := _WORD.findall(line))}
 
 
 def _read_log(git: Git, *arguments: str) -> list[OwnCommit]:

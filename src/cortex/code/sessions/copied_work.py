@@ -1,0 +1,90 @@
+"""The user's uncommitted work inside a session's commits, where `git commit -a` puts it.
+
+Only the session's base shows whose work that is. An update replaces the base's copy if the user has changed or
+discarded the work. It must then take the copy out of the commits, or a merge would commit it as the session's.
+"""
+
+from contextlib import suppress
+from typing import NamedTuple
+
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.drafts import read_available
+from cortex.code.model import CodeSession
+from cortex.code.sessions import history, sides
+from cortex.code.sessions.landing import read_commit_changes
+from cortex.code.sessions.line_merges import try_merge_lines
+from cortex.code.trees.model import SUBMODULE, FileEntry, compare_files
+from cortex.code.trees.tree import Tree
+from cortex.code.workspaces import session_rows
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import TooLarge
+
+
+class CleanVersion(NamedTuple):
+    """A version of a file without the copied work. `content` is set, and `entry` has only the mode, if git lacks it."""
+
+    entry: FileEntry | None
+    content: bytes | None = None
+
+
+class CommittedCopies(NamedTuple):
+    """The outdated copies in a session's commits. `cleaned` maps a path and one of its versions to a replacement.
+
+    In the `entangled` files the session has edited the copied lines, so they cannot be taken out.
+    """
+
+    cleaned: dict[tuple[str, FileEntry | None], CleanVersion]
+    entangled: set[str]
+
+    @property
+    def separable(self) -> set[str]:
+        return {path for path, _ in self.cleaned}
+
+
+def find_committed_copies(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> CommittedCopies:
+    """Find the copied work that the session has committed and the target no longer has in that form."""
+    (base, tree, target), git, copies = trees, workspace.trees.git, CommittedCopies({}, set())
+    started, own = base.head.commit, tree.head.commit
+    if not (git and session.folder and started and own and target and target.head.commit) or own == started:
+        return copies
+    if any(not merge.commit for merge in session_rows.list_merges(workspace.work_db, session)):
+        return copies  # after a merge without commits, the base has the session's own work too
+    committed, aimed = workspace.trees.open_commit(started), workspace.trees.open_commit(target.head.commit)
+    outdated = {
+        change.path
+        for change in compare_files(committed.files, base.files)
+        if change.new != target.files.get(change.path) and not _has_edits(Three(committed, aimed, base), change.path)
+    }
+    lines = history.list_commits(git, own, [started, target.head.commit], "--parents") if outdated else []
+    changes = read_commit_changes(git, [(commit, parent) for commit, parent, *_ in map(str.split, lines)])
+    for path, entry in {(one.path, one.new) for each in changes.values() for one in each if one.path in outdated}:
+        clean = _remove_copy(workspace, base, committed, path, entry)
+        if clean is None:
+            copies.entangled.add(path)
+        elif clean != CleanVersion(entry):
+            copies.cleaned[path, entry] = clean
+    return copies
+
+
+def _has_edits(trees: Three[Tree], path: str) -> bool:
+    """Check whether `ours` contains the edits that `theirs` made to a file."""
+    if trees.ours.files.get(path) == trees.theirs.files.get(path):
+        return True
+    texts = trees.map(lambda tree: read_available(tree, path))
+    return texts.ours is not None and try_merge_lines(texts) == texts.ours
+
+
+def _remove_copy(
+    workspace: Workspace, base: Tree, committed: Tree, path: str, entry: FileEntry | None
+) -> CleanVersion | None:
+    copied, original = base.files.get(path), committed.files.get(path)
+    if entry in {copied, original}:
+        return CleanVersion(original)
+    if entry is None or copied is None or entry.mode == SUBMODULE:
+        return CleanVersion(entry)
+    with suppress(TooLarge):
+        content = workspace.trees.read_blob(entry.blob)
+        merged = try_merge_lines(Three(read_available(base, path), read_available(committed, path), content))
+        if merged is not None:
+            return CleanVersion(entry, None if merged == content else merged)
+    return None
