@@ -61,3 +61,12 @@ def test_an_update_after_a_squash_keeps_only_later_commits(shop: Repository) -> 
     shop.ask(jobs.UpdateSession(session="task"))
 
     assert ("Later\nThree\nSquash\nChange", "") == (task.git("log", "--format=%s"), task.git("status", "--short"))
+
+
+def test_a_squash_next_to_other_additions_is_recognised(shop: Repository) -> None:
+    tax, tip = (f"\n\ndef {name}():\n    return 1\n" for name in ("tax", "tip"))
+    start(shop).write({"billing.py": BILLING + tax}).commit()
+    start(shop, "part").write({"billing.py": f"{BILLING}    return 1\n"}).commit()
+    shop.write({"billing.py": BILLING + tip}).commit("Tip").write({"billing.py": BILLING + tip + tax}).commit("Squash")
+
+    assert ["task"] == list_done(shop)

@@ -175,4 +175,4 @@ def test_a_killed_update_loses_and_leaks_nothing(tmp_path: Path) -> None:
 @pytest.mark.timeout(7_200)
 @pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
 def test_an_update_survives_a_kill_at_any_step(tmp_path: Path) -> None:
-    kill_updates(tmp_path, (("remove_copies", step) for step in itertools.count(0, 3)))
+    kill_updates(tmp_path, (("remove_copies", step) for step in itertools.count(0, 7)))

@@ -97,9 +97,9 @@ def merge_lines(texts: Three[bytes]) -> bytes | None:
     if merged is None:
         return None
     # With repeated lines, the two diffs can place the same edit differently. diff3 would then apply it twice.
-    if _includes_edits(base, ours, theirs):
+    if includes_edits(base, ours, theirs):
         return texts.ours
-    return texts.theirs if _includes_edits(base, theirs, ours) else b"\n".join(merged)
+    return texts.theirs if includes_edits(base, theirs, ours) else b"\n".join(merged)
 
 
 def merge_lines_preferring(texts: Three[bytes], winner: VersionName) -> bytes:
@@ -107,7 +107,7 @@ def merge_lines_preferring(texts: Three[bytes], winner: VersionName) -> bytes:
     return b"\n".join(_apply_chunks(list(diff_three(lines)), lines, winner))
 
 
-def _includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
+def includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
     """Check whether `other` is on a shortest edit path from `base` to `side`."""
     start, middle, end = Counter(base), Counter(other), Counter(side)
     if start == middle or not start & end <= middle <= start | end:

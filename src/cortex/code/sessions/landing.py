@@ -1,12 +1,13 @@
 """Recognition of commits that were squashed or rebased onto another branch, by their content."""
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
 from cortex.code.merge.versions import Three
-from cortex.code.sessions.line_merges import try_merge_lines
+from cortex.code.sessions.line_merges import includes_lines
 from cortex.code.trees.git import Git
 from cortex.code.trees.model import EXECUTABLE, REGULAR, FileEntry, PathChange
 from cortex.errors import TooLarge
@@ -78,10 +79,10 @@ class _LandingSearch:
         options = ["--first-parent", "--full-history", f"--max-count={LANDED_COMMITS_MAX}", tip, f"^{commit}"]
         commits = [one for one in _list_commits(git, "%ct", options, names) if one.parents] if names else []
         changes = read_commit_changes(git, [(one.id, one.parents[0]) for one in commits])
-        self._states: list[tuple[int, _Files]] = []
-        files: _Files = {}
+        self._states: list[tuple[int, Mapping[str, PathChange]]] = []
+        files: Mapping[str, PathChange] = {}
         for one in reversed(commits):
-            files = {**files, **{each.path: each.new for each in changes.get(one.id, ()) if each.path in paths}}
+            files = {**files, **{each.path: each for each in changes.get(one.id, ()) if each.path in paths}}
             self._states.append((one.second, files))
 
     def has_landed(self, changes: list[PathChange], written_second: int) -> bool:
@@ -93,8 +94,9 @@ class _LandingSearch:
             if second >= written_second or place == len(self._states)
         )
 
-    def _check_containment(self, change: PathChange, entry: FileEntry | None) -> bool:
-        """Check whether merging a change into a version of its file would leave that version as it is."""
+    def _check_containment(self, change: PathChange, latest: PathChange) -> bool:
+        """Check whether the version of a file that `latest` produced has a change."""
+        entry = latest.new
         if entry == change.new:
             return True
         if not (entry and change.old and change.new and entry != change.old and self._merges_left):
@@ -106,8 +108,19 @@ class _LandingSearch:
         self._merges_left -= 1
         with suppress(TooLarge):
             texts = entries.map(lambda one: self._git.read_blob(one.blob))
-            return texts.ours is not None and try_merge_lines(texts) == texts.ours
+            base, ours, theirs = texts
+            if base is None or ours is None or theirs is None:
+                return False
+            earlier = self._git.read_blob(latest.old.blob) if latest.old else None
+            is_same = earlier is not None and _compare_lines(earlier, ours) == _compare_lines(base, theirs)
+            # Lines that border on other changes may be part of those, unless a commit changed exactly these lines.
+            return includes_lines(Three(base, ours, theirs), may_border=is_same)
         return False
+
+
+def _compare_lines(old: bytes, new: bytes) -> tuple[Counter[bytes], Counter[bytes]]:
+    before, after = Counter(old.splitlines()), Counter(new.splitlines())
+    return before - after, after - before
 
 
 def _list_commits(git: Git, time_field: str, options: list[str], paths: Iterable[str] = ()) -> list[_Commit]:

@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from cortex.code.merge.deadline import limit_time
-from cortex.code.merge.diff import merge_lines
+from cortex.code.merge.diff import includes_edits, merge_lines, merge_sequences, split_lines
 from cortex.code.merge.versions import Three
 
 _SECONDS_MAX = 2
@@ -16,3 +16,11 @@ def try_merge_lines(texts: Three[bytes | None]) -> bytes | None:
         with suppress(TimeoutError), limit_time(_SECONDS_MAX):
             return merge_lines(Three(base, ours, theirs))
     return None
+
+
+def includes_lines(texts: Three[bytes], *, may_border: bool) -> bool:
+    """Check whether `ours` has the edits of `theirs`. With `may_border`, they can be next to or among other edits."""
+    lines = texts.map(split_lines)
+    with suppress(TimeoutError), limit_time(_SECONDS_MAX):
+        return merge_sequences(lines) == lines.ours or (may_border and includes_edits(*lines))
+    return False
