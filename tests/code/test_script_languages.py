@@ -193,6 +193,7 @@ function f(x: A | B | C, box: { x: A | B | C }, other: A | B | C) { %s }
         ("if (other) { if (isA(x)) return }; x.go()", "ABC"),
         ("if (isA(x)) { x = other; x.go() }", "ABC"),
         ("if (isA(x)) { [other].map((x: A | B) => x.go()) }", "AB"),
+        ("if (isA(x)) { while (other) { x.go(); x = other } }", "ABC"),
         ("assertA(x); x.go()", "A"),
         ("invariant(!isA(x)); x.go()", "BC"),
         ("if ('wide' in x) x.go()", "A"),
@@ -232,6 +233,22 @@ def test_a_call_through_a_variable_is_certain_only_if_it_holds_one_function(text
     callers = list_callers({"a.ts": "function go() {}; function stop() {}; " + text}, "go")
 
     assert [certainty] == [found for _, found in callers]
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        "const hooks: Hooks = { start: (a) => a.go() }",
+        "const hooks: Hooks = { stop(a) { a.go() } }",
+        "const all = { first: { start: (a) => a.go() } } as Record<string, Hooks>",
+        "function make(): Hooks { return { start: (a) => a.go() } }",
+        "function listen(hooks: Hooks) {}; listen({ start: (a) => a.go() })",
+    ],
+)
+def test_a_function_in_an_object_gets_its_parameter_types_from_the_type_of_the_object(use: str) -> None:
+    text = "class A { go() {} }; interface Hooks { start?: (a: A) => void; stop?(a: A): void }; " + use
+
+    assert ["certain"] == [certainty for _, certainty in list_callers({"a.ts": text}, "A.go")]
 
 
 def test_an_export_under_the_name_of_an_import_does_not_replace_it_in_the_file() -> None:

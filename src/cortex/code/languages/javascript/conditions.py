@@ -1,5 +1,6 @@
 """The conditions that are known to hold at a method call, lowered to tests of its receiver's type."""
 
+import re
 from typing import NamedTuple
 
 from tree_sitter import Node
@@ -12,6 +13,7 @@ from cortex.code.form.lowering import list_code_children
 _DEPTH_MAX = 12
 _CONDITIONS_MAX = 40
 _EXITS = frozenset({"return_statement", "throw_statement", "continue_statement", "break_statement"})
+_LOOP = re.compile(rb"\b(?:(?:for|while)(?: await)? ?\(|do ?\{)")
 _COMPARISONS = {"===": True, "==": True, "!==": False, "!=": False}
 _PRIMITIVES = frozenset({"string", "number", "boolean", "symbol", "bigint"})
 
@@ -95,7 +97,14 @@ class Conditions:
             return OPAQUE
         name = subject.decode(errors="replace")
         assigned = max(self._assigned.get(name, 0), self._assigned.get(name.partition(".")[0], 0))
-        return self._join("all", [self._lower_condition(one, subject) for one in known if one.position > assigned])
+        valid = [one for one in known if one.position > assigned and not self._may_change_in_loop(one, subject, at)]
+        return self._join("all", [self._lower_condition(one, subject) for one in valid])
+
+    def _may_change_in_loop(self, condition: _Condition, subject: bytes, at: int) -> bool:
+        """Check for an assignment after a position that may run before it, in a loop that follows the condition."""
+        source, root = self._builder.source, subject.partition(b".")[0]
+        is_assigned = any(source.find(name + b" = ", at, condition.end) >= 0 for name in {subject, root})
+        return is_assigned and _LOOP.search(source, condition.start, at) is not None
 
     def _read(self, node: Node | None) -> bytes:
         return b"" if node is None else self._builder.source[node.start_byte : node.end_byte]

@@ -21,7 +21,7 @@ from cortex.code.resolve.evaluate.containers import read_elements
 from cortex.code.resolve.evaluate.foreign import forget_origin, has_foreign_result
 from cortex.code.resolve.evaluate.functions import evaluate_bindings, is_final, list_signatures
 from cortex.code.resolve.evaluate.generics import find_receivers, specialise
-from cortex.code.resolve.evaluate.members import find_defined_member
+from cortex.code.resolve.evaluate.members import find_defined_member, find_members
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, UNKNOWNS, Values, only, unite, widen
@@ -147,6 +147,9 @@ def _infer_from_context(solver: Solver, path: str, definition: int, position: in
     """Infer a parameter of a function that is passed to a callee of which only the type is known, or to a library."""
     form, types = solver.form(path), []
     holders = [one for one in form.list_consumers(definition) if isinstance(form.expression(one), ex.MappingExpr)]
+    for holder in holders:
+        expected = _find_member_types(solver, path, holder, definition)
+        types += [_read_parameter_type(solver, one, position) - UNKNOWNS for one in expected]
     for argument in (definition, *holders):
         for call in map(form.expression, form.list_consumers(argument)):
             if not isinstance(call, ex.CallExpr) or call.kind != "call" or argument not in call.arguments:
@@ -162,6 +165,45 @@ def _infer_from_context(solver: Solver, path: str, definition: int, position: in
                 expected = _list_expected_types(solver, callees, call.arguments.index(argument))
                 types += [_read_parameter_type(solver, one, position) - UNKNOWNS for one in expected]
     return widen(unite(types))
+
+
+def _find_member_types(solver: Solver, path: str, holder: int, member: int, depth: int = 0) -> Values:
+    """Find the declared type of an object literal's member, from the type that the literal's context expects."""
+    form = solver.form(path)
+    literal = form.expression(holder)
+    assert isinstance(literal, ex.MappingExpr)
+    key = next((form.expression(key) for key, value in literal.pairs if key and value == member), None)
+    if not isinstance(key, ex.ConstantExpr) or not isinstance(key.value, str):
+        return NOTHING
+    owners = _find_literal_types(solver, path, holder, depth) - UNKNOWNS
+    records = [one.elements for one in owners if isinstance(one, v.CollectionValue)]
+    objects = frozenset(one for one in owners if isinstance(one, v.InstanceValue | v.LiteralValue))
+    members = evaluate_bindings(solver, find_members(solver, objects, key.value, path))
+    return unite(records) | {
+        _describe_method(solver, one) if isinstance(one, v.FunctionValue) else one for one in members
+    }
+
+
+def _describe_method(solver: Solver, method: v.FunctionValue) -> v.SignatureValue:
+    declared = [solver.evaluate(method.path, one.declared) for one in solver.scope(method).parameters]
+    return v.SignatureValue(tuple(specialise(solver, one, method.receiver, {}) for one in declared), NOTHING)
+
+
+def _find_literal_types(solver: Solver, path: str, literal: int, depth: int) -> Values:
+    """Find the types expected of an object literal by its declaration, a callee, or the literal that contains it."""
+    form, types = solver.form(path), [_find_declared_types(solver, path, literal)]
+    for index in form.list_consumers(literal):
+        consumer = form.expression(index)
+        if isinstance(consumer, ex.MappingExpr) and depth < v.TYPE_DEPTH_MAX:
+            types.append(_find_member_types(solver, path, index, literal, depth + 1))
+        elif isinstance(consumer, ex.CallExpr) and consumer.kind == "call" and literal in consumer.arguments:
+            types += [
+                solver.evaluate(callee.path, solver.scope(callee).parameters[place].declared)
+                for callee in solver.at_level(0, find_targets, path, index)
+                if isinstance(callee, v.FunctionValue) and callee.role == "direct"
+                if (place := dict(match_arguments(solver, consumer, callee)).get(literal)) is not None
+            ]
+    return unite(types)
 
 
 def _list_expected_types(solver: Solver, callees: Values, place: int) -> Values:
