@@ -28,7 +28,7 @@ _MOVE = re.compile(
 )
 _RENAME = re.compile(r"(?<!rootProject)\.name\s*=(?!=)")
 _SOURCE_SET = re.compile(r"(?:(.*)/)?src/([^/]+)/(?:java|kotlin|groovy)/")
-_ANDROID = re.compile(r"\bandroid\s*\{|com\.android\.(?:application|library)|\bandroid\.?(?:[aA]pplication|[lL]ibrary)")
+_ANDROID = re.compile(r"\bandroid\s*\{|com\.android\.(?:application|library)|\bandroid\.?(?i:application|library)")
 _JVM_TARGET = re.compile(r"""\bjvm\s*(?:\(\s*(?:["'](\w+)["'])?|\{)""")
 _DEVICE_SETS = ("androidTest", "androidInstrumentedTest")
 

@@ -160,8 +160,8 @@ class Call:
         substitution = Substitution(solver, own)
         substitution.add_owner(function.path, scope.parent or 0)
         if isinstance(function.receiver, v.InstanceValue) and function.receiver not in own:
-            for position, argument in enumerate(function.receiver.arguments):
-                substitution.add((function.receiver.type.path, function.receiver.type.scope, position), argument)
+            for position, types in enumerate(function.receiver.arguments):
+                substitution.add((function.receiver.type.path, function.receiver.type.scope, position), types)
         for position, argument in enumerate(self.call.type_arguments):
             substitution.add((function.path, function.scope, position), solver.evaluate(self.path, argument))
         is_generic = scope.type_parameters or solver.form(function.path).scope(scope.parent or 0).type_parameters
