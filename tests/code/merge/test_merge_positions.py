@@ -4,6 +4,7 @@ import pytest
 from tests.code.merge.merge_cases import expand
 
 from cortex.code.merge.file import merge_file
+from cortex.code.merge.resolution import resolve_all
 
 
 def append(head: str, ours: str, theirs: str, tail: str = "}\n") -> str:
@@ -30,6 +31,31 @@ def add_keys(head: str) -> str:
 
 def add_automatic_values(head: str) -> str:
     return append(f"{head}\n    A = auto()", "    B = auto()", "    C = auto()", "")
+
+
+def add_java_methods(ours: str, theirs: str) -> str:
+    return append("class A {\n  void a() {}", f"\n  {ours} b() {{}}", f"\n  {theirs} c() {{}}")
+
+
+def add_kotlin_beans(ours: str, theirs: str) -> str:
+    return append("class A {\n  fun a() {}", f"\n  @Bean\n  fun b(){ours}", f"\n  @Bean\n  fun c(){theirs}")
+
+
+def add_fixtures(ours: str, theirs: str) -> str:
+    fixture = "\n@pytest.fixture({})\ndef {}(): ..."
+    return append("import pytest", fixture.format(ours, "b"), fixture.format(theirs, "c"), "")
+
+
+def add_attributes(ours: str, theirs: str) -> str:
+    return append("const a = () => (\n  <input\n    id={id}", f"    {ours}={{b}}", f"    {theirs}={{c}}", "  />\n);\n")
+
+
+def add_to_model(ours: str, theirs: str) -> str:
+    return append("class Post < Base\n  belongs_to :user", f"  {ours}", f"  {theirs}", "end\n")
+
+
+def add_enum_values(head: str, ours: str, theirs: str, tail: str = "  }") -> str:
+    return append(f"class Post < Base\n  {head}\n    draft: 0,", f"    {ours},", f"    {theirs},", f"{tail}\nend\n")
 
 
 CLASHING = {
@@ -59,6 +85,23 @@ CLASHING = {
     "chosen flag.rs": add_options("#[arg(short)]\n    force", "#[clap(short = 'f')]\n    style"),
     "positional arguments.rs": add_options("/// The target.\n    target", "name"),
     "exports.ts": append("export { a } from './a';", "export { x } from './x';", "export { y as x } from './y';", ""),
+    "beans.java": add_java_methods("@Bean\n  public Clock", "@Bean(destroyMethod = \"stop\")\n  Clock"),
+    "beans.kt": add_kotlin_beans(": Client = build()", " = Client(1)"),
+    "hooks.java": add_java_methods("@BeforeEach\n  void", "@BeforeEach\n  void"),
+    "hooks.cs": add_java_methods("[SetUp]\n  void", "[SetUp]\n  void"),
+    "automatic fixtures.py": add_fixtures("autouse=True", "scope='session', autouse=True"),
+    "wildcards.py": append("import a", "from b import *", "from .c import *  # noqa", ""),
+    "value.tsx": add_attributes("value", "defaultValue"),
+    "checked.jsx": add_attributes("defaultChecked", "checked"),
+    "spelling.properties": append("a=1", "b.max-size=1", "b.maxSize=2", ""),
+    "spelling.yaml": append("b:\n  a: x", "  max-size: 1MB", "  maxSize: 2MB", ""),
+    "enum and scope.rb": add_to_model("enum status: { draft: 0, live: 1 }", "scope :live, -> { all }"),
+    "two enums.rb": add_to_model("enum :status, %i[draft live]", "enum :plan, [:free, :live]"),
+    "enum value.rb": add_enum_values("enum status: {", "live: 1", "hidden: 1"),
+    "named enum value.rb": add_enum_values("enum :status, {", "live: 10", ":hidden => 10"),
+    "enum arguments.rb": add_enum_values("enum :status,", "live: 1", "hidden: 1", "    last: 9"),
+    "enum list.rb": append("class Post\n  enum :roles, [\n    :a,", "    :b,", "    :c,", "  ]\nend\n"),
+    "named enum list.rb": append("class Post\n  enum roles: %i[\n    a", "    b", "    c", "  ]\nend\n"),
 }  # fmt: skip
 HARMLESS = {
     "plain.rs": add_members("#[repr(u8)]\nenum D { X }\n#[derive(Debug)]\nenum E {"),
@@ -75,6 +118,19 @@ HARMLESS = {
     "short flags.rs": add_options("#[arg(short, long)]\n    force", "#[arg(short = 'F', long)]\n    format"),
     "long flags.rs": add_options('#[arg(long, help = "a, short, b")]\n    force', "#[arg(short)]\n    format"),
     "exports.ts": append("export { a } from './a';", "export { x } from './x';", "export { z as y } from './y';", ""),
+    "beans.java": add_java_methods("@Bean\n  List<A>", "@Bean\n  List<B>"),
+    "qualified beans.java": add_java_methods('@Bean @Qualifier("b") Clock', '@Bean @Qualifier("c") Clock'),
+    "named beans.java": add_java_methods('@Bean("b") Clock', '@Bean(name = "c") Clock'),
+    "beans.kt": add_kotlin_beans(": Client = build()", " = Clock(1)"),
+    "fixtures.py": add_fixtures("autouse=True", "autouse=False"),
+    "wildcards.java": append("import a.A;", "import b.*;", "import c.*;", ""),
+    "value.tsx": add_attributes("value", "defaultOpen"),
+    "spelling.properties": append("a=1", "b.max-size=1", "b.max.size=2", ""),
+    "enum and scope.rb": add_to_model("enum status: { draft: 0, live: 1 }", "scope :recent, -> { all }"),
+    "two scopes.rb": add_to_model("scope :live, -> { where(live: true) }", "scope :by, ->(user) { where(user:) }"),
+    "two enums.rb": add_to_model("enum :status, %i[draft live], prefix: true", "enum :plan, [:free, :live]"),
+    "enum value.rb": add_enum_values("enum status: {", "live: 1", "hidden: 2"),
+    "enum options.rb": add_enum_values("enum :status,", "prefix: true", "validate: true", "    last: 9"),
 }  # fmt: skip
 
 
@@ -84,6 +140,15 @@ def test_competing_members_conflict_in_both_orders(name: str) -> None:
 
     for sides in ((ours, theirs), (theirs, ours)):
         assert merge_file(base, *sides, name).conflicts
+
+
+@pytest.mark.parametrize("name", CLASHING)
+def test_the_chosen_side_wins_without_its_competitor(name: str) -> None:
+    base, ours, theirs, _ = expand(CLASHING[name])
+
+    merge = merge_file(base, ours, theirs, name)
+
+    assert (ours, theirs) == (resolve_all(merge, "ours").content, resolve_all(merge, "theirs").content)
 
 
 @pytest.mark.parametrize("name", HARMLESS)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from cortex.code.merge.tree.entries.expressions import normalize
+from cortex.code.merge.tree.entries.expressions import fold_spelling, normalize
 from cortex.code.merge.tree.entries.items import read_item, read_package
 from cortex.code.merge.tree.entries.model import ListEntry, UrlPattern, warns_of_order
 from cortex.code.merge.tree.entries.routes import list_prefix_routes
@@ -152,6 +152,7 @@ def _read_setting(text: str, heads: tuple[str, ...]) -> ListEntry | None:
         return None
     key, value = setting[1], setting[2].strip()
     claims = {f"port {value}"} if re.search(r"(?i)(^|[._])port$", key) and value else set()
+    claims.add("key " + fold_spelling(key))
     reads = frozenset((name,) for name in re.findall(r"[$%][{(]?([\w.]+)", value))
     return ListEntry("key " + key.lower(), frozenset(claims), writes=frozenset({(key,)}), reads=reads)
 

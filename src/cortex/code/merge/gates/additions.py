@@ -38,6 +38,14 @@ _IDENTIFYING_KEY = re.compile(
     rb"|port|tag|kind|event|topic|queue|version|priority|order|index)_*$"
 )
 _TEST = re.compile(rb"(?i)test|benchmark|example")
+# A hook applies to every test in its scope, and so to those that the other side's hook was written for.
+_TEST_HOOK = re.compile(
+    rb"@[\w.]*fixture\([^)]*\b(autouse)\s*=\s*True"
+    rb"|@?((?:Before|After)(?:Each|All|Class|Method)|(?:OneTime)?(?:SetUp|TearDown)|Test(?:Initialize|Cleanup))\b"
+)
+_BEAN = re.compile(rb"@Bean\b")
+_QUALIFIER = re.compile(rb'@(Qualifier|Named|Primary|Profile|Conditional\w*)\b|@Bean\(\s*(["{\[]|name\b|value\b)')
+_KOTLIN_RESULT = re.compile(rb"\s*(?::([^={]+)|=\s*([A-Z]\w*))")
 _METHODS = re.compile(rb"\b(GET|POST|PUT|PATCH|DELETE)\b")
 
 
@@ -107,7 +115,31 @@ def _collect_claims(outlines: Three[Outline], side: Outline) -> dict[tuple[NameP
             scope = base.find_scope(each.owner)
             if not _is_field_of_new_type(each, scope):
                 claims[scope, text] = each.owner[: len(scope) + 1]
-    return claims | _collect_names(outlines, side)
+    return claims | _collect_names(outlines, side) | _collect_roles(outlines, side)
+
+
+def _collect_roles(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:
+    """Map the roles that a framework gives to a side's new functions, whatever their names, to those functions."""
+    claims = dict[tuple[NamePath, bytes], NamePath]()
+    for owner, decorator in _list_own(outlines, side, side.decorators):
+        if hook := _TEST_HOOK.match(decorator.text):
+            claims[owner[:-1], hook[1] or hook[2]] = owner
+        elif bean_type := _read_bean_type(decorator):
+            claims[owner[:-1], b"bean " + bean_type] = owner
+    return claims
+
+
+def _read_bean_type(annotation: MergeNode) -> bytes | None:
+    """Return the type that a Spring `@Bean` provides, unless something else tells it from other beans of that type."""
+    modifiers = annotation.parent
+    if not (_BEAN.match(annotation.text) and modifiers and modifiers.parent) or _QUALIFIER.search(modifiers.text):
+        return None
+    method = modifiers.parent
+    if method.language != "kotlin":
+        return strip_layout(method.read_field("type"))
+    parameters = method.find_child("function_value_parameters")
+    result = parameters and _KOTLIN_RESULT.match(method.source, parameters.end, method.end)
+    return strip_layout(result[1] or result[2]) if result else None
 
 
 def _collect_names(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:

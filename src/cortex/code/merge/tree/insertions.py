@@ -6,6 +6,7 @@ from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.tokens import compile_word
 from cortex.code.merge.tree import kinds
 from cortex.code.merge.tree.elements import ListElement, is_file_header
+from cortex.code.merge.tree.entries.expressions import fold_spelling
 from cortex.code.merge.tree.entries.model import ListEntry, are_independent, are_rivals
 from cortex.code.merge.tree.entries.reading import read_declaration, read_entry
 from cortex.code.merge.tree.list_rules import ListRule
@@ -13,7 +14,7 @@ from cortex.code.merge.tree.matching import ElementKey, KeyedElements
 from cortex.code.merge.tree.names import is_keyword_argument, is_prototype, read_name, read_overload, unwrap_declaration
 from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.tree.positions import has_fixed_position
-from cortex.code.merge.tree.records import belongs_last, is_required_field
+from cortex.code.merge.tree.records import belongs_last, is_required_field, read_stored_value
 from cortex.code.merge.versions import Three
 
 _RUN_IN_ORDER = kinds.SCRIPT_LANGUAGES | {"python"}
@@ -24,6 +25,8 @@ _REQUIRE = re.compile(rb"var \w+ = require\(|require(_relative)? [\"']")
 def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule, keyed: Three[KeyedElements]) -> bool:
     """Check whether the insertions at one place can be combined. `keyed` has the complete lists."""
     if all(any(map(_is_order_significant, side.values())) for side in (ours, theirs)):
+        return False
+    if _list_settings(ours) & _list_settings(theirs):
         return False
     if any(
         _mentions_value(side, other) or _needs_declaration(side, other) or _shadows_overload(side, other)
@@ -100,6 +103,19 @@ def _is_order_free(key: ElementKey, element: ListElement, rule: ListRule) -> boo
     return rule.mode == "modifiers" or element.kind in kinds.DECLARATIONS or bool(_REQUIRE.match(element.main.text))
 
 
+def _list_settings(inserted: KeyedElements) -> set[bytes]:
+    return {setting for element in inserted.values() if (setting := _identify_setting(element.main))}
+
+
+def _identify_setting(node: MergeNode) -> bytes | None:
+    """Return what a key or attribute sets, if one with another name can set it too."""
+    if node.kind == "jsx_attribute":  # A component takes either `value` or `defaultValue`.
+        return (read_name(node) or b"").lower().removeprefix(b"default")
+    if node.language == "yaml" and node.kind in kinds.KEYED_ENTRIES:
+        return fold_spelling((read_name(node) or b"").decode(errors="replace")).encode()
+    return read_stored_value(node)
+
+
 def _mentions_value(users: KeyedElements, definers: KeyedElements) -> bool:
     values = b"\n".join(each.main.text for each in users.values() if each.kind in kinds.VALUE_DECLARATIONS)
     for element in definers.values():
@@ -131,6 +147,8 @@ def _is_order_significant(element: ListElement) -> bool:
     node = element.main
     if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # A base class must come first.
         return element.gap is None or node.find_child("constructor_invocation") is not None
+    if node.find_child("wildcard_import") and node.language == "python":  # The last one wins a name that both have.
+        return True
     is_bare_import = node.kind == "import_statement" and node.children[1].field == "source"
     return is_bare_import or node.kind in kinds.INITIALIZERS or has_fixed_position(node) or is_file_header(node)
 

@@ -8,6 +8,7 @@ from cortex.code.merge.tree.names import read_name
 from cortex.code.merge.tree.nodes import MergeNode
 
 _ENUM_CLASS = re.compile(rb"(Enum|Flag|Choices)\)")
+_ENUM_OPTION = re.compile(rb"_?(default|prefix|suffix)")
 _RECORD_CLASS = re.compile(rb"dataclass|NamedTuple|Struct\b|@(attrs?\.|define|frozen)")
 _NOT_POSITIONAL = re.compile(rb"kw_only|KW_ONLY|ClassVar|init ?= ?False")
 _FIELD_CALL = re.compile(rb"(\w+\.)?(field|Field|ib)\(")
@@ -19,6 +20,8 @@ def list_enum_values(body: MergeNode) -> Iterator[tuple[bytes, bytes | int]]:
         for member in filter(None, (child.find_child("assignment") for child in body.children)):
             if (text := member.read_field("right")) and not text.endswith(b")"):
                 yield member.read_field("left"), _parse_value(text)
+    elif is_in_rails_enum(body):
+        yield from ((read_name(pair) or b"", stored) for pair in body.children if (stored := read_stored_value(pair)))
     elif body.kind in ENUM_BODIES:
         value: bytes | int = -1
         for member in body.children:
@@ -26,6 +29,18 @@ def list_enum_values(body: MergeNode) -> Iterator[tuple[bytes, bytes | int]]:
                 following = value + 1 if isinstance(value, int) else value + b" + 1"
                 value = _parse_value(text) if (text := member.read_field("value")) else following
                 yield name, value
+
+
+def is_in_rails_enum(node: MergeNode) -> bool:
+    return node.language == "ruby" and any(each.read_field("method") == b"enum" for each in node.list_ancestors())
+
+
+def read_stored_value(member: MergeNode) -> bytes | None:
+    """Return the number or string that a key of a Rails enum stands for, or None for anything else."""
+    value = member.find_field("value") if member.language == "ruby" and member.kind == "pair" else None
+    if value is None or value.kind not in {"integer", "string"} or not is_in_rails_enum(member):
+        return None
+    return None if _ENUM_OPTION.fullmatch(read_name(member) or b"") else value.text.replace(b"'", b'"')
 
 
 def list_misplaced_fields(body: MergeNode) -> Iterator[bytes]:

@@ -83,6 +83,11 @@ def normalize(text: str) -> str:
         return re.sub(r"""[\s"'`]+""", "", text).removeprefix(":")
 
 
+def fold_spelling(key: str) -> str:
+    """Return one form for `max-size`, `max_size` and `maxSize`, which frameworks such as Spring read as one setting."""
+    return re.sub(r"(?<=[a-z])[-_](?=[a-z])", "", key.lower())
+
+
 def split_path(text: str, language: str) -> Path:
     parts = tuple(filter(None, _PATH_SEPARATOR.split(text)))
     if parts[:2] == ("module", "exports"):

@@ -15,6 +15,7 @@ from cortex.code.merge.tree.entries.values import read_value
 from cortex.code.merge.tree.kinds import FUNCTIONS, IMPORTS, parse_kinds
 from cortex.code.merge.tree.names import read_name, unwrap_declaration
 from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.tree.records import is_in_rails_enum
 
 _STATEMENT_LISTS = parse_kinds("""
     module program source_file translation_unit compilation_unit block statement_block statement_list compound_statement
@@ -179,6 +180,8 @@ def _read_parameter(text: str, node: MergeNode, parameters: MergeNode) -> ListEn
 def _read_array_item(text: str, node: MergeNode, array: MergeNode) -> ListEntry | None:
     if array.kind == "initializer_expression" and node.kind == "assignment_expression" and text[0] != "[":
         return read_statement(text, node.language)
+    if is_in_rails_enum(array):  # The position of an item is the number that is stored.
+        return None
     owners = list(array.list_ancestors())
     # The items of an inner array are the fields of a row, and their position matters.
     nearest = next((each for each in owners if each.kind in _ARRAYS or _read_label(each)), None)

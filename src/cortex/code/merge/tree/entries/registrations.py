@@ -43,6 +43,7 @@ _GRADLE_DEPENDENCY = re.compile(
 _GRADLE_ARTIFACT = re.compile(
     r"""name\s*[:=]\s*["']([\w.-]+)|["'][\w.-]*:([\w.-]+)|libs\.([\w.]+)|\(["']([\w-]+)["']"""
 )
+_ENUM_NOISE = re.compile(r"%[iw]|\b_?(default|validate|scopes|instance_methods|allow_nil):|\b(true|false|nil)\b")
 _COLUMN = re.compile(r"string|text|integer|bigint|boolean|datetime|date|decimal|float|jsonb?|uuid|references|timestamp")
 
 
@@ -112,7 +113,17 @@ def _list_declared(call: ParsedCall, language: str) -> list[str]:
     namespace = next((name for name, pattern in _DECLARING_CALLS.items() if re.fullmatch(pattern, call.name)), None)
     first = re.sub(r"(?s)^(\w+):\s.*| =>.*", r":\1", call.arguments[0]).rstrip(":")  # As in `task build: :setup`.
     names = [first] if namespace == "package" else [first, *call.arguments[1:]]
-    return [f"{namespace} {name}" for name in map(read_string, names) if name and namespace]
+    keys = [f"{namespace} {name}" for name in map(read_string, names) if name and namespace]
+    return keys + _list_enum_scopes(call) if keys and call.name == "enum" else keys
+
+
+def _list_enum_scopes(call: ParsedCall) -> list[str]:
+    """Return the keys of the scopes that a Rails enum defines, one for each of its values."""
+    text = ", ".join(call.arguments)
+    if re.search(r"(prefix|suffix):", text):
+        return []
+    words = re.findall(r"\b[a-z]\w*", _ENUM_NOISE.sub("", text))
+    return [f"member {word}" for word in words]
 
 
 def _list_registered(call: ParsedCall, language: str) -> list[str]:

@@ -29,7 +29,7 @@ def read_route(call: ParsedCall, language: str) -> ListEntry | None:
     if language == "ruby" and call.arguments:  # `get "/a" => "pages#a"`
         call = call._replace(arguments=[*call.arguments[0].split(" => "), *call.arguments[1:]])
     written = read_string(call.arguments[0]) if call.arguments else None
-    if written is None or _CLIENT.search(call.receiver):
+    if written is None or _CLIENT.search(call.receiver) or _is_model_scope(call):
         return None
     if call.rest.startswith(".") and _LATER_REGISTRATION.search(call.rest):
         return None
@@ -73,6 +73,11 @@ def read_prefix_option(call: ParsedCall) -> tuple[UrlPattern, ...]:
 
 def list_prefix_routes(path: str) -> tuple[UrlPattern, ...]:
     return UrlPattern(path), UrlPattern(path.rstrip("/") + "/*")
+
+
+def _is_model_scope(call: ParsedCall) -> bool:
+    """Check whether a Rails `scope` names a query. One that groups routes has a block instead of a lambda."""
+    return call.name == "scope" and call.arguments[-1].startswith(("->", "lambda", "proc"))
 
 
 def _has_nested_routes(call: ParsedCall) -> bool:
