@@ -1,6 +1,7 @@
 """Detection of test files, test cases and fixtures."""
 
 import re
+from functools import lru_cache
 
 from cortex.code.units import CALLABLE_KINDS, Unit
 
@@ -8,6 +9,7 @@ _TEST_FILE = re.compile(r"(^|/)(test_[^/]*|tests?|[^/]*([._-](test|spec)s?|Tests
 _TEST_FOLDER = re.compile(r"(^|/)(tests?|spec|__tests__|testdata|[\w.]*\.Tests)/|(^|/)conftest\.py$")
 _TEST_NAME = re.compile(r"test|Test|TEST|Benchmark|Example|Fuzz")
 _TEST_MARKER = re.compile(r"[@#\[]*([\w.]+(::|\.))?(test|rstest|\w*Test|TestMethod|TestCase|Fact|Theory)\b(?!\.)")
+_CACHED_PATHS_MAX = 1_024
 _SCRIPT_ENDINGS = (".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".mts", ".cts")
 
 
@@ -16,6 +18,7 @@ def is_script(path: str) -> bool:
     return path.endswith(_SCRIPT_ENDINGS)
 
 
+@lru_cache(_CACHED_PATHS_MAX)
 def is_test_file(path: str) -> bool:
     return _TEST_FILE.search(path) is not None and not ("src/main/" in path and path.endswith((".java", ".kt")))
 

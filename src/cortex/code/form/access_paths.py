@@ -5,15 +5,17 @@ from collections.abc import Callable
 from cortex.code.form import expressions as ex
 
 _STEPS_MAX = 6
+_NAMED = (ex.AttributeExpr, ex.NameExpr, ex.ImportExpr)
 
 ReadExpression = Callable[[int], ex.Expression]
 
 
 def find_last_name(read: ReadExpression, index: int) -> str:
     for _ in range(_STEPS_MAX):
-        match read(index):
-            case ex.NameExpr(name=name) | ex.AttributeExpr(name=name) | ex.ImportExpr(name=name):
-                return name
+        expression = read(index)
+        if isinstance(expression, _NAMED):  # the common case, for which a class pattern is several times slower
+            return expression.name
+        match expression:
             case (
                 ex.SubscriptExpr(owner=inner)
                 | ex.InstanceExpr(type=inner)

@@ -32,10 +32,16 @@ class JavaLowering(TypedLowering):
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
         self.builder.share_scope()
+        # The modifiers of a declaration are needed several times in a row, so the last ones are kept.
+        self._modified_node: Node | None = None
+        self._modifiers: list[str] = []
 
     def read_modifiers(self, node: Node) -> list[str]:
-        modifiers = find_child(node, "modifiers")
-        return [self.text(child) for child in modifiers.children] if modifiers else []
+        if node is not self._modified_node:
+            modifiers = find_child(node, "modifiers")
+            self._modifiers = [self.text(child) for child in modifiers.children] if modifiers else []
+            self._modified_node = node
+        return self._modifiers
 
     def find_annotations(self, node: Node) -> list[Node]:
         return find_children(find_child(node, "modifiers"), "annotation", "marker_annotation")
@@ -133,8 +139,10 @@ class JavaLowering(TypedLowering):
             self._declare_lombok_getter(node, self.field_text(declarator, "name"), declared)
 
     def _declare_lombok_getter(self, node: Node, name: str, declared: int) -> None:
+        if node.type != "field_declaration":
+            return
         annotations = {*self.builder.unit.decorators, *(word.lstrip("@") for word in self.read_modifiers(node))}
-        if node.type == "field_declaration" and not annotations.isdisjoint({"Getter", "Data", "Value"}):
+        if not annotations.isdisjoint({"Getter", "Data", "Value"}):
             self.builder.bind(make_accessor_name("get", name), self.builder.generated_function(declared))
 
     def on_resource(self, node: Node) -> None:

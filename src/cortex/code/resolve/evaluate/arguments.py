@@ -30,14 +30,16 @@ def count_bound_parameters(solver: Solver, function: v.FunctionValue) -> int:
 def match_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionValue) -> list[tuple[int, int | None]]:
     """Pair each argument with the position of its parameter, or with None if no parameter accepts it."""
     parameters = solver.scope(function).parameters
-    by_kind = {parameter.kind: position for position, parameter in enumerate(parameters)}
-    by_name = {parameter.name: position for position, parameter in enumerate(parameters)}
     positional = [
         position for position, parameter in enumerate(parameters) if parameter.kind in ("positional", "receiver")
-    ]
+    ][count_bound_parameters(solver, function) :]
+    if not call.keywords and len(call.arguments) <= len(positional):
+        return list(zip(call.arguments, positional, strict=False))
+    by_kind = {parameter.kind: position for position, parameter in enumerate(parameters)}
+    by_name = {parameter.name: position for position, parameter in enumerate(parameters)}
     if parameters:
         by_name[ex.TRAILING_ARGUMENT] = len(parameters) - 1
-    free = iter(positional[count_bound_parameters(solver, function) :])
+    free = iter(positional)
     return [
         *[(argument, next(free, by_kind.get("rest"))) for argument in call.arguments],
         *[(argument, by_name.get(name, by_kind.get("keyword_rest"))) for name, argument in call.keywords],

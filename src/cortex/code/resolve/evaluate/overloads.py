@@ -69,8 +69,8 @@ def has_wrong_count(solver: Solver, path: str, call: ex.CallExpr, function: v.Ab
         and not rules.has_prototypes
         and call.kind == "call"
         and isinstance(function, v.FunctionValue)
-        and solver.scope(function).name == find_last_name(solver.form(path).expression, call.callee)
         and not may_take_arguments(solver, path, call, function)
+        and solver.scope(function).name == find_last_name(solver.form(path).expression, call.callee)
     )
 
 
