@@ -29,6 +29,16 @@ CASES = {
             E(int n) {} // TARGET
         }"""
     },
+    "c++: a lone function with other parameters may not be the one that is called": {
+        "a.h": "struct File { void remove(int a, int b, int c = 0); void clear(); };",
+        "a.cpp": """#include "a.h"
+            void File::remove(int a, int b, int c) {} // TARGET
+            void File::clear() { remove(1, 2); } // certain
+            void all(File& f) { f.remove(1, 2, 3); } // certain
+            void few(File& f) { f.remove(1); } // possible
+            void many(File& f) { f.remove(1, 2, 3, 4); } // possible
+        """,
+    },
     "java: an iterator is not a collection": {
         "J.java": """import java.util.*;
         class J {
@@ -331,6 +341,18 @@ CASES = {
         export function use(c: { error: Error | any }) {
             if (c.error instanceof Failure) c.error.explain() // certain
         }"""
+    },
+    "typescript: an object's function may omit parameters of the type that it implements": {
+        "rule.ts": """type Rule = { fix(error: number, options: object): void }
+        declare function define(rule: Rule): Rule
+        export default define({
+            fix: (error) => {}, // TARGET
+        })""",
+        "use.ts": """import rule from "./rule"
+        rule.fix(1, {}) // possible
+        rule.fix(2, {}) // possible
+        rule.fix(3, {}) // possible
+        rule.fix(4, {}) // possible""",
     },
     "typescript: a declared module is found by its name": {
         "pen.d.ts": """declare module "@/pen" {

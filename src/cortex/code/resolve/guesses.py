@@ -173,7 +173,9 @@ def _has_room(solver: Solver, path: str, call: ex.CallExpr, function: v.Function
     if any(isinstance(read(one), ex.SpreadExpr) for one in call.arguments):
         return True
     if len(call.arguments) > len(scope.parameters) and not any(one.kind == "rest" for one in scope.parameters):
-        return any(solver.scope(cls).bases for cls in list_declaring_classes(solver, function))
+        owners = list_declaring_classes(solver, function)
+        # An object literal implements a type without naming it.
+        return not owners or any(solver.scope(cls).bases for cls in owners)
     return all(
         one.kind == "rest"
         or one.default is not None

@@ -1,12 +1,15 @@
 """Overload resolution by the number and types of a call's arguments."""
 
+from itertools import chain
+
 from cortex.code.form import expressions as ex
+from cortex.code.form import keys
 from cortex.code.form.access_paths import find_last_name
 from cortex.code.form.keys import get_last_word
 from cortex.code.languages.rules import CONVERSION, MISMATCH, UNDECIDED, LanguageRules
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import count_bound_parameters, match_arguments
-from cortex.code.resolve.evaluate.classes import list_ancestors, list_types
+from cortex.code.resolve.evaluate.classes import find_scopes_by_key, list_ancestors, list_types
 from cortex.code.resolve.evaluate.members import find_foreign_base
 from cortex.code.resolve.evaluate.solver import Solver, reuse_results
 from cortex.code.resolve.evaluate.type_arguments import select_by_arity
@@ -46,10 +49,32 @@ def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Valu
 
 def _check_argument_count(solver: Solver, path: str, call: ex.CallExpr, callees: Values) -> Values:
     """Drop the functions with other numbers of parameters. If none is left, the resolver does not see the target."""
+    if solver.rules(path).has_prototypes:
+        return _add_unseen_overload(solver, path, call, callees)
     unfit = {one for one in callees if has_wrong_count(solver, path, call, one)}
     if not unfit or any(isinstance(one, v.FunctionValue | v.ClassValue) for one in callees - unfit):
         return callees - unfit
     return callees - unfit | {_name_unseen_target(solver, one) for one in unfit if isinstance(one, v.FunctionValue)}
+
+
+def _add_unseen_overload(solver: Solver, path: str, call: ex.CallExpr, callees: Values) -> Values:
+    """Add an outside namesake if a lone C++ function has other parameters. It stays, because macros change counts."""
+    if len(callees) != 1 or call.kind != "call" or not solver.rules(path).constructors:
+        return callees
+    [function] = callees
+    if not isinstance(function, v.FunctionValue):
+        return callees
+    scope = solver.scope(function)
+    # The default arguments are in the prototype.
+    namesakes = map(solver.scope, find_scopes_by_key(solver, keys.DEFINITION + scope.name, path))
+    fits = may_take_arguments(solver, path, call, function) and any(
+        sum(one.kind == "positional" and one.default is None for one in other.parameters) <= len(call.arguments)
+        for other in chain([scope], namesakes)
+        if len(other.parameters) == len(scope.parameters)
+    )
+    if fits or scope.name != find_last_name(solver.form(path).expression, call.callee):
+        return callees
+    return callees | {v.OutsideValue(scope.name)}
 
 
 def _name_unseen_target(solver: Solver, namesake: v.FunctionValue) -> v.AbstractValue:
@@ -109,6 +134,8 @@ def may_take_types(solver: Solver, path: str, call: ex.CallExpr, function: v.Fun
 
 def is_overload_ambiguous(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool:
     """Check whether another overload with different parameters matches the call equally well."""
+    if solver.rules(function.path).has_prototypes and v.OutsideValue(solver.scope(function).name) in chosen:
+        return True
     return any(
         isinstance(other, v.FunctionValue)
         and other != function
