@@ -44,6 +44,13 @@ def test_impact_names_the_same_tests_as_tests(shop: Repository, name: str) -> No
     assert impact == shop.ask(FindCallers(name=name, mode="impact"))
 
 
+def test_a_limit_drops_names_before_it_drops_test_files(shop: Repository) -> None:
+    report = shop.ask(FindTests(name="core", limit=12))
+
+    assert (12, 68, 8) == (len(report.tests), report.omitted, len({test.path for test in report.tests}))
+    assert format_answer(report)[1].startswith("Tests to run (12 of 80, ")
+
+
 def test_symbols_beyond_the_depth_are_counted(shop: Repository) -> None:
     impact = shop.ask(AssessImpact(name="step0"))
 

@@ -81,6 +81,15 @@ SCRIPT_CASES = {
         {"package.json": make_package("cross-env TZ=UTC nyc mocha -r tsx -R dot -w test/"), "-a $(b).test.ts": PLAIN},
         ["TZ=UTC npx mocha -r tsx './-a $(b).test.ts'"],
     ),
+    "settings that use the shell's variables": (
+        {
+            "package.json": make_package(
+                'export TZ=UTC && PATH=bin:$PATH MODE=${MODE:-test} NODE_OPTIONS="$NODE_OPTIONS --no-warnings" jest'
+            ),
+            "a.test.js": PLAIN,
+        },
+        ["TZ=UTC MODE=test NODE_OPTIONS=--no-warnings npx jest --runTestsByPath a.test.js"],
+    ),
     "jest with ES modules": (
         {"package.json": make_package("node --experimental-vm-modules node_modules/.bin/jest"), "a.test.js": PLAIN},
         ["NODE_OPTIONS=--experimental-vm-modules npx jest --runTestsByPath a.test.js"],
@@ -162,6 +171,21 @@ PYTHON_CASES = {
             "tests/test_a.py": "from tests.base import Checks\nclass TestCard(Checks): pass\n",
         },
         ["python -m pytest tests/test_a.py::TestCard"],
+    ),
+    "a mixin of a class whose base is the project's own": (
+        {
+            "checks.py": "def pay(): pass\nclass Checks:\n    def test_pay(self): pay()\n",
+            "base.py": "import unittest\nclass Base(unittest.TestCase): pass\n",
+            "test_a.py": "import base, checks\nclass Cards(checks.Checks, base.Base): pass\n",
+        },
+        ["python -m unittest test_a"],
+    ),
+    "subclasses that inherit a test": (
+        {
+            "test_a.py": "def pay(): pass\nclass TestTill:\n    def test_pay(self): pay()\n",
+            "test_b.py": "import test_a\nclass TestCard(test_a.TestTill): pass\nclass TestDebit(TestCard): pass\n",
+        },
+        ["python -m pytest test_a.py::TestTill::test_pay test_b.py::TestCard test_b.py::TestDebit"],
     ),
 }
 
@@ -318,6 +342,32 @@ def test_unknown_runner_is_reported(project: Repository, files: dict[str, object
     assert report.tests
     assert [] == report.commands
     assert any(note.startswith("No command for") and reason in note for note in report.notes)
+
+
+@pytest.mark.parametrize(
+    "script", ["dotenv -e .env.test -- jest", "DB=pg://$USER@host/db jest", "HOME=~/x jest", "jest -c `pwd`/a.js"]
+)
+def test_setup_that_the_command_leaves_out_is_reported(project: Repository, script: str) -> None:
+    report = find_tests(project, {"package.json": make_package(script), "a.test.js": PLAIN})
+
+    assert ["npx jest --runTestsByPath a.test.js"] == report.commands
+    assert any("leaves out" in note and "package.json" in note for note in report.notes)
+
+
+def test_command_with_a_line_break_from_a_manifest_is_refused(project: Repository) -> None:
+    report = find_tests(project, {"Cargo.toml": f'{CRATE}[[test]]\nname = "a\\nb"\npath = "a.rs"', "a.rs": RUST})
+
+    assert [] == report.commands
+    assert any("cannot be printed" in note for note in report.notes)
+
+
+@pytest.mark.parametrize(("folder", "program"), [("a=b", "./a=b/phpunit"), (None, "vendor/bin/phpunit")])
+def test_odd_folder_of_composer_programs(project: Repository, folder: str | None, program: str) -> None:
+    manifest = {"require-dev": {"phpunit/phpunit": "9"}, "config": {"bin-dir": folder}}
+
+    report = find_tests(project, {"composer.json": manifest, "TillTest.php": PHP})
+
+    assert [f"{program} TillTest.php"] == report.commands
 
 
 def test_command_follows_an_edit_of_the_manifest(project: Repository) -> None:

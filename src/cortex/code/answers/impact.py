@@ -134,10 +134,18 @@ def _report_tests(
         changes=None if spread.changes is None else changes,
         depth=question.depth,
         affected=affected,
-        tests=[describe_step(inquiry, test) for test in inquiry.cut(tests, question.limit)],
+        tests=[describe_step(inquiry, test) for test in _cut_tests(inquiry, tests, question.limit)],
         tests_total=len(tests),
         commands=build_commands(inquiry, [test.unit for test in tests]),
     )
+
+
+def _cut_tests(inquiry: Inquiry, tests: list[UnitStep], limit: int) -> list[UnitStep]:
+    """Keep the first test of every file before any other, so that the limit hides as few files as possible."""
+    first_tests = {test.unit.path: test.unit for test in reversed(tests)}
+    ranked = sorted((test.unit for test in tests), key=lambda unit: unit != first_tests[unit.path])
+    kept = set(inquiry.cut(ranked, limit))
+    return [test for test in tests if test.unit in kept]
 
 
 def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, near_depth: int) -> _Impact:

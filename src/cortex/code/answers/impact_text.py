@@ -20,13 +20,12 @@ _SPARE_SHARE = 0.04
 _FRAME_SHARE = 0.45
 _AFFECTED_SHARE = 0.12
 _CUT_LINE_TOKENS_MIN = 12
-_TESTS_HEADING = "Tests to run (found by following calls, so there may be others):"
 
 
 def format_impact(report: CallReport) -> Iterator[str]:
     yield _format_title(report)
     if report.changes != []:
-        yield from _format_tests(report.tests or (), _NAMES_PER_FILE[0])
+        yield from _format_tests(report, _NAMES_PER_FILE[0])
         yield from map(_format_command, report.commands or ())
         yield from _format_risk(report)
         yield from _format_affected(report.affected or ())
@@ -55,7 +54,7 @@ def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[st
     affected_lines = list(_format_affected(affected))
     test_room = room - _count_tokens(_take_lines(affected_lines, min(int(max_tokens * _AFFECTED_SHARE), room // 2)))
     for names_max in _NAMES_PER_FILE:
-        if _count_tokens(test_lines := list(_format_tests(tests, names_max))) <= test_room:
+        if _count_tokens(test_lines := list(_format_tests(report, names_max))) <= test_room:
             break
     test_lines = _take_lines(test_lines, test_room)
     affected_lines = _take_lines(affected_lines, room - _count_tokens(test_lines))
@@ -94,14 +93,17 @@ def _format_affected(affected: Sequence[RelatedUnit]) -> Iterator[str]:
         yield from (format_related(unit, via=True) for unit in units)
 
 
-def _format_tests(tests: Sequence[RelatedUnit], names_max: int) -> Iterator[str]:
+def _format_tests(report: CallReport, names_max: int) -> Iterator[str]:
+    tests, total = report.tests or (), report.tests_total or 0
     if tests:
-        yield _TESTS_HEADING
+        share = f"{len(tests):,} of {total:,}, " * (len(tests) < total)
+        yield f"Tests to run ({share}found by following calls, so there may be others):"
     for path, members in _group_by_file(tests).items():
         if names_max:
             yield f"  {path}: {join_some(list(map(_format_test, members)), names_max)}"
         else:
-            count = format_count(len(members), "test") if members[0].qualified_name else "the whole file"
+            count = "at least " * (len(tests) < total) + format_count(len(members), "test")
+            count = count if members[0].qualified_name else "the whole file"
             yield f"  {path}: {count}{' (possible)' * all(test.certainty == 'possible' for test in members)}"
 
 

@@ -47,7 +47,10 @@ def build_commands(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[str]:
             if isinstance(plan, NoCommand):
                 unknown[plan.reason].update(test.path for test in plan.tests)
                 continue
-            commands.add(_format_command(plan))
+            if not (line := _format_command(plan)).isprintable():
+                inquiry.notes.append("Left out a command, because it has a character that cannot be printed.")
+                continue
+            commands.add(line)
             if plan.note:
                 inquiry.notes.append(plan.note)
     inquiry.notes += [f"No command for {name_some(sorted(paths))}: {reason}." for reason, paths in unknown.items()]
@@ -77,7 +80,7 @@ def _format_command(command: RunnerCommand) -> str:
 
 
 def _list_runnable(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[UnitId]:
-    """Replace each test of an abstract class or a mixin by the subclasses that run it."""
+    """Add the subclasses that inherit each test. They replace a test of an abstract class or a mixin."""
     runnable: dict[UnitId, None] = {}
     subclasses: dict[UnitId, list[UnitId]] = {}
     for test in tests:
@@ -86,7 +89,9 @@ def _list_runnable(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[UnitId]:
             owner = case if unit.kind in TYPE_KINDS else UnitId(case.path, unit.parent or MODULE_UNIT)
             if owner not in subclasses:
                 subclasses[owner] = _find_concrete_subclasses(inquiry, owner)
-            runnable |= dict.fromkeys(subclasses[owner] or [case])
+            if not subclasses[owner] or not _is_abstract(inquiry.view.language(owner.path), inquiry.get_unit(owner)):
+                runnable[case] = None
+            runnable |= dict.fromkeys(subclasses[owner])
     return list(runnable)
 
 
@@ -101,22 +106,20 @@ def _list_cases(inquiry: Inquiry, test: UnitId) -> list[UnitId]:
 
 
 def _find_concrete_subclasses(inquiry: Inquiry, base: UnitId) -> list[UnitId]:
-    pending, seen, concrete = [base], {base}, []
+    language = inquiry.view.language(base.path)
+    if inquiry.get_unit(base).kind not in TYPE_KINDS or language not in ("python", *_CLASS_LANGUAGES):
+        return []
+    pending, seen = [base], {base}
     while pending:
-        current = pending.pop()
-        if _is_abstract(inquiry.view.language(current.path), inquiry.get_unit(current)):
-            edges = inquiry.ask(inquiry.resolver.subclasses, current)
-            subclasses = sorted({edge.source for edge in edges} - seen)
-            seen.update(subclasses)
-            pending += subclasses
-        elif current != base:
-            concrete.append(current)
-    return concrete
+        subclasses = {edge.source for edge in inquiry.ask(inquiry.resolver.subclasses, pending.pop())} - seen
+        seen.update(subclasses)
+        pending += subclasses
+    return [one for one in sorted(seen - {base}) if not _is_abstract(language, inquiry.get_unit(one))]
 
 
 def _is_abstract(language: str | None, unit: Unit) -> bool:
     if unit.kind not in TYPE_KINDS:
         return False
     if language == "python":
-        return not python.is_collected_class(unit)
+        return python.is_mixin(unit)
     return language in _CLASS_LANGUAGES and (unit.kind != "class" or "abstract" in unit.signature.split())

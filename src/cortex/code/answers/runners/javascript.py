@@ -97,7 +97,7 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
             if not (names := [name for name in names if not _GLOB_CHARACTER.search(name)]):
                 continue
         words = [*launcher, *_WORDS[run.runner], *run.options, *_select_files(run, names)]
-        yield RunnerCommand(folder, words, run.environment, _describe_limits(run, names))
+        yield RunnerCommand(folder, words, run.environment, _describe_limits(suite, names))
 
 
 def _select_files(run: ScriptRun, names: Sequence[str]) -> list[str]:
@@ -121,7 +121,11 @@ def _select_files(run: ScriptRun, names: Sequence[str]) -> list[str]:
     return list(names)
 
 
-def _describe_limits(run: ScriptRun, names: Sequence[str]) -> str:
+def _describe_limits(suite: _Suite, names: Sequence[str]) -> str:
+    folder, run = suite
+    if run.is_incomplete:
+        manifest = paths.join(folder, _MANIFEST)
+        return f"The command leaves out variables or options that the script in {manifest} sets. Check them first."
     has_loader = any(
         option.startswith(("--import", "--loader", "--experimental", "-r", "--require")) for option in run.options
     )

@@ -4,6 +4,7 @@ import posixpath
 import re
 import shlex
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from cortex.code.languages.javascript.configuration import JsonObject
@@ -18,13 +19,17 @@ class _Options(NamedTuple):
 
 
 class ScriptRun(NamedTuple):
-    """A start of a test runner by the script `script`. `patterns` are the files or folders that it selects."""
+    """A start of a test runner by the script `script`. `patterns` are the files or folders that it selects.
+
+    `is_incomplete` is true if the script sets up more than `environment` and `options` hold.
+    """
 
     runner: str
     script: str = ""
     environment: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
     patterns: tuple[str, ...] = ()
+    is_incomplete: bool = False
 
 
 _NODE = _Options(
@@ -78,7 +83,9 @@ _NEUTRAL_PROGRAMS = (*_PACKAGE_MANAGERS, "turbo", "nx", "lerna", "run-s", "run-p
 # Other runners are recognized by their name or their first argument, as in `ng test` and `node scripts/test.js`.
 _OTHER_RUNNER = re.compile(r"\b(?:tests?|specs?|karma|wtr|uvu|tape|qunit|testem|lab|borp|wdio|nodeunit)\b")
 _SETTING = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=.*")
-_VARIABLE = re.compile(r"\$\{[^}]*\}|\$\w+")
+_DEFAULT_VALUE = re.compile(r"\$\{\w+:?[-=]([^}]*)\}")
+# A printed command quotes every word, so the shell would not expand these.
+_EXPANSION = re.compile(r"[$`]|(?:^|=)~")
 _CALLED_SCRIPTS_MAX = 50
 
 
@@ -110,6 +117,8 @@ def _list_commands(scripts: JsonObject, name: str) -> Iterator[list[str]]:
         if is_call and calls < _CALLED_SCRIPTS_MAX:
             calls += 1
             pending[:0] = [[*settings, *called, *rest[2:]] for called in _split_commands(scripts[rest[1]])]
+        elif rest == ["export"]:
+            pending = [[*settings, *later] for later in pending]
         elif words[0] == "cd":  # the paths in later commands are relative to another folder
             return
         else:
@@ -143,18 +152,27 @@ def _parse_run(script: str, words: Sequence[str]) -> ScriptRun | None:
             continue
         if runner == "vitest" and {"bench", "typecheck"} & {*arguments[:1]}:
             return None
-        settings = [_VARIABLE.sub("", word).strip() for word in words[:index] if _SETTING.fullmatch(word)]
+        settings = [_simplify_setting(word) for word in words[:index] if _SETTING.fullmatch(word)]
         if "node" in programs[:index] and (
             flags := [word for word in words[:index] if word.startswith("--experimental")]
         ):
             settings.append(f"NODE_OPTIONS={' '.join(flags)}")
-        options, patterns = _split_arguments(runner, [word for word in arguments if word != required])
-        return ScriptRun(runner, script, tuple(one for one in settings if not one.endswith("=")), options, patterns)
+        groups, patterns = _split_arguments(runner, [word for word in arguments if word != required])
+        environment = tuple(one for one in settings if not one.endswith("=") and not _EXPANSION.search(one))
+        options = tuple(word for group in groups if not any(map(_EXPANSION.search, group)) for word in group)
+        is_incomplete = "dotenv" in programs[:index] or any(map(_EXPANSION.search, chain(settings, *groups)))
+        return ScriptRun(runner, script, environment, options, patterns, is_incomplete)
     return None
 
 
-def _split_arguments(runner: str, arguments: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the options to keep, and the patterns that select files."""
+def _simplify_setting(setting: str) -> str:
+    """Replace variables by their defaults, and remove the earlier value from a list of options."""
+    name, _, value = _DEFAULT_VALUE.sub(r"\1", setting).partition("=")
+    return f"{name}={' '.join(word for word in value.split(' ') if word not in (f'${name}', f'${{{name}}}'))}"
+
+
+def _split_arguments(runner: str, arguments: Sequence[str]) -> tuple[list[list[str]], tuple[str, ...]]:
+    """Return the options to keep, each with its value, and the patterns that select files."""
     with_value, flags, dropped = (names.split() for names in _OPTIONS[runner])
     options, patterns, remaining = [], [], iter(arguments)
     for word in remaining:
@@ -162,7 +180,7 @@ def _split_arguments(runner: str, arguments: Sequence[str]) -> tuple[tuple[str, 
         group = [word, next(remaining, "")] if word in (*with_value, *dropped) else [word]
         is_experiment = word.startswith("--experimental-") and "coverage" not in word
         if name in (*with_value, *flags) or is_experiment:
-            options += [] if any("$" in part for part in group) else group
+            options.append(group)
         elif not word.startswith("-") and word not in ("run", "watch", "dev"):
             patterns.append(word)
-    return tuple(options), tuple(patterns)
+    return options, tuple(patterns)

@@ -30,7 +30,9 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
             yield NoCommand(members, "the test runner is not known")
             continue
         folder, program = suite
-        words = [protect_path(make_relative(program, folder))]
+        program = make_relative(program, folder)
+        # The shell would read a first word with `=` as an assignment, and run the next word.
+        words = [f"./{program}" if "=" in program else protect_path(program)]
         names = list_files(members, folder)
         if len(names) == 1 or program.endswith("pest"):
             yield RunnerCommand(folder, [*words, *limit_names(names)])
@@ -49,7 +51,7 @@ def _find_suite(files: ProjectFiles, path: str) -> tuple[str, str] | None:
         manifest = files.read_json(paths.join(folder, _MANIFEST))
         required = get_table(manifest, "require") | get_table(manifest, "require-dev")
         if program := next((name for package, name in _PROGRAMS.items() if package in required), None):
-            settings = get_table(manifest, "config")
+            settings = {key: value for key, value in get_table(manifest, "config").items() if isinstance(value, str)}
             programs = settings.get("bin-dir", f"{settings.get('vendor-dir', 'vendor')}/bin")
             return folder if configured is None else configured, paths.join(folder, f"{programs}/{program}")
     if configured is None:

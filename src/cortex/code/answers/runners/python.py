@@ -55,8 +55,15 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
 
 
 def is_collected_class(unit: Unit) -> bool:
-    """Check whether a runner collects a class itself. If not, its tests run only in its subclasses."""
+    """Check whether a class's own name or bases show that a runner collects it."""
     return unit.name.startswith("Test") or re.search(r"\(.*TestCase\b", unit.signature) is not None
+
+
+def is_mixin(unit: Unit) -> bool:
+    """Check whether a class's tests run only in its subclasses. A base of the project's own may be a `TestCase`."""
+    return (
+        not is_collected_class(unit) and re.search(r"\((?!\s*(?:object|(?:abc\.)?ABC)?\s*\))", unit.signature) is None
+    )
 
 
 def _find_suite(files: ProjectFiles, list_packages: Callable[[str], set[str]], path: str) -> _Suite | None:
@@ -166,7 +173,7 @@ def _list_selectors(files: ProjectFiles, tests: Sequence[SelectedTest]) -> list[
     are_named = len(chains) <= NAMED_TESTS_MAX and all(
         chain
         and all(unit.kind == "class" and is_collected_class(unit) for unit in chain[:-1])
-        and (chain[-1].name.startswith("test") or chain[-1].kind == "class")
+        and (chain[-1].name.startswith("test") or (chain[-1].kind == "class" and is_collected_class(chain[-1])))
         for _, chain in chains
     )
     return [(path, [unit.name for unit in chain]) for path, chain in chains] if are_named else []
