@@ -370,6 +370,13 @@ def test_odd_folder_of_composer_programs(project: Repository, folder: str | None
     assert [f"{program} TillTest.php"] == report.commands
 
 
+def test_manifest_that_links_to_a_secrets_file_is_not_read(project: Repository) -> None:
+    project.write({"credentials.json": json.dumps(make_package("TOKEN=hunter2 jest"))})
+    (project.root / "package.json").symlink_to("credentials.json")
+
+    assert [] == find_tests(project, {"a.test.js": PLAIN}).commands
+
+
 def test_command_follows_an_edit_of_the_manifest(project: Repository) -> None:
     for runner in ("mocha", "jasmine"):
         files = {"package.json": make_package(runner), "a.test.js": PLAIN}

@@ -14,6 +14,7 @@ from cortex.code.languages.javascript.configuration import JsonObject, as_object
 from cortex.code.syntax.decoding import decode_source
 from cortex.code.trees import paths
 from cortex.code.units import TYPE_KINDS, Unit
+from cortex.code.versions.secret_files import is_secret_file
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -138,8 +139,14 @@ def get_table(table: JsonObject, *keys: str) -> JsonObject:
     return table
 
 
+def _read_bytes(view: IndexedTree, path: str) -> bytes:
+    """Read a file unless it is a secrets file or a link to one, because commands quote parts of it."""
+    content = view.read_file(path) if view.has_file(path) else None
+    return content if content and not is_secret_file(view.locate(path)) else b""
+
+
 def _read_text(view: IndexedTree, path: str) -> str:
-    return decode_source(view.read_file(path) or b"") if view.has_file(path) else ""
+    return decode_source(_read_bytes(view, path))
 
 
 def _read_code(view: IndexedTree, path: str) -> str:
@@ -148,7 +155,7 @@ def _read_code(view: IndexedTree, path: str) -> str:
 
 
 def _read_json(view: IndexedTree, path: str) -> JsonObject:
-    return parse_configuration(view.read_file(path)) if view.has_file(path) else {}
+    return parse_configuration(_read_bytes(view, path)) if view.has_file(path) else {}
 
 
 def _read_toml(view: IndexedTree, path: str) -> JsonObject:
