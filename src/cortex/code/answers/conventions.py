@@ -338,7 +338,7 @@ def _find_handovers(inquiry: Inquiry, owner: UnitId, search: TextSearch, *, is_p
     def find(*forms: str) -> Iterator[str]:
         pattern = re.compile(f"(?:{'|'.join(forms).replace('NAME', re.escape(name))}).*", re.MULTILINE)
         for path in inquiry.iterate_until_deadline(paths):
-            lines = find_lines(inquiry, path, pattern)
+            lines = find_lines(inquiry, path, pattern) if name in inquiry.read_text(path) else ()
             yield from (f"{path}:{number}" for number, line in lines if not _NO_HANDOVER.search(line))
 
     if not is_public:
@@ -354,8 +354,16 @@ def _find_handovers(inquiry: Inquiry, owner: UnitId, search: TextSearch, *, is_p
 
 def _describe_loaded_module(inquiry: Inquiry, unit: UnitId) -> str | None:
     """Describe why a Python module that nothing imports may be loaded by its name."""
-    *folders, stem = unit.path.removesuffix(".py").removesuffix("/__init__").split("/")
-    if not folders or inquiry.ask(inquiry.resolver.importers, unit.path):
+    key = _describe_loaded_module, unit.path
+    place = inquiry.view.memo[key] if key in inquiry.view.memo else _find_module_name(inquiry, unit.path)
+    if not inquiry.partial:
+        inquiry.view.memo[key] = place
+    return f"its module may be loaded by name at {place}" if place else None
+
+
+def _find_module_name(inquiry: Inquiry, module: str) -> str | None:
+    *folders, stem = module.removesuffix(".py").removesuffix("/__init__").split("/")
+    if not folders or inquiry.ask(inquiry.resolver.importers, module):
         return None
     package = re.escape(folders[-1])
     pattern = re.compile(
@@ -363,7 +371,7 @@ def _describe_loaded_module(inquiry: Inquiry, unit: UnitId) -> str | None:
     )
     for path in sorted(find_files(inquiry, folders[-1:])):
         for number, _ in find_lines(inquiry, path, pattern):
-            return f"its module may be loaded by name at {path}:{number}"
+            return f"{path}:{number}"
     return None
 
 

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from cortex.code.answers.overloads import OVERLOADED_KINDS, format_overload, list_overloaded_names
 from cortex.code.answers.results import CodeAnswer, EdgeCounts, UnitLocation, UnparsedFile
 from cortex.code.answers.unindexed import warn_of_unindexed_languages
+from cortex.code.index import search_rows
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.resolve.edges import CodeEdge, EdgeList
@@ -26,6 +27,8 @@ UNPARSED_FILES_MAX = 20
 # At most this many files with syntax errors are read. The rest are checked only against their indexed names.
 _SEARCHED_FILES_MAX = 50
 _CACHED_FILES_MAX = 8
+_CACHED_TERMS_MAX = 64
+_CACHED_TEXT_CHARS_MAX = 2_000_000
 _CACHED_UNITS_MAX = 5_000
 
 
@@ -44,7 +47,10 @@ class Inquiry:
         self.unparsed: dict[str, str] = {}
         self.notes: list[str] = []
         self.read_lines = lru_cache(_CACHED_FILES_MAX)(partial(_read_lines, opened.view))
+        self.find_blobs_with_term = lru_cache(_CACHED_TERMS_MAX)(partial(search_rows.find_blobs, opened.view.db))
         self.check_cancelled = check_cancelled
+        self._texts: dict[str, str] = {}
+        self._text_chars = 0
         # A graph walk visits more files than the view caches, and keeps returning to a few symbols in each.
         self._units: dict[UnitId, Unit] = {}
         self._list_overloaded = lru_cache(_CACHED_UNITS_MAX)(partial(list_overloaded_names, opened.view))
@@ -89,6 +95,15 @@ class Inquiry:
         edge_list = query(subject, deadline=self.deadline, **options)
         self.partial |= edge_list.partial
         return edge_list.edges
+
+    def read_text(self, path: str) -> str:
+        """Return a file's text, or "" if it cannot be read."""
+        if path not in self._texts:
+            if self._text_chars > _CACHED_TEXT_CHARS_MAX:
+                self._texts, self._text_chars = {}, 0
+            self._texts[path] = decode_source(self.view.read_file(path) or b"")
+            self._text_chars += len(self._texts[path])
+        return self._texts[path]
 
     def has_edges(self, path: str) -> bool:
         return self.view.language(path) in WITH_EDGES

@@ -3,11 +3,10 @@
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from functools import cached_property
+from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.index import search_rows
 from cortex.code.index.terms import list_terms
 from cortex.code.syntax.decoding import decode_source, is_binary
 from cortex.code.units import TYPE_KINDS, Unit, UnitId
@@ -66,8 +65,8 @@ class TextSearch:
     def find_in_code(self, unit: UnitId) -> Iterator[Mention]:
         """Yield the mentions in analyzed code, except definitions, comments and uses of other symbols."""
         inquiry, definition = self._inquiry, self._inquiry.get_unit(unit)
-        spellings, others = self._list_spellings(unit), self._list_unrelated(unit)
-        quoted = re.compile(rf"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/\\]+)*{re.escape(definition.name)}["']""")
+        spellings, list_others = self._list_spellings(unit), cache(partial(self._list_unrelated, unit))
+        quoted = rf"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/\\]+)*{re.escape(definition.name)}["']"""
         for path in inquiry.iterate_until_deadline(sorted(filter(inquiry.has_edges, find_files(inquiry, spellings)))):
             units, is_foreign = inquiry.view.units(path), not is_same_language(inquiry, path, unit.path)
             for number, line in find_lines(inquiry, path, self._compile(unit, spellings)):
@@ -79,9 +78,11 @@ class TextSearch:
                     and not (is_foreign and (one.kind == "declaration" or "extern " in one.signature))
                     for one in units
                 )
-                if quoted.search(line):
+                if ('"' in line or "'" in line) and re.search(quoted, line):
                     yield Mention(f"{path}:{number}")
-                elif not is_definition and self._count_certain_uses(others, path, number) < _count(spellings, line):
+                elif not is_definition and self._count_certain_uses(list_others(), path, number) < _count(
+                    spellings, line
+                ):
                     yield Mention(f"{path}:{number}", is_code=True)
 
     def find_in_other_files(self, unit: UnitId) -> Iterator[Mention]:
@@ -203,13 +204,13 @@ def find_files(inquiry: Inquiry, names: Iterable[str]) -> set[str]:
     """Find the indexed files that may contain one of the names."""
     # An identifier's last term is the complete identifier.
     terms = {term for name in names for term in list_terms(name.encode(errors="replace"))[-1:]}
-    blobs = (blob for term in terms for blob in search_rows.find_blobs(inquiry.view.db, term))
+    blobs = (blob for term in terms for blob in inquiry.find_blobs_with_term(term))
     return {path for blob in blobs for path in inquiry.view.paths_by_blob.get(blob, ())}
 
 
 def find_lines(inquiry: Inquiry, path: str, pattern: re.Pattern[str]) -> Iterator[tuple[int, str]]:
     """Yield the number of each matching line, and its text up to the end of the match."""
-    text = decode_source(inquiry.view.read_file(path) or b"")
+    text = inquiry.read_text(path)
     number, start = 1, 0
     for match in pattern.finditer(text):
         number += text.count("\n", start, match.start())
