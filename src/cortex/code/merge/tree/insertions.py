@@ -6,8 +6,10 @@ from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.tokens import compile_word
 from cortex.code.merge.tree import kinds
 from cortex.code.merge.tree.elements import ListElement, is_file_header
+from cortex.code.merge.tree.entries.expectations import list_expectations
 from cortex.code.merge.tree.entries.expressions import fold_spelling
-from cortex.code.merge.tree.entries.model import ListEntry, are_independent, are_rivals
+from cortex.code.merge.tree.entries.items import read_package
+from cortex.code.merge.tree.entries.model import Expectation, ListEntry, are_contradictory, are_independent, are_rivals
 from cortex.code.merge.tree.entries.reading import read_declaration, read_entry
 from cortex.code.merge.tree.list_rules import ListRule
 from cortex.code.merge.tree.matching import ElementKey, KeyedElements
@@ -20,6 +22,11 @@ from cortex.code.merge.versions import Three
 _RUN_IN_ORDER = kinds.SCRIPT_LANGUAGES | {"python"}
 _CATCH_ALL_TYPE = re.compile(rb"\b(any|unknown|object)\b")
 _REQUIRE = re.compile(rb"var \w+ = require\(|require(_relative)? [\"']")
+# TypeScript accepts only one compiler option of each group.
+_EXCLUSIVE_OPTIONS = {
+    **dict.fromkeys((b'"noEmit"', b'"emitDeclarationOnly"'), b"output"),
+    **dict.fromkeys((b'"sourceMap"', b'"inlineSourceMap"'), b"source map"),
+}
 
 
 def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule, keyed: Three[KeyedElements]) -> bool:
@@ -27,6 +34,8 @@ def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule, 
     if all(any(map(_is_order_significant, side.values())) for side in (ours, theirs)):
         return False
     if _list_settings(ours) & _list_settings(theirs):
+        return False
+    if are_contradictory(_list_expectations(ours), _list_expectations(theirs)):
         return False
     if any(
         _mentions_value(side, other) or _needs_declaration(side, other) or _shadows_overload(side, other)
@@ -103,6 +112,10 @@ def _is_order_free(key: ElementKey, element: ListElement, rule: ListRule) -> boo
     return rule.mode == "modifiers" or element.kind in kinds.DECLARATIONS or bool(_REQUIRE.match(element.main.text))
 
 
+def _list_expectations(inserted: KeyedElements) -> list[Expectation]:
+    return [each for element in inserted.values() for each in list_expectations(element.text.decode(errors="replace"))]
+
+
 def _list_settings(inserted: KeyedElements) -> set[bytes]:
     return {setting for element in inserted.values() if (setting := _identify_setting(element.main))}
 
@@ -113,6 +126,12 @@ def _identify_setting(node: MergeNode) -> bytes | None:
         return (read_name(node) or b"").lower().removeprefix(b"default")
     if node.language == "yaml" and node.kind in kinds.KEYED_ENTRIES:
         return fold_spelling((read_name(node) or b"").decode(errors="replace")).encode()
+    if node.language == "json" and node.read_field("value") == b"true":
+        return _EXCLUSIVE_OPTIONS.get(node.read_field("key"))
+    if node.language == "toml" and node.kind == "string" and b" :: " not in node.text:
+        # A requirement sets its package, whatever its extras are. `Framework :: Django` is a classifier.
+        package = read_package(node.text[1:-1].decode(errors="replace"))
+        return package.name.encode() if package else None
     return read_stored_value(node)
 
 

@@ -29,7 +29,7 @@ _JUMP = re.compile(r"(break|return|throw|continue|yield|exit)\b")
 # Labels of different sorts may have the same value, as `404` and `NOT_FOUND` do.
 _SORTS = {
     "string": re.compile(rf"b?(?:{STRING})|:\w+"),
-    "number": re.compile(r"-?(?:0x[\da-fA-F]+|\d+)"),
+    "number": re.compile(r"-?(?:0x[\da-fA-F]+|0|[1-9]\d*)"),  # A leading zero may mean octal.
     "constant": re.compile(r"(?:\w+(?:\.|::))*[A-Z]\w*"),
 }
 _VARIANT = re.compile(r"([\w:]+)\s*(?:\(.*\)|\{.*\})", re.DOTALL)

@@ -36,11 +36,16 @@ _ORDERED = re.compile(
 _ORDERED_SCALARS = frozenset({"commands", "options", "flags", "imports", "sources"})
 _IDENTITY_KEYS = (
     "name|id|key|slug|code|value|label|title|desc|description|path|href|to|url|repo|provide|command|shortcut"
+    "|hotkey|accelerator|keybinding"
 )
 _FIELD = re.compile(rf"""(?i)["']?({_IDENTITY_KEYS}|mountPath|containerPort|port)["']?\s*(?::|=>?)\s*(.+)""", re.DOTALL)
 _KEY = r'(".*?"|[A-Z][\w.]*)'
 # An item that has its own key: an alert in Prometheus, or an entry of a map in Kotlin, C# or Java.
 _PAIR = re.compile(rf"(?:alert: (\w+)|{_KEY} to |\[{_KEY}\]\s*=|(?:Map\.)?entry\({_KEY},).*", re.DOTALL)
+_RESULT_FIELD = re.compile(r"""(?i)["']?(want|expect)\w*["']?\s*[:=]""")
+# Only one item of a list can be its default.
+_DEFAULT_FIELD = re.compile(r"""(?i)["']?(is_?)?(default|primary|selected)["']?\s*(:|=>?)\s*true""")
+_SELECTED_OPTION = re.compile(r"<option\b[^<>]*\sselected(?![\w-]|=\{)")
 _LIST_TAGS = re.compile(r"<(li|option|dt|tr|a|meta|\w*(?:Link|Item|Option|Tab|\.Screen))\b")
 _ATTRIBUTE = re.compile(r"""\b(to|href|value|key|id|name|path|property|accesskey)=(\{[^{}]*\}|"[^"]*"|'[^']*')""")
 
@@ -107,7 +112,7 @@ def read_markup(text: str) -> ListEntry | None:
     claims = {f"{key} {normalize(value)}" for key, value in attributes if value != '"#"'} | (
         {label} if label else set()
     )
-    return ListEntry("", frozenset(claims))
+    return ListEntry("", frozenset(claims | ({"default"} if _SELECTED_OPTION.match(text) else set())))
 
 
 def _is_set(name: str, language: str) -> bool:
@@ -141,10 +146,11 @@ def _make_route(path: str, *, is_prefix: bool) -> ListEntry:
 
 
 def _read_test_row(text: str, fields: list[str]) -> ListEntry:
-    """Name a row by its title, or else by its inputs. The last field is taken to be the expected result."""
+    """Name a row by its title, or else by its inputs. Unless results are named, the last field is the result."""
     titles = [field for field in fields if re.match(r"""(?i)["']?(name|id|title|desc\w*)["']?\s*[:=]""", field)]
     values = [field for field in fields if field not in titles]
-    inputs = "inputs " + normalize(",".join(values[:-1]) or text)
+    given = [field for field in values if not _RESULT_FIELD.match(field)]
+    inputs = "inputs " + normalize(",".join(values[:-1] if given == values else given) or text)
     first = (
         f"title {normalize(fields[0])}" if len(fields) > 2 and re.fullmatch(r'"[a-zA-Z _-]+"', fields[0]) else inputs
     )
@@ -161,11 +167,14 @@ def _read_record(text: str, fields: list[str]) -> ListEntry:
     keys = keys or [f"item {callee[1] if callee and read_string(fields[0]) is None else first}"]
     # A positional field that is a character or a number above 1 is probably a unique code.
     keys += [f"field {place} {each}" for place, each in enumerate(fields) if re.fullmatch(r"'.'|[2-9]|\d\w+", each)]
+    keys += ["default" for field in fields if _DEFAULT_FIELD.fullmatch(field)]
     reads = frozenset((name,) for name in re.findall(r"\$\((\w+)\)", text))
     return ListEntry(keys[0], frozenset(keys), writes=frozenset((name,) for name in names), reads=reads)
 
 
-def _read_scalar(value: str, name: str) -> ListEntry:
+def _read_scalar(value: str, name: str) -> ListEntry | None:
+    if name == "ports" and re.search(r"\d-\d", value):  # A range may include any other port.
+        return None
     if name in {"ports", "volumes"}:  # The host's port and the container's folder must be unique.
         parts = value.split(":")
         return ListEntry("item " + parts[-2 if name == "ports" and len(parts) > 1 else min(1, len(parts) - 1)])

@@ -26,11 +26,19 @@ class UrlPattern(NamedTuple):
     methods: frozenset[str] = frozenset()
 
 
+class Expectation(NamedTuple):
+    """The result that a test expects. `situation` is a hash of the code that leads to it."""
+
+    situation: int
+    result: str
+
+
 class ListEntry(NamedTuple):
     """An element of a list whose effect is known well enough to tell whether its position matters.
 
     `name` identifies it across versions. Two entries clash if they share a name or a claim, if one writes what the
-    other reads or writes, if one has a role that the other excludes, or if their routes overlap.
+    other reads or writes, if one has a role that the other excludes, if their routes overlap, or if their
+    expectations contradict each other.
     """
 
     name: str
@@ -40,6 +48,7 @@ class ListEntry(NamedTuple):
     roles: frozenset[str] = frozenset()
     excludes: frozenset[str] = frozenset()
     routes: tuple[UrlPattern, ...] = ()
+    expectations: frozenset[Expectation] = frozenset()
     # The variable that a call configures, and the one that holds a new router or subcommand.
     receiver: str = ""
     creates: str = ""
@@ -83,6 +92,11 @@ def are_rivals(ours: Iterable[ListEntry | None], theirs: Iterable[ListEntry | No
     return any(_compete(*pair) for pair in product(first, second))
 
 
+def are_contradictory(ours: Iterable[Expectation], theirs: Iterable[Expectation]) -> bool:
+    results = dict(ours)
+    return any(results.get(situation, result) != result for situation, result in theirs)
+
+
 def can_routes_overlap(route: str, other: str) -> bool:
     first, second = (path.lower().strip("/").split("/") for path in (route, other))
     for one, two in zip(first, second, strict=False):
@@ -117,6 +131,8 @@ def _drop_private_effects(entries: Sequence[ListEntry | None]) -> list[ListEntry
 def _compete(first: ListEntry, second: ListEntry) -> bool:
     check_deadline()
     if (first.name and first.name == second.name) or first.claims & second.claims:
+        return True
+    if are_contradictory(first.expectations, second.expectations):
         return True
     return any(
         (not one.methods or not two.methods or one.methods & two.methods) and can_routes_overlap(one.path, two.path)

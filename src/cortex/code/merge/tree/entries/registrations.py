@@ -21,6 +21,8 @@ _REGISTRATION = re.compile(
 )
 _TYPED_REGISTRATION = re.compile(r"Configure|Entity")
 _SERVICE = re.compile(r"(?:Try)?Add(Scoped|Singleton|Transient|HostedService|HttpClient|DbContext)|bind|singleton")
+# An application has one of each, whichever provider or scheme the call names.
+_SINGLE_FEATURE = re.compile(r"Add\w*(Cache|Authentication|Identity)")
 _ROUTE_SETUP = re.compile(r"(?i)(register|setup|mount|add|map)\w*(handlers|endpoints|commands|tools)|\w*routes")
 _SECOND_NAMES = re.compile(r"\b(?:aliases|dest|through)\s*[=:]\s*(\[[^\]]*\]|[^,\s]+)")
 # Calls that store a value under a key, which must be a literal or a constant.
@@ -80,7 +82,10 @@ def _list_keys(call: ParsedCall, language: str) -> list[str]:
 def _list_flags(call: ParsedCall) -> list[str]:
     strings = list_strings(" ".join(call.arguments))
     if _OPTION.fullmatch(call.name) and call.arguments and call.arguments[0][1:2] == "-":
-        return [f"flag {flag}" for each in strings if each.startswith("-") for flag in _FLAG.findall(each)]
+        flags = [flag for each in strings if each.startswith("-") for flag in _FLAG.findall(each)]
+        # `--dry-run` and `--no-dry-run` are both stored in `dry_run`.
+        variables = [flag[2:].removeprefix("no-").replace("-", "_") for flag in flags if flag.startswith("--")]
+        return [f"flag {name}" for name in flags + variables]
     flag = _GO_FLAG.fullmatch(call.name) if "flag" in call.receiver.lower() else None
     return [f"flag {name}" for name in strings[: 2 if flag[1] else 1] if name] if flag else []
 
@@ -104,7 +109,7 @@ def _list_declared(call: ParsedCall, language: str) -> list[str]:
     if not call.arguments:
         return []
     if call.receiver in {"t", "$table"} and _COLUMN.fullmatch(call.name):
-        return [f"column {normalize(call.arguments[0])}"]
+        return [f"column {normalize(call.arguments[0])}{'_id' if call.name == 'references' else ''}"]
     if language not in {"ruby", "kotlin", "groovy"}:
         return []
     if _GRADLE_DEPENDENCY.fullmatch(call.name) and not call.receiver:
@@ -143,7 +148,9 @@ def _list_registered(call: ParsedCall, language: str) -> list[str]:
     )
     is_shared = _SERVICE.fullmatch(call.name) or call.name.lower() in {"register", "command", "add_parser"}
     names = [] if literal else [name for name in list_strings(" ".join(call.arguments))[:1] if name[:1] != "/"]
-    return [f"registration {'' if is_shared else call.name}{normalize(name)}" for name in [key, *names]]
+    keys = [f"registration {'' if is_shared else call.name}{normalize(name)}" for name in [key, *names]]
+    feature = _SINGLE_FEATURE.fullmatch(call.name)
+    return [*keys, f"feature {feature[1]}"] if feature else keys
 
 
 def _is_registration(call: ParsedCall, described: str, language: str) -> bool:

@@ -2,6 +2,7 @@
 
 import re
 
+from cortex.code.merge.tree.entries.expectations import list_expectations
 from cortex.code.merge.tree.entries.expressions import (
     STRING,
     ParsedCall,
@@ -52,7 +53,7 @@ def read_statement(text: str, language: str) -> ListEntry | None:
         return ListEntry("binding " + binding[1])
     if language == "ruby" and call and call.name == "desc":  # It describes the Rake task below it.
         return ListEntry("")
-    if call and (entry := _read_test(call) or read_registration(call, language)):
+    if call and (entry := _read_test(call, text) or read_registration(call, language)):
         return entry
     if _ASSERTION.match(text):
         return _read_assertion(text, language)
@@ -65,7 +66,7 @@ def read_statement(text: str, language: str) -> ListEntry | None:
     return None
 
 
-def _read_test(call: ParsedCall) -> ListEntry | None:
+def _read_test(call: ParsedCall, text: str) -> ListEntry | None:
     callee = f"{call.receiver}.{call.name}".lstrip(".")
     if callee.startswith("test_") and not call.arguments:
         return ListEntry("test " + callee)
@@ -75,7 +76,9 @@ def _read_test(call: ParsedCall) -> ListEntry | None:
     if callee.isupper():
         return ListEntry("test " + normalize(",".join(arguments)))
     has_body = len(arguments) > 1 or call.rest.startswith(("do", "{")) or call.name == "todo"
-    return ListEntry("test " + normalize(arguments[0])) if has_body and arguments else None
+    if not (has_body and arguments):
+        return None
+    return ListEntry("test " + normalize(arguments[0]), expectations=list_expectations(text))
 
 
 def _read_assertion(text: str, language: str) -> ListEntry | None:
