@@ -85,11 +85,43 @@ keep(local)
 outside.show(local.used(), Local().used())
 """,
     "js/ducks.js": 'import {run} from "outside"\nclass Plugin { apply() {} }\nrun({plugins: [new Plugin()]})',
+    "cs/Panel.cs": """class Frame { public int Margin { get; set; } }
+partial class Panel : Frame {
+  public int Tint { get; set; }
+  static void Main() { var panel = new Panel(); panel.Tint = panel.Margin; }
+}
+partial class Panel {
+  private bool ShouldSerializeTint() => true;
+  private void ResetTint() {}
+  public void ResetMargin() {}
+  private void ResetDead() {}
+}
+""",
+    "php/pack.php": "<?php\nfunction shrink($text) {}\nfunction stamp($text) {}\nfunction dead_noted() {}",
+    "php/layout.php": "<?php\n# EMBED site.css | shrink\n// @filter stamp\n// TODO remove dead_noted\n# Was dead_noted",
+    "rs/Cargo.toml": '[package]\nname = "editor"',
+    "rs/build.rs": """fn main() {
+    let pattern = Regex::new("pub fn (.*)");
+    scan(pattern, read_dir("./src/commands/"), root.join("src").join("modes"), read_to_string("src/keys.rs"));
+    println!("cargo:rerun-if-changed=src/views");
+}
+""",
+    "rs/src/main.rs": "mod commands;\nmod modes;\nmod keys;\nmod views;\nfn main() {}\npub fn dead_in_root() {}",
+    "rs/src/commands/mod.rs": "pub mod text;",
+    "rs/src/commands/text/mod.rs": "pub fn show_scope() {}\nfn dead_hidden() {}",
+    "rs/src/modes/mod.rs": "pub fn enter_insert() {}",
+    "rs/src/keys.rs": "pub fn press_escape() {}",
+    "rs/src/views/mod.rs": "pub fn dead_view() {}",
+    "py/generate_menu.py": 'import ast, glob\nfor path in glob.glob("py/actions/*.py"): ast.parse(open(path).read())',
+    "py/actions/files.py": "def save_all(): pass",
+    "py/nested.py": "def outer():\n    def dead_inner(): pass\n    class DeadInner: pass\nouter()",
 }
 LIVE = """FirstSlot Unit.value setWaitSeconds setDepth setRetryCount setPoolSize setURL Java_Limits_probe list_texts
 shop_menu smarty_modifier_shout drawBox Basket.Basket Prices GET comment warning makefile getheaders erase
-doctype greet apply"""
+doctype greet apply ShouldSerializeTint ResetTint ResetMargin shrink stamp show_scope enter_insert press_escape
+save_all"""
 DEAD = {"DeadPlain", "deadElement", "setDead", "dead_function", "dead_method", "dead_local"}
+DEAD |= {"ResetDead", "dead_noted", "dead_in_root", "dead_hidden", "dead_view", "dead_inner", "DeadInner"}
 
 pytestmark = pytest.mark.xdist_group("unused with implicit uses")
 
@@ -104,6 +136,13 @@ def test_exactly_the_dead_code_is_unused(project: Repository) -> None:
     report = project.ask(ask.FindUnused())
 
     assert {unit.name for unit in report.units + report.exported} == DEAD
+
+
+def test_what_a_python_function_defines_is_private(project: Repository) -> None:
+    certainties = {unit.name: unit.certainty for unit in project.ask(ask.FindUnused()).units}
+
+    assert [certainties[name] for name in ("dead_inner", "DeadInner")] == ["private", "private"]
+    assert certainties["dead_method"] == "exported"
 
 
 @pytest.mark.parametrize("name", LIVE.split())

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import cast
 
+from cortex.code.answers.build_scripts import find_reading_script
 from cortex.code.answers.duck_typing import find_passed_instance
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.text_search import TextSearch, find_files, find_lines, is_same_language
@@ -207,6 +208,8 @@ def _list_public_reasons(inquiry: Inquiry, unit: UnitId, language: str) -> Itera
     count = len(inquiry.view.find_files_defining(definition.name))
     if count >= _CONVENTION_FILES_MIN and language not in ("rust", "c", "cpp") and not _is_named_in_code(inquiry, unit):
         yield f"{count} files define this name, so a framework may use it"
+    if place := find_reading_script(inquiry, unit.path):
+        yield f"a build script may read its file at {place}"
     if language == "python" and not is_method:
         yield _describe_loaded_module(inquiry, unit)
 
@@ -276,6 +279,11 @@ def _list_csharp_reasons(inquiry: Inquiry, member: Unit, owners: list[UnitId]) -
         names = (inquiry.get_unit(other).name for other in inquiry.list_members(owners[0]))
         if f"{member.name[3:]}Property" in names:
             yield "it is an accessor of an attached property"
+    if member.name.startswith("Reset") and not member.parameters:
+        types = [*owners, *(edge.target for edge in list_bases(inquiry, owners) if edge.target)]
+        members = (inquiry.get_unit(other) for one in types for other in inquiry.list_members(one))
+        if any(one.kind in ("property", "field") and f"Reset{one.name}" == member.name for one in members):
+            yield "designers call it to reset a property"
 
 
 def _describe_outside_trait(inquiry: Inquiry, owners: list[UnitId]) -> str | None:

@@ -34,6 +34,7 @@ _COMMENT = re.compile(r"\s*(//|/\*|\* |# )")
 # Comments that tools act on: annotations, directives, and code in an example that runs as a test.
 _ACTIVE_COMMENT = re.compile(
     r"\s*(//(export |go:)|(/\*\*|\*) @(?!see|link|deprecated|since|param |return )|# type:"
+    r"|(//|#|/\*) ?(@(?!see|link|deprecated|todo)\w|(?!TODO|FIXME|NOTE|XXX|HACK|BUG|WARN|DEPRECATED)[A-Z_]{3,}\b)"
     r"|//[/!] ([^`]*[;{]\s*$| +\.\w))"
 )
 _WORD = re.compile(r"\w+")

@@ -81,7 +81,9 @@ def _separate_doubtful(inquiry: Inquiry, suspects: list[UnitId]) -> tuple[list[U
 
 
 def _describe_unused(inquiry: Inquiry, unit: UnitId) -> UnusedUnit:
-    if not inquiry.get_unit(unit).exported:
+    definition = inquiry.get_unit(unit)
+    is_nested = inquiry.list_units(unit.path)[definition.parent or MODULE_UNIT].kind in CALLABLE_KINDS
+    if not definition.exported or (is_nested and inquiry.view.language(unit.path) == "python"):
         return _describe(inquiry, unit, "private", "private and named nowhere")
     word = "exported" if is_exported(inquiry, unit) else "public"
     return _describe(inquiry, unit, "exported", f"{word}: other projects may use it")
