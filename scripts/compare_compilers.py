@@ -7,8 +7,8 @@ and reads the project's libraries from CLASSPATH. The clone is only read, and Co
 
 Recall counts the lines on which the compiler finds a call of a sampled function. A sure caller is certain or through
 an argument. Precision counts the lines that Cortex lists. A line is right if the compiler finds a use of the function
-there, or of a method that the function overrides or implements. A line that the compiler cannot resolve counts as
-wrong, so install the project's dependencies first.
+there, or of a method that the function overrides or implements. A line on which the compiler cannot resolve the
+name counts as wrong, and the output says how many those are. Install the project's dependencies to have fewer.
 """
 
 import argparse
@@ -59,6 +59,7 @@ class Compiled:
     """What a compiler knows about a clone. `bases` maps a method to those that it overrides or implements."""
 
     files: set[str] = field(default_factory=set)
+    unresolved: set[tuple[Line, str]] = field(default_factory=set)
     functions: list[Function] = field(default_factory=list)
     bases: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     uses: defaultdict[str, set[Use]] = field(default_factory=lambda: defaultdict(set))
@@ -86,6 +87,8 @@ def parse_records(records: str) -> Compiled:
                 compiled.files.add(path)
             case ["function", function_id, path, line, name]:
                 compiled.functions.append(Function(path, int(line), name, function_id))
+            case ["unresolved", path, line, name]:
+                compiled.unresolved.add(((path, int(line)), name))
             case ["base", function_id, base_id]:
                 compiled.bases[function_id].add(base_id)
             case ["call" | "value" as kind, function_id, path, first_line, name_line]:
@@ -112,11 +115,13 @@ def judge_report(compiled: Compiled, function: Function, report: CallReport) -> 
     ]
     uses = (use for target in (function.id, *compiled.bases[function.id]) for use in compiled.uses[target])
     used = {line for use in uses for line in use.lines}
-    return verdicts + [
-        (f"{'right' if line in used else 'wrong'} {certainty}", line)
-        for line, certainty in listed.items()
-        if line[0] in compiled.files
-    ]
+    for line, certainty in listed.items():
+        if line[0] in compiled.files:
+            verdict = (
+                "right" if line in used else "unresolved" if (line, function.name) in compiled.unresolved else "wrong"
+            )
+            verdicts.append((f"{verdict} {certainty}", line))
+    return verdicts
 
 
 def count_verdicts(clone: Path, compiled: Compiled, sample: list[Function], *, verbose: bool) -> Counter[str]:
@@ -144,8 +149,9 @@ def format_scores(counts: Counter[str]) -> list[str]:
     calls = sure + possible + counts["missed"]
     lines = [f"Recall, sure: {format_share(sure, calls)}", f"Recall, any: {format_share(sure + possible, calls)}"]
     for certainty in ("certain", "argument", "possible"):
-        right = counts[f"right {certainty}"]
-        lines.append(f"Precision, {certainty}: {format_share(right, right + counts[f'wrong {certainty}'])}")
+        right, wrong, unresolved = (counts[f"{verdict} {certainty}"] for verdict in ("right", "wrong", "unresolved"))
+        remark = f"; {format_share(right, right + wrong)} where the compiler resolves the name" if unresolved else ""
+        lines.append(f"Precision, {certainty}: {format_share(right, right + wrong + unresolved)}{remark}")
     return lines
 
 

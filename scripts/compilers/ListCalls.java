@@ -1,6 +1,7 @@
 import com.sun.source.tree.CompilationUnitTree;
 import com.sun.source.tree.ExpressionStatementTree;
 import com.sun.source.tree.MemberReferenceTree;
+import com.sun.source.tree.MemberSelectTree;
 import com.sun.source.tree.MethodInvocationTree;
 import com.sun.source.tree.MethodTree;
 import com.sun.source.tree.NewClassTree;
@@ -88,6 +89,10 @@ public class ListCalls extends TreePathScanner<Void, Void> {
     @Override
     public Void visitMethodInvocation(MethodInvocationTree tree, Void unused) {
         long namePosition = findEnd(tree.getMethodSelect());
+        if (namePosition > 0 && !(trees.getElement(getCurrentPath()) instanceof ExecutableElement)) {
+            Object name = tree.getMethodSelect() instanceof MemberSelectTree select ? select.getIdentifier() : tree.getMethodSelect();
+            print("unresolved", path, findLine(namePosition), name);
+        }
         // An implicit super() has no end position.
         listUse(namePosition > 0 ? "call" : "value", tree, Math.max(namePosition, findStart(tree)));
         return super.visitMethodInvocation(tree, unused);

@@ -118,6 +118,9 @@ func (c *clone) listFile(file *ast.File, info *types.Info) {
 				if receiver := function.Type().(*types.Signature).Recv(); receiver != nil && types.IsInterface(receiver.Type()) {
 					c.addByShape(c.interfaceMethods, function)
 				}
+			} else if _, isCall := calls[node]; isCall && info.Uses[node] == nil {
+				_, line := c.locate(node.Pos())
+				fmt.Fprintf(c.output, "unresolved\t%s\t%d\t%s\n", name, line, node.Name)
 			}
 		}
 		return true

@@ -70,13 +70,13 @@ function listUse(checker, name) {
   const isDeclared = parent.name === name && !ts.isPropertyAccessExpression(parent) && !isShorthand;
   if (isDeclared || ts.isImportOrExportSpecifier(parent)) return;
   let symbol = isShorthand ? checker.getShorthandAssignmentValueSymbol(parent) : checker.getSymbolAtLocation(name);
-  if (!symbol) return;
-  if (symbol.flags & ts.SymbolFlags.Alias) symbol = checker.getAliasedSymbol(symbol);
+  if (symbol && symbol.flags & ts.SymbolFlags.Alias) symbol = checker.getAliasedSymbol(symbol);
+  if (!symbol?.declarations?.length) return print("unresolved", getPath(name), getLine(name), name.text);
   const expression = findExpression(name);
   const isCall = isCalled(expression);
   const printUse = (kind, declaration) =>
     print(kind, identify(checker, declaration), getPath(name), getLine(isCall ? expression : name), getLine(name));
-  for (const declaration of symbol.declarations ?? []) {
+  for (const declaration of symbol.declarations) {
     if (isCall || isListed(declaration)) printUse(isCall ? "call" : "value", declaration);
   }
   // A call of a variable also uses the function whose type the variable has.
