@@ -39,6 +39,26 @@ CASES = {
             void many(File& f) { f.remove(1, 2, 3, 4); } // possible
         """,
     },
+    "java: the JDK's constants and factories have types": {
+        "T.java": """import java.nio.charset.*; import java.nio.file.*; import java.nio.file.attribute.FileTime;
+        class T {
+            void put(Charset c, FileTime t, int... flags) {} // TARGET
+            void put(String c, FileTime t, int... flags) {}
+            void put(Charset c, Path t) {}
+            void a() { put(StandardCharsets.UTF_8, FileTime.fromMillis(1)); } // certain
+            void b(FileTime t) { put(Charset.defaultCharset(), t); } // certain
+            void c(FileTime t) { put(StandardCharsets.UTF_8.name(), t); }
+        }"""
+    },
+    "typescript: a class does not fit an interface whose call lacks its arguments": {
+        "a.ts": """export interface Box { get(): number; set(n: number): void }
+        export class Table<K> {
+            get(key: K) { return 1 } // TARGET
+            set(key: K, n: number) {}
+        }
+        export const read = (box: Box) => box.get()
+        export const look = (table: Table<string>) => table.get("a") // certain"""
+    },
     "java: an iterator is not a collection": {
         "J.java": """import java.util.*;
         class J {

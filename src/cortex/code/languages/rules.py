@@ -250,6 +250,10 @@ class LanguageRules:
         """Return the type of an external constant, or "" if that is unknown. Return None if the name is a type."""
         return None
 
+    def find_created_type(self, name: str) -> str | None:
+        """Return the library type of which a static method, such as `Instant.now`, returns an instance."""
+        return None
+
     def is_nullable(self, type_name: str) -> bool:
         return True
 

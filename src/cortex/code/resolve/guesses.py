@@ -113,6 +113,8 @@ def is_unlikely(solver: Solver, path: str, index: int, call: ex.CallExpr | None,
     owners = list_declaring_classes(solver, definition)
     namesakes = [one for one in values if isinstance(one, v.FunctionValue) and solver.scope(one).name == scope.name]
     if called := [one for one in namesakes if may_dispatch(solver, one, definition)]:
+        if all(_needs_more_arguments(solver, definition, one) for one in called):
+            return True
         is_named = any(path in solver.files_mentioning(solver.scope(cls).name, path) for cls in owners)
         return not is_named and all(is_accidental_match(solver, one, definition) for one in called)
     if ("private" in scope.flags and path != definition.path) or _lacks_class(solver, path, use, definition):
@@ -121,6 +123,17 @@ def is_unlikely(solver: Solver, path: str, index: int, call: ex.CallExpr | None,
         return True
     return _has_other_receiver(solver, path, index, use, definition) and not any(
         _is_tested_for(solver, path, index, use, cls) for cls in owners
+    )
+
+
+def _needs_more_arguments(solver: Solver, method: Definition, called: v.FunctionValue) -> bool:
+    """Check whether a method requires more parameters than the called one has, so that it cannot stand in for it."""
+    offered = solver.scope(called).parameters
+    required = [one for one in solver.scope(method).parameters if one.kind == "positional" and one.default is None]
+    return (
+        solver.rules(method.path).is_type_checked(method.path)
+        and len(required) > len(offered)
+        and not any(one.kind == "rest" for one in offered)
     )
 
 

@@ -9,6 +9,11 @@ _BOXES = {"Byte": "byte", "Short": "short", "Integer": "int", "Long": "long", "F
           "Character": "char", "Boolean": "boolean"}  # fmt: skip
 _BOX_NAMES = {primitive: box for box, primitive in _BOXES.items()}
 _LITERAL_TYPES = {"string": "String", "str": "String", "bool": "boolean"}
+_VALUE_TYPES = "Charset Duration FileTime Instant LocalDate LocalDateTime LocalTime OffsetDateTime ZonedDateTime"
+# Classes whose static methods with these prefixes return an instance of the class.
+_FACTORY_TYPES = split_names(f"{_VALUE_TYPES} BigDecimal BigInteger ByteBuffer CharBuffer Path Pattern URI UUID ZoneId")
+_FACTORY_PREFIXES = ("of", "from", "now", "parse", "valueOf", "forName", "defaultCharset", "systemDefault", "wrap",
+                     "allocate", "compile", "create", "randomUUID")  # fmt: skip
 # The supertypes of each type, nearest first, without `_MARKERS`.
 _SUPERTYPES = {
     name: supertypes.split()
@@ -35,24 +40,26 @@ _SUPERTYPES = {
         "Properties": "Hashtable Dictionary Map",
         "Class": "Type AnnotatedElement GenericDeclaration",
         "ParameterizedType GenericArrayType WildcardType": "Type",
-        "StringReader BufferedReader InputStreamReader": "Reader Readable",
+        "StringReader BufferedReader InputStreamReader FilterReader CharArrayReader": "Reader Readable",
         "Reader": "Readable",
         "StringWriter BufferedWriter PrintWriter OutputStreamWriter": "Writer Appendable",
         "Writer": "Appendable",
-        "ByteArrayInputStream FileInputStream": "InputStream",
+        "ByteArrayInputStream FileInputStream FilterInputStream": "InputStream",
         "BufferedInputStream": "FilterInputStream InputStream",
-        "ByteArrayOutputStream FileOutputStream": "OutputStream",
+        "ByteArrayOutputStream FileOutputStream FilterOutputStream": "OutputStream",
         "IllegalArgumentException IllegalStateException": "RuntimeException Exception Throwable",
         "RuntimeException IOException": "Exception Throwable",
         "Exception": "Throwable",
         """array Boolean Character Number CharSequence Appendable Iterable Iterator Enumeration Map Entry Stream
         Optional Comparator Type File URI URL UUID Pattern Charset Locale Date InputStream OutputStream
-        Throwable""": "",
+        Throwable FileTime Serializable Closeable AutoCloseable Cloneable Comparable""": "",
     }.items()
     for name in names.split()
 }
 _MARKERS = split_names("Comparable Serializable Cloneable Closeable AutoCloseable Flushable RandomAccess BaseStream")
-_FINAL_TYPES = split_names("array String StringBuilder Class Optional URI URL UUID Pattern Locale") | _BOXES.keys()
+_FINAL_TYPES = _BOXES.keys() | split_names(
+    f"array String StringBuilder Class Optional URI URL UUID Pattern Locale {_VALUE_TYPES}"
+)
 # Java tries subtypes and widening first, and boxing only if no overload fits without it.
 _SUBTYPE = 10
 _BOXING = 25
@@ -61,6 +68,10 @@ _UNBOXING = UNDECIDED + 2
 
 def is_primitive(name: str) -> bool:
     return _LITERAL_TYPES.get(name, name) in _BOX_NAMES
+
+
+def is_factory(owner: str, method: str) -> bool:
+    return owner in _FACTORY_TYPES and method.startswith(_FACTORY_PREFIXES)
 
 
 def rate_conversion(declared: str, passed: str) -> int:

@@ -61,8 +61,9 @@ JVM = StandardLibrary(
             .asList .singletonList listOf mutableListOf listOfNotNull setOf arrayOf sequenceOf""",
         "mapped": ".map .mapNotNull .thenApply",
         "flat_mapped": ".flatMap .thenCompose",
-        "string": """.toString .substring .trim .toLowerCase .toUpperCase .joinToString String.format String.valueOf
-            String.join string.replace String.replace Class.getName Class.getSimpleName Class.getCanonicalName""",
+        "string": """.toString .name .substring .trim .toLowerCase .toUpperCase .joinToString String.format
+            String.valueOf String.join string.replace String.replace Class.getName Class.getSimpleName
+            Class.getCanonicalName""",
         "number": """.size .length .indexOf .lastIndexOf .hashCode .intValue .shortValue .byteValue .ordinal .compareTo
             Integer.parseInt""",
         "boolean": ".equals .isEmpty .contains .containsKey .startsWith .endsWith .booleanValue .hasNext",

@@ -137,7 +137,13 @@ class JvmRules(TypedRules):
         owner = keys.get_last_word(owner)
         if not owner[:1].isupper() or not (last.isupper() or last[:1].islower() or last in _JAVA_LIMITS):
             return None
+        if owner == "StandardCharsets":
+            return "Charset"
         return self.literal_type_name(owner) if last in _JAVA_LIMITS and owner in _BUILTIN_TYPES else ""
+
+    def find_created_type(self, name: str) -> str | None:
+        owner, _, method = name.rpartition(".")
+        return owner if java_types.is_factory(keys.get_last_word(owner), method) else None
 
     def is_nullable(self, type_name: str) -> bool:
         return not java_types.is_primitive(type_name)

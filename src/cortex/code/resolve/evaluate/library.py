@@ -47,6 +47,8 @@ def _find_described_result(
     method = solver.form(path).expression(call.callee)
     if isinstance(method, ex.AttributeExpr) and (result := results.get("." + method.name)):
         return _RESULTS[result](_LibraryCall(solver, path, call, (method.owner, *call.arguments))) or UNKNOWN
+    if name and (created := solver.rules(path).find_created_type(name)):
+        return only(v.OutsideValue(created))
     if name and not solver.rules(path).is_outside_class(name):
         return UNKNOWN
     if name and solver.rules(path).tracks_outside_types and passes_own_type(solver, path, call):
