@@ -97,9 +97,9 @@ def merge_lines(texts: Three[bytes]) -> bytes | None:
     if merged is None:
         return None
     # With repeated lines, the two diffs can place the same edit differently. diff3 would then apply it twice.
-    if includes_edits(base, ours, theirs):
+    if _repeats_edits(base, ours, theirs):
         return texts.ours
-    return texts.theirs if includes_edits(base, theirs, ours) else b"\n".join(merged)
+    return texts.theirs if _repeats_edits(base, theirs, ours) else b"\n".join(merged)
 
 
 def merge_lines_preferring(texts: Three[bytes], winner: VersionName) -> bytes:
@@ -113,6 +113,18 @@ def includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> 
     if start == middle or not start & end <= middle <= start | end:
         return False
     return _count_edits(base, other) + _count_edits(other, side) == _count_edits(base, side)
+
+
+def _repeats_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
+    """Check whether `side` has the edits of `other`, and not merely the same lines among other new code."""
+    if not includes_edits(base, side, other):
+        return False
+    known, added = {*base, *other}, Counter(other) - Counter(base)
+    for _, span in find_edits(base, side):
+        lines = set(filter(bytes.strip, side[span]))
+        if lines - known and lines & added.keys():
+            return False
+    return True
 
 
 def _count_edits(old: list[bytes], new: list[bytes]) -> int:

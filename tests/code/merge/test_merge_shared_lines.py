@@ -1,0 +1,15 @@
+"""A line that one side adds stays, even if the other side's new code has the same line."""
+
+import pytest
+
+from cortex.code.merge.file import merge_file
+
+
+@pytest.mark.parametrize("path", ["a.py", "a.unknown"])
+@pytest.mark.parametrize("end", ["", "\n\ndef z():\n    pass\n"])
+def test_a_line_is_not_taken_for_its_twin_in_a_new_function(path: str, end: str) -> None:
+    start, line, function = "def a():\n    x()\n", "    return 1\n", "\n\ndef b():\n    return 1\n"
+    base, ours, theirs = (f"{start}{added}{end}".encode() for added in ("", function, line))
+
+    for sides in ((ours, theirs), (theirs, ours)):
+        assert (start + line + function + end,) == merge_file(base, *sides, path).parts
