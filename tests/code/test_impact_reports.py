@@ -107,3 +107,20 @@ def test_an_edit_changes_the_tests_of_the_next_query(repository: Repository) -> 
     repository.write({"test_b.py": "import chain\ndef test_near(): chain.step4()\n"})
 
     assert 2 == repository.ask(FindTests(name="step0")).tests_total
+
+
+def test_impact_and_tests_stop_at_the_same_file_budget(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cortex.code.answers.impact._SEARCHED_FILES_PER_ITEM", 1)
+    files = {
+        "core.py": "def core(): pass\ndef popular(): core()\ndef rare(): core()\n",
+        "test_rare.py": "from core import rare\ndef test_rare(): rare()\n",
+        **{f"test_{n}.py": f"from core import popular\ndef test_{n}(): popular()\n" for n in range(110)},
+    }
+    with CodeHome(tmp_path / "home", code_deadline_ms=120_000) as home:
+        large = Repository(tmp_path / "large", home).write(files)
+        for question in (AssessImpact, FindTests):
+            report = large.ask(question(name="core.py:core"))
+
+            assert ["test_rare"] == [test.name for test in report.tests]
+            assert any("the users of 1 symbol were not followed" in note for note in report.notes)
+            assert 111 == large.ask(question(name="core.py:core", limit=200)).tests_total

@@ -3,7 +3,6 @@
 import posixpath
 import sys
 from collections.abc import Iterable, Sequence
-from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -45,6 +44,7 @@ _AFFECTED_FILES = (10,)
 _COMPLEXITY = 15
 _HIGH_RISK_POINTS = 3
 _CACHED_STEPS_MAX = 10_000
+_SEARCHED_FILES_PER_ITEM = 10
 _CACHE_KEY = "users of symbols"
 
 
@@ -78,18 +78,52 @@ class _UserCache:
             inquiry.notes += notes
             return steps
         start = len(inquiry.notes)
-        is_end = unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, inquiry.get_unit(unit_id))
-        steps = [] if is_end else list_further_users(inquiry, unit_id)
+        steps = list_further_users(inquiry, unit_id)
         if not inquiry.partial:
             self._users[unit_id] = steps, inquiry.notes[start:]
             self.size += 1 + len(steps)
         return steps
 
 
+class _BoundedWalk:
+    """A walk over dependent symbols that searches at most `files_max` different files.
+
+    A few steps from a central symbol reach most of a large tree, which would take longer than the deadline. The budget
+    counts files instead of time, so that `impact` and `tests` stop at the same symbols.
+    """
+
+    def __init__(self, inquiry: Inquiry, users: _UserCache, files_max: int) -> None:
+        self._inquiry, self._users, self._files_max = inquiry, users, files_max
+        self._searched: set[str] = set()
+        self._is_followed: dict[UnitId, bool] = {}
+
+    def list_users(self, unit_id: UnitId) -> list[UnitStep]:
+        if unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, self._inquiry.get_unit(unit_id)):
+            return []
+        if unit_id not in self._is_followed:
+            self._is_followed[unit_id] = len(self._inquiry.view.sources) <= self._files_max or self._reserve(unit_id)
+        return self._users.list_users(self._inquiry, unit_id) if self._is_followed[unit_id] else []
+
+    def count_skipped(self) -> int:
+        return sum(not is_followed for is_followed in self._is_followed.values())
+
+    def _reserve(self, unit_id: UnitId) -> bool:
+        """Count a symbol's files if they fit. Constructors and special methods are searched for by their class name."""
+        if len(self._searched) >= self._files_max:
+            return False
+        unit = self._inquiry.get_unit(unit_id)
+        is_special = unit.kind == "constructor" or unit.name.endswith("__")
+        name = unit.qualified_name.split(".")[-2:][0] if is_special else unit.name
+        files = {unit_id.path, *self._inquiry.view.files_mentioning(name)} - self._searched
+        if fits := len(self._searched) + len(files) <= self._files_max:
+            self._searched |= files
+        return fits
+
+
 def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
     # Tests are further away than the symbols worth listing. A depth below the default narrows both.
     test_depth = question.depth if question.depth < IMPACT_DEPTH else max(question.depth, TESTS_DEPTH)
-    spread = _trace_impact(inquiry, question.name, test_depth, question.depth)
+    spread = _trace_impact(inquiry, question, test_depth)
     tests = _select_tests(inquiry, spread)
     affected = _select_affected(inquiry, spread, spread.near_steps)
     if beyond := len(_select_affected(inquiry, spread, spread.steps)) - len(affected):
@@ -104,7 +138,7 @@ def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
 
 
 def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
-    spread = _trace_impact(inquiry, question.name, question.depth, question.depth)
+    spread = _trace_impact(inquiry, question, question.depth)
     return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread), None)
 
 
@@ -148,7 +182,8 @@ def _cut_tests(inquiry: Inquiry, tests: list[UnitStep], limit: int) -> list[Unit
     return [test for test in tests if test.unit in kept]
 
 
-def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, near_depth: int) -> _Impact:
+def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: int) -> _Impact:
+    name, near_depth = question.name, question.depth
     if name is None:
         changes, dangling = _list_uncommitted(inquiry)
         # A change outside the members of a class or file, such as a changed import, may affect any member.
@@ -167,13 +202,19 @@ def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, near_depth: in
             importers = list_incoming_steps(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
             first += [step for step in importers if step.site not in seen]
     users: _UserCache = inquiry.view.memo.pop(_CACHE_KEY, None) or _UserCache()
-    start, follow = spread.dangling + first, partial(users.list_users, inquiry)
+    walk = _BoundedWalk(inquiry, users, max(question.limit, ITEMS_DEFAULT) * _SEARCHED_FILES_PER_ITEM)
+    start, follow = spread.dangling + first, walk.list_users
     near_steps = steps = walk_steps(inquiry, start, follow, near_depth)
     if depth > near_depth and any(step.depth == near_depth for step in near_steps) and not inquiry.partial:
         steps = walk_steps(inquiry, start, follow, depth)
     if users.size <= _CACHED_STEPS_MAX:
         inquiry.view.memo[_CACHE_KEY] = users
-    is_cut = len({step.via for step in steps}) >= WALKED_UNITS_MAX
+    if skipped := walk.count_skipped():
+        inquiry.notes.append(
+            f"Tests and affected code may be missing: the users of {format_count(skipped, 'symbol')} were not followed. "
+            "A higher limit searches more files."
+        )
+    is_cut = skipped > 0 or len({step.via for step in steps}) >= WALKED_UNITS_MAX
     mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
     return spread._replace(steps=steps, near_steps=near_steps, depth=depth, is_incomplete=bool(mentioned) or is_cut)
 
