@@ -211,8 +211,8 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
         inquiry.view.memo[_CACHE_KEY] = users
     if skipped := walk.count_skipped():
         inquiry.notes.append(
-            f"Tests and affected code may be missing: the users of {format_count(skipped, 'symbol')} were not followed. "
-            "A higher limit searches more files."
+            f"Tests and affected code may be missing: the users of {format_count(skipped, 'symbol')} were not "
+            "followed. A higher limit searches more files."
         )
     is_cut = skipped > 0 or len({step.via for step in steps}) >= WALKED_UNITS_MAX
     mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
