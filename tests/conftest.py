@@ -44,7 +44,7 @@ def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Whoever runs the tests has a home and settings of their own: no test reads them or writes there."""
     home = str(tmp_path_factory.mktemp("home"))
     with pytest.MonkeyPatch.context() as changed:
-        for name in [name for name in os.environ if name.startswith("CORTEX_")]:
+        for name in [name for name in os.environ if name.startswith(("CORTEX_", "GIT_AUTHOR_", "GIT_COMMITTER_"))]:
             changed.delenv(name)
         changed.setenv("CORTEX_RESIDENT", "off")  # each test's home would get a process of its own
         changed.setenv("HOME", home)

@@ -27,6 +27,7 @@ SLOW_PATHS = (
     "tests/code/search/test_code_search.py",
     "tests/code/sessions/test_session_commits.py",
     "tests/code/sessions/test_session_merges.py",
+    "tests/code/sessions/test_session_teamwork.py",
     "tests/code/sessions/test_team_history.py",
     "tests/code/sessions/test_sessions_by_face.py",
     "tests/code/test_anchors.py",

@@ -13,3 +13,11 @@ def test_a_line_is_not_taken_for_its_twin_in_a_new_function(path: str, end: str)
 
     for sides in ((ours, theirs), (theirs, ours)):
         assert (start + line + function + end,) == merge_file(base, *sides, path).parts
+
+
+@pytest.mark.parametrize("spacer", ["\f", "\u00a0"])
+def test_an_invisible_line_stays_at_the_end_of_its_section(spacer: str) -> None:
+    text = f"# News\n\n## Added\n\n- One\n%s\n{spacer}\n\n## Fixed\n\n- Two\n"
+    versions = ((text % added).encode() for added in ("", "- Cards\n", "- Refunds\n"))
+
+    assert (text % "- Cards\n- Refunds\n",) == merge_file(*versions, "NEWS.md").parts

@@ -258,7 +258,7 @@ def test_ignored_hooks_rewrite_files_and_messages_before_the_check(shop: Reposit
 
 def test_branch_that_moves_meanwhile_keeps_both(shop: Repository) -> None:
     commit(start(shop), "Add a", {"a.txt": "a\n"})
-    move = f"env -i PATH=$PATH git -C {shop.root} commit -q --no-verify --allow-empty -m Meanwhile"
+    move = f'env -i PATH="$PATH" git -C {shop.root} commit -q --no-verify --allow-empty -m Meanwhile'
     add_hook(shop, "pre-commit", f"mkdir {shop.root}/once.db 2>/dev/null && {move}; true")
     merge(shop, commit=True)
     assert (["Owner: Meanwhile", "Ada: Add a"], []) == (list_log(shop), read_status(shop))

@@ -1,6 +1,7 @@
 """Sessions next to a user who keeps editing, agents who commit everything, and branches that were pushed."""
 
 import itertools
+import os
 import shutil
 import sys
 from collections.abc import Iterable
@@ -13,6 +14,7 @@ from tests.code.sessions.team import add_teammate, list_changed, publish
 from tests.kills import run_job, run_until_step
 from tests.repositories import CodeHome, Repository
 
+from cortex.code.flush.jobs import RunFlush
 from cortex.code.sessions import jobs
 from cortex.errors import Unavailable
 
@@ -74,6 +76,30 @@ def test_an_update_keeps_commits_whose_files_were_merged(shop: Repository) -> No
     update(shop)
 
     assert ["Ada: Own"] == list_log(task)
+
+
+def test_an_update_keeps_commits_whose_files_were_flushed(shop: Repository) -> None:
+    task = start(name_user(shop))
+    commit(task, "Own", {"a.txt": "a\n"})
+    shop.ask(RunFlush(tree="task"))
+    shop.write({"b.txt": "b\n"})
+    update(shop)
+    shop.write({"a.txt": "b\n"})
+
+    update(shop)
+
+    assert ["Ada: Own"] == list_log(task)
+
+
+def test_an_update_follows_a_draft_beside_an_unrelated_history(shop: Repository) -> None:
+    task = start(name_user(shop).write(DRAFT))
+    root = task.git("commit-tree", "-m", "Library", task.git("hash-object", "-w", "-t", "tree", os.devnull))
+    task.git("merge", "-q", "--allow-unrelated-histories", "-m", "Join", root)
+    shop.write({"notes.txt": NOTES, "diary.txt": None})
+
+    update(shop)
+
+    assert NOTES == read(task, "notes.txt")
 
 
 def test_twin_commits_of_two_agents_both_arrive(shop: Repository) -> None:

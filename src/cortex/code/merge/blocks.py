@@ -91,7 +91,7 @@ class _BlockMerger:
             groups = match.groupdict()
             block = _Block(text[end:start], match[0], None, "section" in groups, match.re is self._comment, not blocks)
             if block.is_section:  # The blank lines at its end separate it from the next section.
-                block.text = block.text[: block.text.index("\n", len(block.text.rstrip())) + 1]
+                block.text = block.text[: block.text.index("\n", len(block.text.rstrip(" \t\r\n"))) + 1]
             if "body" in groups:
                 body_start, body_end = (offset - start for offset in match.span("body"))
                 block.parts = block.text[:body_start], block.text[body_start:body_end], block.text[body_end:]
@@ -104,7 +104,7 @@ class _BlockMerger:
     def _read(self, block: _Block, heads: tuple[str, ...]) -> ListEntry | None:
         if block.is_comment:
             return None if warns_of_order(block.text) else ListEntry("")
-        return self._format.read(block.text, heads)
+        return self._format.read(block.text, heads) if block.text.strip() else None
 
     def _merge_row(self, row: Row[_Block], heads: tuple[str, ...]) -> str | None:
         """Merge the versions of one block. Return None if they cannot be merged part by part."""

@@ -55,8 +55,9 @@ def find_committed_copies(workspace: Workspace, session: CodeSession, trees: sid
         for change in compare_files(committed.files, base.files)
         if change.new != target.files.get(change.path) and not _has_edits(Three(committed, aimed, base), change.path)
     }
+    outdated -= _list_flushed_paths(workspace, base, target) if outdated else set()
     lines = history.list_commits(git, own, [started, target.head.commit], "--parents") if outdated else []
-    changes = read_commit_changes(git, [(commit, parent) for commit, parent, *_ in map(str.split, lines)])
+    changes = read_commit_changes(git, [(ids[0], ids[1]) for ids in map(str.split, lines) if len(ids) > 1])
     for path, entry in {(one.path, one.new) for each in changes.values() for one in each if one.path in outdated}:
         clean = _remove_copy(workspace, base, committed, path, entry)
         if clean is None:
@@ -64,6 +65,14 @@ def find_committed_copies(workspace: Workspace, session: CodeSession, trees: sid
         elif clean != CleanVersion(entry):
             copies.cleaned[path, entry] = clean
     return copies
+
+
+def _list_flushed_paths(workspace: Workspace, base: Tree, target: Tree) -> set[str]:
+    """Return the files whose version in the base reached the target by a flush, and so is not the user's work."""
+    row = workspace.store.find_row(target)
+    query = "SELECT path, oid FROM version WHERE tree = ? AND cause = 'flush'"
+    flushed = workspace.work_db.execute(query, (row.id,)) if row else ()
+    return {path for path, blob in flushed if blob == (entry.blob if (entry := base.files.get(path)) else None)}
 
 
 def _has_edits(trees: Three[Tree], path: str) -> bool:

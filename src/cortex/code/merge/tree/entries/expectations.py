@@ -8,7 +8,7 @@ from cortex.code.merge.tree.entries.model import Expectation
 _TITLE = re.compile(
     rf"\b(?:def|fn|fun|func|function|void|Task) (?:\w+|`[^`]*`)|^(?:it|test|specify|scenario)[( ]\s*(?:{STRING})"
 )
-_RESULT = rf"(?P<result>{STRING}|-?\d[\d.]*|[tT]rue|[fF]alse|None|nil|null)"
+_RESULT = rf"(?P<result>{STRING}|-?\d[\d.]*|true|True|false|False|None|nil|null)"
 _EQUALS = r"(?:self\.|\$this->|Assert(?:ions)?\.)?(?:assert_?(?i:eq|equals?|same)!?|(?:Are)?Equal)[( ]"
 _ASSERTIONS = [
     re.compile(rf"{pattern};?")
