@@ -165,9 +165,9 @@ def test_an_update_signs_in_the_environment_of_its_caller(tmp_path: Path) -> Non
         assert "gpgsig unlocked" in task.git("cat-file", "commit", "HEAD")
 
 
-def kill_updates(folder: Path, kills: Iterable[tuple[str, int]]) -> None:
-    """Kill the same update at each step after a function, until it finishes. Then merge, with or without another."""
-    job = jobs.UpdateSession(session="task")
+def kill_updates(folder: Path, kills: Iterable[tuple[str, int]]) -> int:
+    """Kill the same update at each step after a function, then merge. Return the number of kills before it finishes."""
+    job, killed = jobs.UpdateSession(session="task"), 0
     with CodeHome(folder / "now/home") as home:
         shop = name_user(Repository(folder / "now/shop", home)).write(FILES).commit()
         task = start(shop.write(DRAFT))
@@ -182,6 +182,7 @@ def kill_updates(folder: Path, kills: Iterable[tuple[str, int]]) -> None:
         shutil.copytree(folder / "saved", folder / "now", symlinks=True)
         if run_until_step(lambda: run_job(shop, job), step, after=function):
             break
+        killed += 1
         if step % 2:
             run_job(shop, job)
             assert ["?? open.txt"] == read_status(task), step
@@ -190,15 +191,16 @@ def kill_updates(folder: Path, kills: Iterable[tuple[str, int]]) -> None:
         assert (["Ada: Meanwhile", "Ada: One", "Ada: Two", "Owner: Open"], []) == (list_log(shop), read_status(shop))
         assert ("password" in shop.git("log", "-p"), f"{NOTES}one\ntwo\n") == (False, read(shop, "notes.txt")), step
         assert [".gitignore", "a.txt", "notes.txt", "open.txt"] == shop.git("ls-files").split(), step
+    return killed
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
 def test_a_killed_update_loses_and_leaks_nothing(tmp_path: Path) -> None:
-    kill_updates(tmp_path, [("remove_copies", 1), ("_move_head", 0), ("prune_folders", 0)])
+    assert 3 == kill_updates(tmp_path, [("remove_copies", 1), ("_move_head", 0), ("prune_folders", 0)])
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(7_200)
 @pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
 def test_an_update_survives_a_kill_at_any_step(tmp_path: Path) -> None:
-    kill_updates(tmp_path, (("remove_copies", step) for step in itertools.count(0, 7)))
+    assert kill_updates(tmp_path, (("remove_copies", step) for step in itertools.count(0, 7))) > 0

@@ -1,6 +1,5 @@
 """The paths of a tree by folder and by name, kept up to date one path at a time."""
 
-import re
 from collections.abc import Iterable
 
 from cortex.code.trees import paths
@@ -15,16 +14,8 @@ class FolderIndex:
         self.folders_by_name: dict[str, list[str]] = {}
         # The number of direct children of each folder except the root.
         self.child_counts: dict[str, int] = {}
-        self._matches: dict[re.Pattern[str], list[str]] = {}
         for path in files:
             self.add(path)
-
-    def match_names(self, pattern: re.Pattern[str]) -> list[str]:
-        """Return the sorted paths whose file name matches the pattern. The result is cached until a path changes."""
-        if pattern not in self._matches:
-            names = filter(pattern.search, self.files_by_name)
-            self._matches[pattern] = sorted(path for name in names for path in self.files_by_name[name])
-        return list(self._matches[pattern])
 
     def add(self, path: str) -> None:
         folder, _, name = path.rpartition("/")
@@ -32,7 +23,6 @@ class FolderIndex:
         if path in siblings:
             return
         siblings.add(path)
-        self._matches.clear()
         self.files_by_name.setdefault(name, []).append(path)
         while folder:
             self.child_counts[folder] = self.child_counts.get(folder, 0) + 1
@@ -46,7 +36,6 @@ class FolderIndex:
         if path not in self.files_by_folder.get(folder, ()):
             return
         self.files_by_folder[folder].remove(path)
-        self._matches.clear()
         _remove_by_name(self.files_by_name, path)
         while folder:
             self.child_counts[folder] -= 1

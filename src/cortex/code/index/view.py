@@ -1,6 +1,5 @@
 """The indexed view of one tree, which queries and the resolver read."""
 
-import re
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
@@ -155,9 +154,6 @@ class IndexedTree:
 
     def find_files_defining(self, name: str) -> list[str]:
         return self._find_files(names.DEFINED, name)
-
-    def find_files_matching(self, pattern: re.Pattern[str]) -> list[str]:
-        return self._folders.match_names(pattern)
 
     def skipped(self) -> list[SkippedPath]:
         """List the paths that are not indexed. Their code is missing from results."""
