@@ -56,7 +56,7 @@ class Use(NamedTuple):
 
 @dataclass
 class Compiled:
-    """What a compiler knows about a clone. `bases` maps a method to those that it overrides or implements."""
+    """A compiler's results for a clone. `bases` maps a method to those that it overrides or implements."""
 
     files: set[str] = field(default_factory=set)
     unresolved: set[tuple[Line, str]] = field(default_factory=set)

@@ -19,7 +19,7 @@ INDIVISIBLE = "indivisible"
 
 
 class LineFormat(NamedTuple):
-    """How to split a file into blocks, and how to read a block as an entry.
+    """Rules for splitting a file into blocks and reading each block as an entry.
 
     The first of `blocks` that matches at the start of a line is a block; otherwise the line is. A group `body` is split
     in turn. A block with a group `section` has no end marker. `read` gets a block and the heads of those around it.

@@ -1,4 +1,4 @@
-"""What every ecosystem's module shares: the selected tests, the commands for them, and the project's files."""
+"""Types and functions that all runners share: selected tests, their commands, and the project's files."""
 
 import posixpath
 import re

@@ -1,4 +1,4 @@
-"""What Rust's derive macros generate from attributes, and must generate only once."""
+"""Items that Rust's derive macros generate from attributes, and that must be unique."""
 
 import re
 from collections.abc import Iterator

@@ -38,7 +38,7 @@ _OPTIONS = {
     "maintenance.auto": "false",
     "i18n.commitEncoding": "UTF-8",
 }
-# The identity of an empty commit that stands in for a missing parent.
+# The identity of an empty commit that replaces a missing parent.
 _PLACEHOLDER_IDENTITY = {f"GIT_{role}_{part}": "none" for role in ("AUTHOR", "COMMITTER") for part in ("NAME", "EMAIL")}
 _OWN_OPTIONS = re.compile(r"core\.(repositoryformatversion|bare|worktree)$|(extensions|include|includeif)\.")
 # Every other folder in `.git` belongs to a tool, such as Git LFS or git-crypt, and is shared.
@@ -46,7 +46,7 @@ _OWN_FOLDERS = {"objects", "refs", "reftable", "logs", "worktrees", "modules", "
 
 
 class ScratchRepository:
-    """A repository in `folder` that stands in for the worktree of `origin`. Methods raise Unavailable and OSError."""
+    """A repository in `folder`, used instead of `origin`'s worktree. Methods raise Unavailable and OSError."""
 
     def __init__(self, folder: Path, origin: Git, algorithm: str, environ: Mapping[str, str]) -> None:
         self.origin, self.algorithm, self.environ = origin, algorithm, dict(environ)

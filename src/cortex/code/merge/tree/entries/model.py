@@ -1,4 +1,4 @@
-"""What an entry claims, reads and writes, and the test of whether two sides' entries are independent."""
+"""List entries with their claims, reads and writes, and the check that two sides' entries are independent."""
 
 import re
 from collections.abc import Iterable, Sequence
