@@ -7,7 +7,7 @@ from pathlib import Path
 import cortex
 
 PLURALS = "src/cortex/base/plurals.py"
-UNIT = "src/cortex/ops/invoke.py:validate"
+UNIT = "src/cortex/dispatch/invoke.py:validate"
 
 # Each work session's agent, purpose and text replacements.
 SESSIONS = {

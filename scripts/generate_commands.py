@@ -11,7 +11,7 @@ from pathlib import Path
 import cortex
 from cortex.__main__ import HELP_COLUMNS
 from cortex.cli.usage import parse_usage
-from cortex.ops.catalog import load_module_operations, load_operations
+from cortex.dispatch.catalog import load_module_operations, load_operations
 
 FOLDER = Path(cortex.__file__).parent
 
@@ -51,7 +51,7 @@ def find_modules() -> dict[str, str]:
     load_operations()
     modules: dict[str, str] = {}
     # Python moves a module to the end of `sys.modules` once it has run, so a declaring module precedes its importers.
-    for module in [name for name in sys.modules if name.startswith("cortex.ops.")]:
+    for module in [name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.ingest."))]:
         for operation in load_module_operations(module):
             modules.setdefault(operation.name, module)
     return modules

@@ -12,11 +12,11 @@ from mcp.shared.message import SessionMessage
 from msgspec import structs
 
 from cortex import settings
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.mcp import initialize, jsonrpc, lists
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession
 from cortex.mcp.transports.sdk_stream import Channel
-from cortex.ops.catalog import OPERATIONS
 
 HELLO = {
     "protocolVersion": initialize.VERSIONS[-1],

@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from cortex.cli.usage import parse_usage
-from cortex.ops.catalog import MEMORY_OPERATIONS, OPERATIONS
+from cortex.dispatch.catalog import MEMORY_OPERATIONS, OPERATIONS
 from cortex.ops.operation import Operation
 
 PACKAGE = Path(__file__).parent.parent / "src" / "cortex"
@@ -155,7 +155,7 @@ def render_reading_tools() -> str:
 
 
 def render_methods() -> str:
-    used: dict[str, set[str]] = {"cortex.ops.operation": {"Request"}, "cortex.ops.catalog": {"BY_NAME"}}
+    used: dict[str, set[str]] = {"cortex.ops.operation": {"Request"}, "cortex.dispatch.catalog": {"BY_NAME"}}
     code: dict[str, set[str]] = {}
     bodies = [render_method(operation, used if operation in MEMORY_OPERATIONS else code) for operation in OPERATIONS]
     return HEAD.format(imports=render_imports(used), code_imports=render_guarded_imports(code, used)) + "".join(bodies)

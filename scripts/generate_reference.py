@@ -23,9 +23,9 @@ from cortex.cli.command_tree import find
 from cortex.cli.help import list_area_commands
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.usage import parse_usage
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.ledger import findings
 from cortex.mcp.lists import LISTS
-from cortex.ops.catalog import OPERATIONS
 from cortex.ops.operation import Operation
 from cortex.server.problems import STATUSES
 from cortex.server.rest.openapi import SUBJECTS, find_subject

@@ -16,7 +16,7 @@ import pytest
 from markdown_it import MarkdownIt
 
 from cortex import settings
-from cortex.ops.catalog import COMMANDS, OPERATIONS
+from cortex.dispatch.catalog import COMMANDS, OPERATIONS
 
 ROOT = Path(__file__).parent.parent
 SOURCES = sorted((ROOT / "src").rglob("*.py"))

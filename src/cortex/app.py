@@ -14,6 +14,7 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import machine
 from cortex.base.system.invocation import get_current_folder, locate_folder
 from cortex.db.database import Database
+from cortex.dispatch.invoke import invoke_request
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.semantic_index import SemanticIndex
@@ -22,7 +23,6 @@ from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.ops.context import Caller, Context, PrivateHandle
-from cortex.ops.invoke import invoke_request
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
 from cortex.ops.sync_handle import Syncing

@@ -8,6 +8,11 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from msgspec import Struct
 
+from cortex.dispatch.catalog import BY_NAME
+from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, ListDocuments
+from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+from cortex.ingest.team.files import TeamFile
+from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, TeamMemory, TeamUpdate, UpdateTeamMemory
 from cortex.ledger.findings import Verification
 from cortex.memory.graph.traversal import EntitySummary
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
@@ -20,7 +25,6 @@ from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents,
 from cortex.ops.agents.history import AgentHistory, ReadAgentHistory
 from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.ops.agents.trust_level import AgentChange, RevokeAgent, TrustAgent
-from cortex.ops.catalog import BY_NAME
 from cortex.ops.cluster.check import CheckCluster, ClusterCheck
 from cortex.ops.cluster.conflicts import ConflictList, ListConflicts, SettleConflict, SettledConflict
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
@@ -79,11 +83,7 @@ from cortex.ops.sync.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, S
 from cortex.ops.sync.hub_status import HubStatus
 from cortex.ops.sync.repair_clock import RepairClock, RepairedClock
 from cortex.ops.sync.verdicts import HubVerdicts, ListHubVerdicts
-from cortex.ops.team.files import TeamFile
-from cortex.ops.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, TeamMemory, TeamUpdate, UpdateTeamMemory
-from cortex.ops.transfer.documents import EndDocuments, ImportedDocuments, ListDocuments
 from cortex.ops.transfer.export import ExportFacts, ExportReport
-from cortex.ops.transfer.import_request import ImportFiles, ImportReport
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
 from cortex.ops.votes.exports import ExportedVotes, ExportVotes, ListVoteExports, VoteExports

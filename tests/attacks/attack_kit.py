@@ -10,13 +10,13 @@ from typing import Any
 import apsw
 
 from cortex.base import limits
+from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ledger import chain, checkpoint, encoding, merkle
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from cortex.ops.ledger.ledger import AcceptLedger, ExportLedger, MakeCheckpoint, VerifyLedger
-from cortex.ops.transfer.import_files import ImportFiles
 from cortex.ops.votes.ballots import CastVote
 from cortex.verify import Report, verify_path
 from opened import Clock, Memory

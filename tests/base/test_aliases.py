@@ -6,10 +6,10 @@ import sys
 from pathlib import Path
 
 import pytest
+from cortex.ops.catalog import OPERATIONS
 
 from cortex import requests
 from cortex.base import aliases, metrics
-from cortex.ops.catalog import OPERATIONS
 
 # A line is a module of an earlier version, followed by the request and response classes that it offered.
 OLD_PATHS = [line.split() for line in Path(__file__).with_name("old_import_paths.txt").read_text().splitlines()]

@@ -10,7 +10,7 @@ from cortex.cli.command_tree import SYNONYMS, build_root, list_command_specs
 from cortex.cli.main import main
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.usage import parse_usage
-from cortex.ops.catalog import OPERATIONS
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.settings import SETTINGS
 
 LINES = [(operation, line) for operation in OPERATIONS for line in operation.cli]

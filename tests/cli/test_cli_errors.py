@@ -14,8 +14,8 @@ from cortex.cli import exit_codes
 from cortex.cli.click_classes import Globals
 from cortex.cli.main import main
 from cortex.cli.run import run_operation
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import CortexError
-from cortex.ops.catalog import OPERATIONS
 from cortex.ops.context import Context
 from cortex.ops.ledger.ledger import LedgerHistory
 from cortex.ops.operation import Request, operation

@@ -17,8 +17,8 @@ import cortex
 from cortex.base import limits
 from cortex.base.system import file_lock
 from cortex.importers.following import check, sources
+from cortex.ingest.following import files, steps
 from cortex.integrations.hooks import followed_files
-from cortex.ops.following import files, steps
 from cortex.settings import load
 from nodes import running
 from patient import PATIENT_CORTEX

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from tests.cli.teams import Team, Teammate, run_git
 
-from cortex.ops.following import files
+from cortex.ingest.following import files
 from nodes import running
 
 

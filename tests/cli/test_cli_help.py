@@ -11,7 +11,7 @@ from argv import drive
 from cortex.cli import help_texts
 from cortex.cli.command_tree import find, list_command_specs
 from cortex.cli.operation_command import OperationCommand
-from cortex.ops.invoke import decode
+from cortex.dispatch.invoke import decode
 
 COMMANDS = [" ".join(spec.words) for spec in list_command_specs()]
 EXAMPLES = [(command, example) for command in help_texts.EXAMPLES for example in help_texts.list_examples(command)]

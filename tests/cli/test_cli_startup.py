@@ -11,8 +11,8 @@ import cortex
 from cortex.__main__ import LONG_RUNNING, SINGLE_THREADED, is_any_command
 from cortex.cli.command_tree import list_command_specs
 from cortex.cli.main import main
+from cortex.dispatch.catalog import OPERATIONS, load_module_operations
 from cortex.memory.review import waiting
-from cortex.ops.catalog import OPERATIONS, load_module_operations
 from repositories import CodeHome, Repository
 
 ROOT = Path(__file__).parents[2]
@@ -27,7 +27,7 @@ SLOW_MODULES = {
     "cortex.memory.graph.extract",
     "cortex.ops.code.operations",
     "cortex.ops.facts.erase",
-    "cortex.ops.memory_operations",
+    "cortex.dispatch.memory_operations",
     "cortex.ops.verification.schedule",
     "cortex.ops.votes.ballots",
     "http.client",
@@ -58,7 +58,7 @@ def count_own(modules: set[str]) -> int:
 @pytest.mark.parametrize("has_private_file", [False, True])
 @pytest.mark.parametrize(
     ("line", "modules_max"),
-    [("list", 265), ("store Friday", 290), ("search orders --mode text", 265), ("recall", 270), ("status", 310)],
+    [("list", 270), ("store Friday", 295), ("search orders --mode text", 270), ("recall", 275), ("status", 315)],
 )
 def test_an_everyday_command_imports_only_its_part(line: str, modules_max: int, has_private_file: bool) -> None:
     assert 0 == main(["store", "Orders ship on Monday"])
@@ -105,7 +105,7 @@ def test_the_command_table_and_the_help_are_current() -> None:
 
 
 def test_modules_hold_only_operations_of_the_catalog() -> None:
-    modules = [name for name in sys.modules if name.startswith("cortex.ops.")]
+    modules = [name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.ingest."))]
 
     assert {id(each) for each in OPERATIONS} == {id(each) for name in modules for each in load_module_operations(name)}
 
@@ -148,7 +148,7 @@ def test_completion_does_not_print_the_help() -> None:
     printed, imported = run_command(_CORTEX_COMPLETE="bash_complete", COMP_WORDS="cortex reca", COMP_CWORD="1")
 
     assert "plain,recall\n" == printed
-    assert "cortex.ops.memory_operations" not in imported
+    assert "cortex.dispatch.memory_operations" not in imported
 
 
 def test_importing_the_package_imports_nothing_else() -> None:

@@ -14,12 +14,12 @@ from msgspec import Meta, Struct
 
 from cortex.cli import values
 from cortex.cli.operation_command import OperationCommand
+from cortex.dispatch.catalog import BY_NAME, OPERATIONS
+from cortex.dispatch.invoke import decode, validate
 from cortex.errors import CortexError, Invalid
-from cortex.ops.catalog import BY_NAME, OPERATIONS
 from cortex.ops.context import Context
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.invoke import decode, validate
 from cortex.ops.operation import Cli, Instant, Request, operation
 from cortex.ops.search.search import SearchFacts
 from sampling import examples

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from cortex.ops.catalog import BY_REQUEST
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.ops.client.http import to_http
 from cortex.ops.facts.write import NewFact
 from cortex.ops.operation import Request

@@ -13,9 +13,9 @@ from tests.mcp.client import INITIALIZE, connected, spawned
 import cortex
 from cortex.code.jobs import WorkspaceJob
 from cortex.code.worker import launch
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.mcp import initialize, tools
 from cortex.memory.project_access import ProjectAccess
-from cortex.ops.catalog import OPERATIONS
 from cortex.ops.permissions import Permissions
 from cortex.requests import CreateWorkspace, ListWorkspaces
 from nodes import running
@@ -27,7 +27,7 @@ USE_THE_MEMORY = """
 import sys, cortex
 from cortex.cli.main import main
 assert main(["store", "Orders ship on Friday"]) == main(["search", "orders"]) == 0
-assert not {"cortex.ops.memory_operations", "cortex.importers"} & set(sys.modules)
+assert not {"cortex.dispatch.memory_operations", "cortex.importers"} & set(sys.modules)
 import cortex.requests, cortex.cli.node, cortex.mcp.transports.stdio_local, cortex.integrations.hooks.command
 from cortex.mcp.tools import ToolCatalog
 from cortex.ops.permissions import EVERYTHING

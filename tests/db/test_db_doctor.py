@@ -20,7 +20,7 @@ from pathlib import Path
 sys.path.insert(0, sys.argv[1])
 from db_memories import memory
 from cortex.db import migrate
-from cortex.ops import catalog
+from cortex.dispatch import catalog
 from cortex.ops.node.doctor import Diagnose
 
 known = migrate.load_migrations()  # read while this may be read

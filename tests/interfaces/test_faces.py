@@ -15,13 +15,16 @@ from tests.mcp import client as mcp
 
 import cortex
 import nodes
+from cortex.dispatch.catalog import BY_REQUEST, MEMORY_OPERATIONS
+from cortex.ingest.imports.documents import EndDocuments, ListDocuments
+from cortex.ingest.imports.import_files import ImportFiles
+from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, UpdateTeamMemory
 from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
 from cortex.ops.agents.history import ReadAgentHistory
 from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.catalog import BY_REQUEST, MEMORY_OPERATIONS
 from cortex.ops.cluster.check import CheckCluster
 from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
@@ -64,10 +67,7 @@ from cortex.ops.sync.admit import AdmitEntries
 from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.ops.sync.verdicts import ListHubVerdicts
-from cortex.ops.team.model import LinkTeamFiles, ReadTeamMemory, UpdateTeamMemory
-from cortex.ops.transfer.documents import EndDocuments, ListDocuments
 from cortex.ops.transfer.export import ExportFacts
-from cortex.ops.transfer.import_files import ImportFiles
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.exports import ExportVotes, ListVoteExports
 from cortex.ops.votes.fact_votes import ReadVotes

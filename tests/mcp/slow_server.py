@@ -12,9 +12,9 @@ import apsw
 from msgspec import Meta, Struct
 
 from cortex import settings
+from cortex.dispatch import catalog, memory_operations
 from cortex.mcp.tool_table import TOOL_MODULES
 from cortex.mcp.transports.stdio import run
-from cortex.ops import catalog, memory_operations
 from cortex.ops.context import Context
 from cortex.ops.operation import Request, Tool, operation
 

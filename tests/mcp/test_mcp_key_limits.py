@@ -10,7 +10,7 @@ import pytest
 import websockets
 from networked import ACCEPTED, address, begun, headers, session
 
-from cortex.ops.catalog import OPERATIONS
+from cortex.dispatch.catalog import OPERATIONS
 from nodes import Node
 
 # Tools that can be called without being listed, with valid arguments.

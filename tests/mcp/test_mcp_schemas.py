@@ -8,8 +8,8 @@ import jsonschema
 import pytest
 from msgspec import Meta, Struct
 
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.mcp.output import json_schema
-from cortex.ops.catalog import OPERATIONS
 from cortex.ops.operation import Instant, Operation
 
 TOOLS = [operation for operation in OPERATIONS if operation.mcp is not None]

@@ -13,8 +13,8 @@ from mcp.shared.exceptions import MCPError
 
 from client import Refused, connected, session, spawned
 from cortex.base import limits
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.mcp import tools as mcp_tools
-from cortex.ops.catalog import OPERATIONS
 from sampling import examples
 
 MEMORY = ["cortex_recall", "cortex_search", "cortex_store", "cortex_revise", "cortex_show", "cortex_retract"]

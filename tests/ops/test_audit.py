@@ -9,6 +9,7 @@ from cortex.base.times import parse
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.errors import Invalid, NotFound
+from cortex.ingest.imports.import_files import ImportFiles
 from cortex.memory.checks import audit_rules
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts import audit
@@ -17,7 +18,6 @@ from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.operation import Instant
-from cortex.ops.transfer.import_files import ImportFiles
 from cortex.ops.votes.ballots import CastVote
 from opened import Memory
 

@@ -3,13 +3,17 @@
 import importlib
 import pkgutil
 
-from cortex import ops
-from cortex.ops.catalog import OPERATIONS
+from cortex import ingest, ops
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.operation import Operation
 
 
 def test_every_operation_that_is_declared_is_in_the_catalog() -> None:
-    modules = [importlib.import_module(found.name) for found in pkgutil.walk_packages(ops.__path__, "cortex.ops.")]
+    modules = [
+        importlib.import_module(found.name)
+        for package in (ops, ingest)
+        for found in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
+    ]
 
     values = [value for module in modules for value in vars(module).values()]
     values += [item for value in values if isinstance(value, tuple) for item in value]

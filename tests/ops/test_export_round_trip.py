@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 
 from cortex.base import ids, limits
 from cortex.importers.records import exported_facts
+from cortex.ingest.imports.import_request import ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import lookup
 from cortex.ops.facts.write import NewFact
-from cortex.ops.transfer.import_request import ImportReport
 from cortex.requests import (
     ExportFacts,
     ForgetFact,

@@ -13,12 +13,12 @@ import pytest
 
 from cortex.base import limits
 from cortex.importers.sources import archives
+from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.transfer.import_files import ImportFiles, ImportReport
 from cortex.settings import project_detection
 from opened import Memory
 

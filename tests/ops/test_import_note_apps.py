@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, ReviseFact
-from cortex.ops.transfer.import_files import ImportFiles, ImportReport
 from opened import Memory
 
 BLOCK = "64b0c1d2-0000-4000-8000-00000000abcd"

@@ -21,14 +21,18 @@ from hypothesis import settings as hypothesis_settings
 from hypothesis import strategies as st
 
 from cortex.base import limits, times
+from cortex.dispatch.catalog import MEMORY_OPERATIONS
 from cortex.errors import CortexError
+from cortex.ingest.imports.documents import EndDocuments, ListDocuments
+from cortex.ingest.imports.import_files import ImportFiles
+from cortex.ingest.team.files import TeamFile
+from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, UpdateTeamMemory
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.search import word_counts
 from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.agents import ListAgents
-from cortex.ops.catalog import MEMORY_OPERATIONS
 from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.context import Context
 from cortex.ops.facts.audit import AuditFacts
@@ -49,11 +53,7 @@ from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.ops.team.files import TeamFile
-from cortex.ops.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, UpdateTeamMemory
-from cortex.ops.transfer.documents import EndDocuments, ListDocuments
 from cortex.ops.transfer.export import ExportFacts
-from cortex.ops.transfer.import_files import ImportFiles
 from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.model import Fact
 from cortex.ops.facts.read import ListFacts
@@ -16,7 +17,6 @@ from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.transfer.export import ExportFacts
-from cortex.ops.transfer.import_files import ImportFiles, ImportReport
 from opened import Clock, Memory
 from sampling import PROFILE
 

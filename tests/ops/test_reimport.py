@@ -6,6 +6,8 @@ from typing import Any
 import pytest
 
 from cortex.base import limits
+from cortex.ingest.imports.documents import EndDocuments, ListDocuments
+from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import Fact
 from cortex.ops.facts.audit import AuditFacts
@@ -14,8 +16,6 @@ from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, decide
 from cortex.ops.search.recall import Recall
-from cortex.ops.transfer.documents import EndDocuments, ListDocuments
-from cortex.ops.transfer.import_files import ImportFiles, ImportReport
 from opened import Memory
 
 DECISION_RECORD = "# 1. SSH\n\n{}\n\n## Status\n\nAccepted\n\n## Decision\n\nUse port 2222\n"

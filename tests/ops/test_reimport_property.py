@@ -10,9 +10,9 @@ import pytest
 from format_writers import WRITERS, Note, list_exported
 
 from cortex.importers import readers
+from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact
-from cortex.ops.transfer.import_files import ImportFiles, ImportReport
 from opened import Memory
 
 # Few values, so that edits often repeat an id, a heading or a text.

@@ -13,6 +13,7 @@ from tests.conftest import Opening
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import Match
 from cortex.errors import Sensitive
+from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ledger.fact_fields import list_fields_of_type
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.audit import AuditFacts
@@ -21,7 +22,6 @@ from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.operation import Request
 from cortex.ops.search.recall import Recall
-from cortex.ops.transfer.import_files import ImportFiles
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.resolve import ResolveFact

@@ -10,7 +10,7 @@ import cortex
 from cortex import backup as maintenance
 from cortex import settings
 from cortex.base.progress import ignore_progress
-from cortex.ops import catalog
+from cortex.dispatch import catalog
 
 TEXT = "The API listens on port 8080 in Vienna."
 FILES = {

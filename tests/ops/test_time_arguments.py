@@ -12,8 +12,8 @@ from tests.mcp import client as mcp
 from cortex.base import times
 from cortex.base.request_base import Deadline, Instant, LastInstant, decode_custom
 from cortex.code.versions.moments import parse_moment
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import Invalid
-from cortex.ops.catalog import OPERATIONS
 from cortex.ops.node_state.api_key_expiry import parse_expiry
 from cortex.requests import EnablePrivate, ListFacts, SearchFacts
 from embedders import contents

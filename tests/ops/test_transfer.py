@@ -11,15 +11,15 @@ import pytest
 
 from cortex.base import limits
 from cortex.errors import Conflict, Invalid
+from cortex.ingest.imports.documents import EndDocuments, ListDocuments
+from cortex.ingest.imports.import_files import FileImported, ImportFiles, ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import RetractFact
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.search.search import SearchFacts
-from cortex.ops.transfer.documents import EndDocuments, ListDocuments
 from cortex.ops.transfer.export import ExportFacts
-from cortex.ops.transfer.import_files import FileImported, ImportFiles, ImportReport
 from opened import Memory
 
 Opening = Callable[..., Memory]

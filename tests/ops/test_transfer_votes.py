@@ -20,14 +20,14 @@ import pytest
 from cortex.app import App
 from cortex.base import limits
 from cortex.base.ids import uuid8
+from cortex.ingest.imports.import_cortex4_votes import TrustImported
+from cortex.ingest.imports.import_files import FileImported, ImportFiles
 from cortex.ops.agents.signing import read_admin_key
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import RetractFact, ReviseFact
 from cortex.ops.journal import EventsOrdered, LocalJournal, Proposal
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.api_keys import CreateKey
-from cortex.ops.transfer.import_cortex4_votes import TrustImported
-from cortex.ops.transfer.import_files import FileImported, ImportFiles
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
 from cortex.ops.votes.log import VerifyVotes
@@ -367,8 +367,8 @@ import os, signal, sys
 from pathlib import Path
 from cortex import limits
 from cortex.ops.journal import LocalJournal
-from cortex.ops.transfer import import_cortex4_votes
-from cortex.ops.transfer.import_files import ImportFiles
+from cortex.ingest.imports import import_cortex4_votes
+from cortex.ingest.imports.import_files import ImportFiles
 from opened import Clock, Memory
 limits.VOTES_BATCH_MAX = import_cortex4_votes.IMPORT_OLD_AGENTS_BATCH = 2
 left, order = {stop_at}, LocalJournal.commit_events

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from msgspec import Meta, Struct
 
 from cortex.base.times import ACCEPTED_FORMS
+from cortex.dispatch.catalog import BY_NAME, OPERATIONS
+from cortex.dispatch.invoke import decode, validate
 from cortex.errors import CortexError, Invalid, TooLarge
-from cortex.ops.catalog import BY_NAME, OPERATIONS
 from cortex.ops.context import Context
 from cortex.ops.facts.write import StoreFact, StoreFacts
-from cortex.ops.invoke import decode, validate
 from cortex.ops.ledger.ledger import LedgerHistory
 from cortex.ops.operation import Instant, Request, operation
 

@@ -20,7 +20,7 @@ from cortex.base import ids
 from cortex.cli.command_tree import list_command_specs
 from cortex.cli.thin_client import FORWARDED, is_forwardable
 from cortex.cli.usage import parse_usage
-from cortex.ops.catalog import OPERATIONS
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.file_fields import file_fields
 
 pytestmark = pytest.mark.xdist_group("forwarded")

@@ -10,8 +10,8 @@ import apsw
 import pytest
 from writing_child import IMPORT_LINES, application, live
 
+from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.transfer.import_files import ImportFiles
 from forked import Child
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs kill -9")

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from cortex.base import times
+from cortex.ingest.imports.import_request import ImportFiles
 from cortex.integrations.clients import get_agent_name
 from cortex.memory.activity import keeping
 from cortex.memory.activity.client_names import identify_client
@@ -20,7 +21,6 @@ from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, 
 from cortex.ops.node.api_keys import CreateKey
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.recall import Recall
-from cortex.ops.transfer.import_request import ImportFiles
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.log import VerifyVotes

@@ -20,7 +20,7 @@ from cortex.db.cortex4_file import is_cortex4
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Unavailable
 from cortex.importers.cortex4 import facts as cortex4_facts
-from cortex.ops.transfer.import_request import ImportFiles, ImportReport
+from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.settings import Settings, get_default_project
 
 # Name prefixes of the tables that are imported or that only index the facts.

@@ -143,7 +143,7 @@ def _filter_by_prefix(words: tuple[str, ...], commands: tuple[CommandSpec, ...])
 
 def _load_operation(words: tuple[str, ...], module: str) -> "tuple[Operation, Cli]":
     """Import the module that declares a command, and return its operation and its command line."""
-    from cortex.ops.catalog import load_module_operations  # a usage error needs no operation
+    from cortex.dispatch.catalog import load_module_operations  # a usage error needs no operation
 
     for operation in load_module_operations(module):
         for line in operation.cli:

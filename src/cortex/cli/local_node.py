@@ -7,9 +7,9 @@ from msgspec import structs
 
 from cortex.app import get_default_actor
 from cortex.db.connect import connect
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.integrations.hooks.recall_from_file import keeps_user
 from cortex.memory.background import backlog
-from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.operation import Request
 from cortex.retrieval.embed import choose
 from cortex.server import node_file

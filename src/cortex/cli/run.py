@@ -20,19 +20,19 @@ from cortex.cli.forwarding import admit_operation, await_interruptibly
 from cortex.cli.load_settings import load
 from cortex.cli.output.renderers import render_result
 from cortex.cli.progress import show_progress
+from cortex.dispatch.catalog import BY_REQUEST, find_output
+from cortex.dispatch.invoke import decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
 from cortex.memory.model import StoredFact
 from cortex.memory.project_location import ProjectLocation, locate_project
-from cortex.ops.catalog import BY_REQUEST, find_output
 from cortex.ops.context import Context
-from cortex.ops.invoke import decode, invoke
 from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.settings import Settings, known_folders
 from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
-    from cortex.ops.transfer.import_files import ImportFiles, ImportReport
+    from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 
 R = TypeVar("R", bound=Struct)
 

@@ -21,14 +21,14 @@ from cortex.code.trees.git import Git
 from cortex.errors import CortexError, Forbidden, NotFound, TooLarge
 from cortex.importers.following import sources
 from cortex.importers.following.sources import FollowedSource
+from cortex.ingest.team import clone, refresh, sharing
+from cortex.ingest.team.model import TEAM_SHARE_MAX, TeamUpdate
+from cortex.ingest.team.sharing import SharedFiles
 from cortex.integrations import team_offer
 from cortex.memory.team import TEAM_FOLDER
 from cortex.ops import refuse_secrets
 from cortex.ops.node.database_file import InitNode
 from cortex.ops.operation import Request
-from cortex.ops.team import clone, refresh, sharing
-from cortex.ops.team.model import TEAM_SHARE_MAX, TeamUpdate
-from cortex.ops.team.sharing import SharedFiles
 from cortex.settings import Settings, project_detection
 
 _PREVIEW_CHARS = 200

@@ -25,25 +25,25 @@ from cortex.client import agent_keys, headers, resubmit
 from cortex.client.certificates import load_ssl_context
 from cortex.client.files import Emit, RequestFiles, ResponseFiles
 from cortex.client.imports import import_into_node
+from cortex.dispatch.catalog import BY_REQUEST
+from cortex.dispatch.invoke import invoke, validate
+from cortex.dispatch.routing import route_request
 from cortex.errors import CortexError, Invalid, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ops import file_fields
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.client import http, vote_signing
 from cortex.ops.client.http import HttpCall
 from cortex.ops.client.vote_signing import LocalSigner
 from cortex.ops.consistency import involves_following
 from cortex.ops.context import Caller, Context
 from cortex.ops.facts.write import StoreFact
-from cortex.ops.invoke import invoke, validate
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.private.enable import EnablePrivate, enable_for_client
 from cortex.ops.private.sharing import SharePrivate, refuse_unknown
-from cortex.ops.routing import route_request
-from cortex.ops.transfer.import_request import ImportFiles
 from cortex.ops.verification import offline_verifier
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.resubmit import ResubmitVotes
@@ -150,7 +150,7 @@ class Client:
         checked = validate(operation, request)
         route: Callable[[Any], Awaitable[Any]] = partial(self._route, progress=progress, emit=emit, private=private)
         if self._may_route and involves_following(self._settings, operation.name, checked):
-            from cortex.ops.following import steps  # most memories follow no files
+            from cortex.ingest.following import steps  # most memories follow no files
 
             caller = Caller(get_default_actor(self._settings), self._face, self._project, folder=self._cwd or Path())
             call = steps.FollowedCall(self._settings, caller, route, partial(self.call, private=private))

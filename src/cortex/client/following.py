@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
 from cortex.app import open_app
-from cortex.ops.transfer.memory_access import MemoryAccess
+from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.settings import Settings
 
 

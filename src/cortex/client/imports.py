@@ -12,10 +12,10 @@ from cortex.base.system import files
 from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Invalid
 from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports.documents import EndDocuments, list_all
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport
+from cortex.ingest.imports.memory_access import run_import
 from cortex.ops.transfer import private_marks
-from cortex.ops.transfer.documents import EndDocuments, list_all
-from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport
-from cortex.ops.transfer.memory_access import run_import
 from cortex.settings import document_naming
 
 CLIENT_IMPORT_FILES = 200

@@ -8,7 +8,7 @@ PREFIX = "fffffc"
 PIN = f"{PREFIX}01"
 # The marks of the review queue (`memory/review/DESIGN.md`).
 DECISION, PROPOSAL, UNDO_STEP = f"{PREFIX}02", f"{PREFIX}03", f"{PREFIX}04"
-# The marks of team memory (`ops/team/DESIGN.md`).
+# The marks of team memory (`ingest/team/DESIGN.md`).
 TEAM_LINK, TEAM_VERSION = f"{PREFIX}05", f"{PREFIX}06"
 # The `meta` key that marks a fact as pinned in an export. It has no effect in a stored fact.
 PIN_EXPORT_KEY = "cortex.pinned"

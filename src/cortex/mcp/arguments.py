@@ -5,11 +5,11 @@ from typing import Any
 
 import msgspec
 
+from cortex.dispatch.earlier_arguments import TEXT_VALUES_MAX, parse_json_text, translate_arguments
+from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid, TooLarge
 from cortex.mcp.output import json_schema
 from cortex.mcp.output.json_schema import Schema
-from cortex.ops.earlier_arguments import TEXT_VALUES_MAX, parse_json_text, translate_arguments
-from cortex.ops.invoke import decode
 from cortex.ops.operation import Operation, Request
 
 # Enough for the truncation note and a line or two.

@@ -11,6 +11,7 @@ from mcp.types import INVALID_PARAMS, CallToolRequestParams
 from msgspec import Struct, structs
 
 from cortex.base import limits, times, token_count
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError, Internal
 from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
@@ -21,7 +22,6 @@ from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.recall.briefings import Briefing
-from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.facts.write import StoredFacts
 from cortex.ops.operation import Operation, Request
 from cortex.ops.search.search import SearchResult

@@ -17,12 +17,12 @@ from mcp.types import (
     TextContent,
 )
 
+from cortex.dispatch.catalog import BY_NAME
+from cortex.dispatch.invoke import decode
 from cortex.errors import CortexError, Invalid
 from cortex.mcp import call_tool
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession, to_protocol_error
-from cortex.ops.catalog import BY_NAME
-from cortex.ops.invoke import decode
 from cortex.ops.operation import Request
 
 Write = Callable[[ClientSession, Calling, dict[str, str]], Awaitable[str]]

@@ -20,15 +20,15 @@ from mcp.types import (
 from mcp.types.version import HANDSHAKE_PROTOCOL_VERSIONS
 from msgspec import structs
 
+from cortex.dispatch.catalog import BY_REQUEST
+from cortex.dispatch.invoke import permit
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound
 from cortex.ledger import chain
 from cortex.mcp import call_tool
 from cortex.mcp.jsonrpc import format_error
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession, to_protocol_error
-from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.facts.read import FactPage, ListFacts, ShowFact
-from cortex.ops.invoke import permit
 from cortex.ops.ledger.ledger import MakeCheckpoint
 from cortex.ops.operation import Request, encode_custom
 

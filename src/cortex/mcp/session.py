@@ -12,13 +12,13 @@ from msgspec import Struct, structs
 
 from cortex.app import App, open_app, sanitize_actor_name
 from cortex.base import limits
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError, Unavailable
 from cortex.mcp import hosts
 from cortex.mcp.activity_recorder import ActivityRecorder
 from cortex.mcp.connection import McpConnection
 from cortex.mcp.jsonrpc import format_error
 from cortex.mcp.project import Calling, ProjectResolver
-from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Request
 from cortex.ops.permissions import EVERYTHING, Permissions

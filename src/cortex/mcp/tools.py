@@ -5,6 +5,8 @@ from functools import cache, cached_property
 
 from mcp.types import ListToolsResult, Tool, ToolAnnotations
 
+from cortex.dispatch import catalog
+from cortex.dispatch.invoke import is_permitted
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.initialize import NAME
 from cortex.mcp.lists import ALWAYS_LOAD, format_tool_name, list_offered_presets, should_mark_default_tools
@@ -12,8 +14,6 @@ from cortex.mcp.output import json_schema
 from cortex.mcp.tool_table import TOOL_MODULES
 from cortex.mcp.tool_texts import TOOL_TEXTS, ToolText
 from cortex.memory.project_access import EVERYWHERE
-from cortex.ops import catalog
-from cortex.ops.invoke import is_permitted
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import Permissions
 from cortex.settings import Settings

@@ -73,7 +73,7 @@ def _list_projects(tx: Tx, revision_ids: Iterable[int]) -> list[str]:
 def mark_forgotten(tx: Tx) -> None:
     """Invalidate cached results after a fact is forgotten: replace the cache secret and clear stored responses.
 
-    This also covers requests in progress, because ops/idempotency.py never overwrites a cleared response.
+    This also covers requests in progress, because dispatch/idempotency.py never overwrites a cleared response.
     """
     tx.execute("UPDATE answer_lock SET secret = randomblob(32)")
     tx.execute("DELETE FROM asked_often")

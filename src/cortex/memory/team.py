@@ -1,4 +1,4 @@
-"""The records that link facts to the files of a team memory (`ops/team/DESIGN.md`)."""
+"""The records that link facts to the files of a team memory (`ingest/team/DESIGN.md`)."""
 
 from typing import TYPE_CHECKING, Any
 

@@ -28,7 +28,7 @@ Consistency = Annotated[
 # Votes are validated when they are applied, so they need no extra round trip to the cluster.
 _VOTES = frozenset({"vote.cast", "vote.cast_batch"})
 
-# The operations that `ops/following` adds steps to. The first also look at imported files that are not followed.
+# The operations that `ingest/following` adds steps to. The first also look at imported files that are not followed.
 _ABOUT_FILES = frozenset({"node.doctor", "memory.audit"})
 _IF_FOLLOWING = frozenset(
     {
@@ -62,7 +62,7 @@ async def refresh_view(ctx: Context) -> bool:
 
 
 def involves_following(settings: Settings, operation: str, request: Struct) -> bool:
-    """Check whether a request needs `ops/following`."""
+    """Check whether a request needs `ingest/following`."""
     if _IS_FOLLOWING_SUSPENDED.get():
         return False
     if operation in _IF_FOLLOWING:

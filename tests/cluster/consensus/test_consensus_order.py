@@ -28,10 +28,10 @@ from cortex.cluster.consensus import etcd_log, housekeeping, journal, reports
 from cortex.cluster.consensus.batches import CommandBatch
 from cortex.cluster.consensus.position import OrderPosition, read_position
 from cortex.cluster.etcd.client import EtcdClient, EtcdError
+from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.errors import Conflict, IdConflict, Invalid, KeyNotValid, Unavailable
 from cortex.ops import consistency
 from cortex.ops import journal as local_journal
-from cortex.ops.idempotency import IdempotentRequests
 from cortex.ops.permissions import EVERYTHING
 from cortex.ops.votes import ballots
 from cortex.ops.votes.person import cast_person_votes

@@ -14,12 +14,12 @@ from cortex.backup import back_up_all
 from cortex.backup.full_restore import restore_all
 from cortex.backup.restore_database import restore
 from cortex.base.progress import ignore_progress
+from cortex.dispatch.catalog import OPERATIONS
+from cortex.dispatch.routing import ROUTES
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
 from cortex.integrations.hooks import events, recall
-from cortex.ops.catalog import OPERATIONS
 from cortex.ops.facts.write import NewFact
 from cortex.ops.private import moving
-from cortex.ops.routing import ROUTES
 
 MINE = "I prefer quokka tea in the morning"
 SHARED = "The office orders tea on Mondays"

@@ -9,9 +9,9 @@ from sites import Site, Sites
 
 from cortex import requests as ask
 from cortex.cli import local_node
+from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Conflict, NotFound
 from cortex.integrations.hooks import events, recall
-from cortex.ops.catalog import BY_NAME
 
 NOTE = "Quokka tests need a real database"
 

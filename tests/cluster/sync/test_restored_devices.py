@@ -5,11 +5,11 @@ import pytest
 from cortex import backup as maintenance
 from cortex import requests as ask
 from cortex.base.progress import ignore_progress
+from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ops.facts.write import ForgetFact, RetractFact
 from cortex.ops.node.api_keys import RevokeKey
 from cortex.ops.node.database_file import Backup
 from cortex.ops.sync.hub import UnsetHub
-from cortex.ops.transfer.import_request import ImportFiles
 
 PASSPHRASE = "a long passphrase"
 

@@ -11,12 +11,12 @@ import pytest
 from cortex import backup as maintenance
 from cortex import requests as r
 from cortex.base.progress import ignore_progress
+from cortex.dispatch.catalog import BY_REQUEST
+from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.errors import Conflict, KeyReused, NotFound, RevisionConflict
 from cortex.ledger.exchange.messages import WireReason
 from cortex.memory import change_order
 from cortex.memory.replication import reasons
-from cortex.ops.catalog import BY_REQUEST
-from cortex.ops.idempotency import IdempotentRequests
 from cortex.ops.sync.exchange import ExchangeSide
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening, embed

@@ -8,7 +8,7 @@ import httpx2
 import msgspec
 import pytest
 
-from cortex.ops.catalog import OPERATIONS
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.server.rest.routes import BY_QUERY
 from nodes import running
 from repositories import Repository

@@ -10,8 +10,8 @@ import pytest
 import schemathesis
 from jsonschema import Draft202012Validator
 
-from cortex.ops.catalog import OPERATIONS
-from cortex.ops.invoke import decode
+from cortex.dispatch.catalog import OPERATIONS
+from cortex.dispatch.invoke import decode
 from cortex.ops.operation import Operation
 from cortex.server.rest import openapi
 from cortex.server.rest.docs_pages import DocsApp

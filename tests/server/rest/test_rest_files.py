@@ -14,9 +14,9 @@ import pytest
 
 from cortex.base import limits
 from cortex.code.jobs import Job, TreeJob
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.mcp.output.json_schema import build_request_schema
 from cortex.ops import file_fields
-from cortex.ops.catalog import OPERATIONS
 from cortex.ops.file_fields import FileField
 from cortex.ops.operation import Operation
 from cortex.server.rest import file_requests, temp_folders, uploads

@@ -7,7 +7,7 @@ import httpx2
 import pytest
 from tests.conftest import Opening
 
-from cortex.ops import idempotency
+from cortex.dispatch import idempotency
 from web import Web
 
 FACT = {"content": "Invoices leave on the 3rd"}

@@ -10,7 +10,7 @@ import httpx2
 import pytest
 
 from cortex.base import limits
-from cortex.ops.catalog import OPERATIONS
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.permissions import EVERYTHING
 from cortex.ops.search.search import SearchFacts

@@ -4,7 +4,7 @@ import logging
 
 import pytest
 
-from cortex.ops.catalog import OPERATIONS
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.node import api_key_cache
 from cortex.ops.permissions import SCOPES
 from cortex.server.rest.routes import HttpRoute, build_routes

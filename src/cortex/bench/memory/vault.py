@@ -8,7 +8,7 @@ from pathlib import Path
 from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
-from cortex.ops.transfer.import_files import ImportFiles
+from cortex.ingest.imports.import_files import ImportFiles
 
 _NOTES, _QUICK_NOTES = 1_000, 10
 _SECTIONS = 8

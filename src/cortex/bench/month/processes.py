@@ -27,7 +27,7 @@ _PRELOADED_MODULES = (
     "cortex.cli.main",
     "cortex.cli.commands.mcp",
     "cortex.retrieval.embed.local",
-    "cortex.ops.catalog",
+    "cortex.dispatch.catalog",
 )
 _PRELOADED_PACKAGES = ("importers.transcripts", "integrations", "mcp", "memory", "ops.private", "retrieval.index")
 

@@ -19,8 +19,8 @@ from cortex.cli.load_settings import load, require_file
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, print_result
+from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
-from cortex.ops.invoke import decode
 from cortex.ops.operation import Cli, Operation
 from cortex.settings import Settings
 

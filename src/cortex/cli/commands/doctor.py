@@ -13,11 +13,11 @@ from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
 from cortex.errors import CortexError
+from cortex.ingest.following.listing import diagnose_followed
 from cortex.integrations import config_paths, find_installed, git_driver, self_test
 from cortex.integrations.hooks import error_log, recall_from_file, save_queue
 from cortex.memory.project_location import locate_project
 from cortex.ops.facts.projects import ListProjects
-from cortex.ops.following.listing import diagnose_followed
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
 from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT

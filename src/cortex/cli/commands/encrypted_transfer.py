@@ -15,8 +15,8 @@ from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.errors import Invalid
+from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ops.transfer.export import ExportFacts
-from cortex.ops.transfer.import_request import ImportFiles
 
 
 def export_encrypted(request: ExportFacts, options: Globals, passphrase_file: BinaryIO | None) -> int:

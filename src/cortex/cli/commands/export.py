@@ -8,7 +8,7 @@ from cortex.base.system.files import is_url
 from cortex.cli.click_classes import read_globals
 from cortex.cli.commands.maintenance import make_passphrase_option
 from cortex.cli.operation_command import OperationCommand
-from cortex.ops.invoke import decode
+from cortex.dispatch.invoke import decode
 
 if TYPE_CHECKING:
     from cortex.ops.transfer.export import ExportFacts

@@ -14,11 +14,11 @@ from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
 from cortex.cli.usage import unmark_dash_values
+from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
 from cortex.ops.facts.forget_many import ForgetFacts, forget_many
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.retract_many import retract_many
-from cortex.ops.invoke import decode
 from cortex.ops.operation import Operation
 
 SHOWN_TEXT_CHARS = 2_000

@@ -24,9 +24,9 @@ from cortex.errors import Forbidden
 from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
 from cortex.importers.sources.folders import SkippedFile
+from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, report_unread
 from cortex.ops.consistency import suspend_following
-from cortex.ops.transfer.documents import EndDocuments, ImportedDocument, ListDocuments
-from cortex.ops.transfer.import_request import FileImported, ImportFiles, report_unread
 from cortex.settings import Settings, document_naming, project_detection
 from cortex.settings.document_naming import NamingContext, escape_name
 

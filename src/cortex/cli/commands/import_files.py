@@ -7,11 +7,11 @@ import click
 from cortex.cli.click_classes import read_globals
 from cortex.cli.commands.maintenance import make_passphrase_option
 from cortex.cli.operation_command import OperationCommand
+from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
-from cortex.ops.invoke import decode
 
 if TYPE_CHECKING:
-    from cortex.ops.transfer.import_request import ImportFiles
+    from cortex.ingest.imports.import_request import ImportFiles
 
 _FLAGS_META_KEY = "cortex.discover"
 _OPTIONS = {

@@ -18,8 +18,8 @@ from cortex.errors import Invalid
 from cortex.importers.notes.decisions import is_record_name
 from cortex.importers.sources.collect import STANDARD_INPUT
 from cortex.importers.sources.folders import FolderListing, is_markdown, is_read_with_siblings
-from cortex.ops.transfer.import_request import ImportFiles
-from cortex.ops.transfer.import_sources import sum_reports
+from cortex.ingest.imports.import_request import ImportFiles
+from cortex.ingest.imports.import_sources import sum_reports
 
 IMPORT_PLAN_FILES = 200
 IMPORT_PLAN_BYTES = 20 << 20

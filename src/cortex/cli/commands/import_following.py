@@ -15,10 +15,10 @@ from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import SkippedFile
+from cortex.ingest.following import shared_versions, starting
+from cortex.ingest.following.files import EXPORT_REFUSAL, is_export
+from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ops.consistency import suspend_following
-from cortex.ops.following import shared_versions, starting
-from cortex.ops.following.files import EXPORT_REFUSAL, is_export
-from cortex.ops.transfer.import_request import ImportFiles
 from cortex.settings import Settings, document_naming
 from cortex.settings.document_naming import NamingContext
 from cortex.settings.project_detection import USER

@@ -30,6 +30,7 @@ from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
+from cortex.ingest.imports.import_files import ImportFiles
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.search.search import Hit
 from cortex.ops.context import Context
@@ -39,7 +40,6 @@ from cortex.ops.ledger.ledger import MakeCheckpoint, ProveFact, VerifyLedger
 from cortex.ops.search.model import PullModel
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.ops.transfer.import_files import ImportFiles
 from cortex.retrieval.embed import choose
 from cortex.settings import Settings
 

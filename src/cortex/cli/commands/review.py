@@ -55,7 +55,7 @@ def review(
     """  # noqa: D301 - click needs the backspace character
     # Imported here, so that the help starts fast.
     from cortex.cli.run import call_operation, follow_project, print_result, require_memory
-    from cortex.ops.invoke import decode
+    from cortex.dispatch.invoke import decode
     from cortex.ops.review import deciding, listing, undoing
 
     options = read_globals(ctx)
@@ -99,7 +99,7 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
     from msgspec import structs
 
     from cortex.cli.run import call_operation
-    from cortex.ops.invoke import decode
+    from cortex.dispatch.invoke import decode
     from cortex.ops.review import deciding
     from cortex.ops.review.actions import ACTIONS
     from cortex.ops.review.model import REVIEW_ITEMS_MAX, join_outcomes

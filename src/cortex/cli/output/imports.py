@@ -7,8 +7,8 @@ from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, one_line
 from cortex.importers.sources.folders import SkippedFile
-from cortex.ops.transfer.import_cortex4_votes import TrustImported
-from cortex.ops.transfer.import_request import FileImported, ImportReport
+from cortex.ingest.imports.import_cortex4_votes import TrustImported
+from cortex.ingest.imports.import_request import FileImported, ImportReport
 
 # If an import has more files than this, only those with remarks are listed.
 _FILES_LISTED = 50

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from cortex.cli.output import facts, plain
 from cortex.cli.terminal import Screen, format_block
-from cortex.ops.catalog import find_output
+from cortex.dispatch.catalog import find_output
 
 # Renderers return lines that are safe to print, because they escape user and model text with `terminal`. The keys are
 # unique class names instead of classes, so that a command does not import other operations.

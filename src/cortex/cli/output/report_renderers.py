@@ -24,6 +24,8 @@ from cortex.cli.output import (
     votes,
 )
 from cortex.cli.terminal import Screen, one_line
+from cortex.ingest.imports.documents import ImportedDocuments
+from cortex.ingest.imports.import_files import ImportReport
 from cortex.ledger.findings import Verification
 from cortex.memory.prompts.selection import HookFacts
 from cortex.ops.activity.model import Activity
@@ -48,8 +50,6 @@ from cortex.ops.private.sharing import SharedFacts
 from cortex.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus
-from cortex.ops.transfer.documents import ImportedDocuments
-from cortex.ops.transfer.import_files import ImportReport
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.votes.ballots import CountedVote, CountedVotes
 from cortex.ops.votes.exports import ExportedVotes, VoteExports

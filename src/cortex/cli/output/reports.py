@@ -13,9 +13,9 @@ from cortex.ops.node.database_file import Status, VotesFigures
 from cortex.ops.verification.run_history import LastRun
 
 if TYPE_CHECKING:  # `status` should not import these operations
+    from cortex.ingest.imports.documents import ImportedDocuments
     from cortex.ops.node.doctor import Diagnosis
     from cortex.ops.node.health import Health
-    from cortex.ops.transfer.documents import ImportedDocuments
 
 _PRIVATE = ("private_path", "private_facts")
 _LEADING = ("clients", "facts", "last_activity_at", "review_waiting")

@@ -12,8 +12,8 @@ from cortex.base import limits, metrics
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
 from cortex.base.version import __version__
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import Invalid, TooLarge, Unavailable
-from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.client import http
 from cortex.ops.operation import Request
 from cortex.ops.sync import compression

@@ -68,7 +68,7 @@ def _import(config: Settings, due: list[FollowedSource], folder: Path) -> None:
     import asyncio  # the operations are too slow to import unless a file changed
 
     from cortex.client.following import open_access
-    from cortex.ops.following import refresh
+    from cortex.ingest.following import refresh
 
     async def refresh_all() -> None:
         async with open_access(config, folder) as access:

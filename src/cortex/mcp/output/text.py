@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label, quote
+from cortex.dispatch.catalog import find_output
 from cortex.mcp.output import hits
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
@@ -28,7 +29,6 @@ from cortex.memory.model import (
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_facts, format_line, format_objection
 from cortex.memory.replacements import read_link, strip_links
-from cortex.ops.catalog import find_output
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.search.search import SearchResult

@@ -1,1 +1,1 @@
-"""Operations that import files, track imported documents, and export facts."""
+"""The operation that exports facts."""

@@ -10,9 +10,9 @@ from starlette.requests import Request as HttpRequest
 
 from cortex.app import App
 from cortex.base import limits
+from cortex.dispatch.invoke import is_permitted, permit
 from cortex.errors import Forbidden, Invalid, TooLarge
 from cortex.ops.context import Context
-from cortex.ops.invoke import is_permitted, permit
 from cortex.ops.operation import Operation, Request
 from cortex.server.dashboard.notices import NoticeStore
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache

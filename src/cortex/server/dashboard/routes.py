@@ -16,8 +16,8 @@ from starlette.routing import Route, Router
 from starlette.types import Message, Receive, Scope, Send
 
 from cortex.app import App
+from cortex.dispatch.catalog import load_operations
 from cortex.errors import CortexError, Internal, Invalid, NotFound, TooLarge
-from cortex.ops.catalog import load_operations
 from cortex.server.dashboard import (
     activity_page,
     agent_pages,

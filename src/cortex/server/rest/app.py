@@ -10,12 +10,12 @@ from msgspec import Struct
 from starlette.types import Receive, Scope, Send
 
 from cortex.app import App
+from cortex.dispatch.catalog import MEMORY_OPERATIONS, load_operations
+from cortex.dispatch.idempotency import IdempotentRequests
+from cortex.dispatch.invoke import invoke, permit
 from cortex.errors import CortexError, Internal, NotFound, RevisionConflict, Unavailable
-from cortex.ops.catalog import MEMORY_OPERATIONS, load_operations
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
-from cortex.ops.idempotency import IdempotentRequests
-from cortex.ops.invoke import invoke, permit
 from cortex.ops.operation import Request
 from cortex.server import problems
 from cortex.server.authentication import Authenticator

@@ -18,8 +18,8 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from cortex.base import limits
+from cortex.dispatch.catalog import load_operations
 from cortex.errors import NotFound
-from cortex.ops.catalog import load_operations
 from cortex.server import problems
 from cortex.server.rest import openapi
 from cortex.server.rest.routes import BY_QUERY, HttpRoute, build_routes

@@ -15,9 +15,9 @@ import msgspec
 from starlette.types import Receive, Scope, Send
 
 from cortex.app import App
+from cortex.dispatch.invoke import permit
 from cortex.errors import Corrupt, CortexError, RateLimited, Unavailable
 from cortex.ops.context import Caller, Context
-from cortex.ops.invoke import permit
 from cortex.server.problems import CorruptUpload
 from cortex.server.rest import temp_folders
 from cortex.server.rest.downloads import FileResponse

@@ -7,10 +7,10 @@ from urllib.parse import unquote_plus
 import msgspec
 from msgspec import inspect
 
+from cortex.dispatch.earlier_arguments import translate_arguments
+from cortex.dispatch.invoke import decode
 from cortex.errors import Forbidden, Invalid
 from cortex.ops import file_fields
-from cortex.ops.earlier_arguments import translate_arguments
-from cortex.ops.invoke import decode
 from cortex.ops.operation import Operation, Request, decode_custom
 
 # Builds a request from the path fields, the query string and the body.

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from starlette.responses import RedirectResponse, Response
 
 from cortex.code.jobs import TreeJob, WorkspaceJob
+from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Invalid
-from cortex.ops.catalog import BY_NAME
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
 

@@ -1,0 +1,1 @@
+"""The catalog of operations, and the checks and routing that every request passes."""

@@ -1,0 +1,87 @@
+"""All operations except those of code memory, in the order used for help, tools and routes."""
+
+from cortex.ingest.imports import documents, import_files
+from cortex.ingest.team import operations as team
+from cortex.ops.activity import operations as activity
+from cortex.ops.agents import operations as agents
+from cortex.ops.cluster import check, conflicts, membership, rejoin, status
+from cortex.ops.facts import audit, day_counts, forget_many, graph, pin, projects, read, retract_many, write
+from cortex.ops.ledger import operations as ledger
+from cortex.ops.node import api_keys, database_file, doctor, edge, health
+from cortex.ops.operation import Operation
+from cortex.ops.review import deciding, listing, undoing
+from cortex.ops.search import embed, hook_facts, model, recall, search
+from cortex.ops.sync import hub
+from cortex.ops.transfer import export
+from cortex.ops.votes import operations as votes
+from cortex.ops.votes import submit_event
+
+OPERATIONS: tuple[Operation, ...] = (
+    database_file.init,
+    database_file.status,
+    doctor.doctor,
+    write.store,
+    write.store_batch,
+    import_files.import_files,
+    documents.list_documents,
+    documents.end_documents,
+    export.export_facts,
+    *team.OPERATIONS,
+    search.find,
+    recall.brief,
+    hook_facts.select_hook_facts,
+    day_counts.count_days,
+    audit.audit,
+    read.show,
+    read.list_facts,
+    read.history,
+    write.revise,
+    pin.pin,
+    pin.unpin,
+    write.retract,
+    retract_many.retract_many,
+    write.forget,
+    forget_many.forget_many,
+    forget_many.forget_tagged,
+    graph.relate,
+    graph.entities,
+    graph.show,
+    graph.path,
+    projects.list_projects,
+    projects.rename,
+    forget_many.delete_project,
+    listing.list_queue,
+    deciding.decide,
+    deciding.propose,
+    undoing.undo,
+    *activity.OPERATIONS,
+    *votes.VOTING,
+    *agents.AGENTS,
+    submit_event.submit,
+    *agents.ADMIN_KEY,
+    *votes.VOTES_LOG,
+    *ledger.OPERATIONS,
+    health.health,
+    edge.health,
+    edge.metrics,
+    edge.invalidate,
+    database_file.make_backup,
+    database_file.reindex,
+    api_keys.create,
+    api_keys.list_keys,
+    api_keys.revoke,
+    embed.embed,
+    model.pull,
+    model.status,
+    membership.init_cluster,
+    membership.create_token,
+    membership.join_cluster,
+    membership.leave_cluster,
+    status.show_status,
+    status.list_nodes,
+    conflicts.list_conflicts,
+    conflicts.settle_conflict,
+    check.check_cluster,
+    rejoin.rejoin_cluster,
+    *hub.OPERATIONS,
+)

@@ -1,0 +1,210 @@
+"""Routing of operations to the shared or the private database. Requests with an API key are never routed."""
+
+import asyncio
+import importlib
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from msgspec import structs
+
+from cortex.dispatch.catalog import BY_REQUEST
+from cortex.errors import CortexError, Invalid
+from cortex.memory import captured, private_facts
+from cortex.ops import spelling
+from cortex.ops.context import Context
+from cortex.ops.node import private_backups
+from cortex.ops.operation import Operation
+from cortex.ops.private.files import BothFiles, Run
+
+Route = Callable[[BothFiles, Any], Awaitable[Any]]
+
+
+async def route_locally(
+    ctx: Context, operation: Operation, request: Any, run: Callable[[Context, Operation, Any], Awaitable[Any]]
+) -> Any:
+    # A local backup must work even if the private database cannot be opened.
+    if ROUTES.get(operation.name) in (None, _back_up):
+        return await run(ctx, operation, request)
+    private = await ctx.private.open(ctx)
+    shared = replace(ctx, hides_user=True) if await _read_keeps_user(private) else ctx
+    return await route_request(private, lambda part: run(shared, BY_REQUEST[type(part)], part), request, local=shared)
+
+
+async def route_request(
+    private: Context, shared: Run, request: Any, *, is_remote: bool = False, local: Context | None = None
+) -> Any:
+    """Run a validated request on the private database, through `shared`, or both.
+
+    `local` is the context of the shared database, unless that is on a server.
+    """
+    name = BY_REQUEST[type(request)].name
+    route = ROUTES.get(name)
+    if route is None:
+        return await shared(request)
+    if name == "memory.recall" and private.caller.face == "mcp":
+        private = replace(private, hides_tag=captured.find_own_tag(private.caller.actor))
+
+    async def run_privately(part: Any) -> Any:
+        operation = BY_REQUEST[type(part)]
+        return await operation.run(private, await spelling.respell_labels(private, operation, part))
+
+    both = BothFiles(shared, run_privately, private, await _read_keeps_user(private), is_remote, local)
+    return await route(both, request)
+
+
+async def _read_keeps_user(private: Context) -> bool:
+    """Read `keeps_user` without a thread switch if possible, because nearly every request needs it."""
+    keeps = private.database.try_read_now(private_facts.has_private_user_project)
+    return await private.database.read(private_facts.has_private_user_project) if keeps is None else keeps
+
+
+def _get_fact_id(request: Any) -> str | None:
+    return getattr(request, "id", None) or getattr(request, "fact", None)
+
+
+async def _route_by_id(both: BothFiles, request: Any) -> Any:
+    name = _get_fact_id(request)
+    return await (both.private if name and await both.resolve_private(name) else both.shared)(request)
+
+
+async def _route_by_project(both: BothFiles, request: Any) -> Any:
+    return await (both.private if both.is_only_private(request) else both.shared)(request)
+
+
+async def _import(both: BothFiles, request: Any) -> Any:
+    if request.all_projects and both.is_remote and both.keeps_user:
+        # The server reads the files, so `user` facts in them could not be kept private.
+        raise Invalid(
+            "cannot import all projects into a server: the files may contain private `user` facts",
+            "export and import one project at a time, or import on the server's machine",
+        )
+    return await _route_by_project(both, request)
+
+
+async def _back_up(both: BothFiles, request: Any) -> Any:
+    """Add the private database to a server's backup. A local backup includes it already."""
+    result = await both.shared(request)
+    target = Path(request.target)
+    error = await asyncio.to_thread(private_backups.add_to_node_backup, both.ctx.settings, target)
+    return structs.replace(result, bytes=(await asyncio.to_thread(target.stat)).st_size, private_error=error)
+
+
+async def _refuse_votes(both: BothFiles, request: Any) -> Any:
+    for name in filter(None, map(_get_fact_id, getattr(request, "votes", [request]))):
+        if await both.resolve_private(name):
+            raise Invalid(f"cannot vote on fact {name}: it is private", "revise or retract it instead")
+    return await both.shared(request)
+
+
+async def _read_status(both: BothFiles, request: Any) -> Any:
+    from cortex.ops.node.database_file import read_figures  # only `status` needs this module
+
+    # A local shared database already counts the review queue of both databases.
+    private = await (both.private(request) if both.is_remote else read_figures(both.ctx))
+    facts = private.facts - sum((await both.ctx.database.read(captured.count_candidates)).values())
+    shared = await both.shared(request)
+    last = max(filter(None, (private.last_activity_at, shared.last_activity_at)), default=None)
+    waiting = shared.review_waiting + private.review_waiting
+    return structs.replace(
+        shared, private_path=private.path, private_facts=facts, last_activity_at=last, review_waiting=waiting
+    )
+
+
+async def _look_up_shown_facts(both: BothFiles, request: Any) -> Any:
+    """Ask the private database first, so that a server never learns private ids."""
+    private = await both.private(request)
+    rest = [revision for revision, fact in zip(request.revisions, private.facts, strict=True) if fact is None]
+    shared = iter((await both.shared(structs.replace(request, revisions=rest))).facts)
+    return structs.replace(private, facts=[fact or next(shared) for fact in private.facts])
+
+
+async def _verify(both: BothFiles, request: Any) -> Any:
+    shared, private = await both.shared(request), await both.private(request)
+    summed = ("logs", "findings", "more_findings", "entries", "revisions", "erased", "unchecked")
+    sums = {name: getattr(shared, name) + getattr(private, name) for name in summed}
+    return structs.replace(shared, ok=shared.ok and private.ok, **sums)
+
+
+async def _diagnose(both: BothFiles, request: Any) -> Any:
+    shared = await both.shared(request)
+    failed = [one for one in (await both.private(request)).checks if not one.ok and one not in shared.checks]
+    added = [structs.replace(one, name=f"private {one.name}") for one in failed]
+    return structs.replace(shared, ok=shared.ok and not added, checks=[*shared.checks, *added])
+
+
+async def _run_on_both(both: BothFiles, request: Any) -> Any:
+    shared = await both.shared(request)
+    try:
+        private = structs.asdict(await both.private(request))
+    except CortexError as error:
+        error.message = f"the private database: {error.message}"
+        raise
+    return structs.replace(shared, **{name: getattr(shared, name) + n for name, n in private.items() if type(n) is int})
+
+
+async def _review(both: BothFiles, request: Any) -> Any:
+    """Route a review request. A local review needs no routing, because it reads both databases itself."""
+    if not both.is_remote:
+        return await both.shared(request)
+    from cortex.ops.private import reviewing  # imported late: it loads the voting modules
+
+    return await reviewing.route_review(both, request)
+
+
+def _defer(module: str, function: str) -> Route:
+    """Return a route that imports its module on first use, to keep start-up fast."""
+
+    def route(both: BothFiles, request: Any) -> Awaitable[Any]:
+        declared: Route = getattr(importlib.import_module(f"cortex.ops.private.{module}"), function)
+        return declared(both, request)
+
+    return route
+
+
+def _wrap_forget(forget: Route) -> Route:
+    """Wrap a route so that it also removes forgotten lessons from the episodes that quote them."""
+
+    async def route(both: BothFiles, request: Any) -> Any:
+        from cortex.ops.private.lesson_quotes import forget_with_quotes  # only forgetting needs it
+
+        return await forget_with_quotes(forget, both, request)
+
+    return route
+
+
+# Operations that are not listed here use only the shared database.
+ROUTES: dict[str, Route] = {
+    "fact.store": _defer("writing", "store"),
+    "fact.store_batch": _defer("writing", "store_batch"),
+    "fact.revise": _defer("replacing", "revise"),
+    "fact.forget": _wrap_forget(_defer("writing", "forget")),
+    "private.share": _defer("sharing", "share_facts"),
+    "project.rename": _defer("writing", "rename_project"),
+    "memory.search": _defer("reading", "search"),
+    "memory.recall": _defer("reading", "recall"),
+    "memory.hook_facts": _defer("reading", "select_hook_facts"),
+    "fact.list": _defer("listing", "list_facts"),
+    "project.list": _defer("listing", "list_projects"),
+    "transfer.export": _defer("reading", "export"),
+    "transfer.import": _import,
+    "node.backup": _back_up,
+    "node.status": _read_status,
+    "activity.facts": _look_up_shown_facts,
+    "node.doctor": _diagnose,
+    "ledger.verify": _verify,
+    **dict.fromkeys(("review.list", "review.decide", "review.propose", "review.undo"), _review),
+    **dict.fromkeys(("node.reindex", "memory.embed"), _run_on_both),
+    **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("writing", "remove_many")),
+    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _wrap_forget(_defer("writing", "remove_many"))),
+    **dict.fromkeys(("fact.show", "fact.history"), _defer("replacing", "show")),
+    **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _route_by_id),
+    **dict.fromkeys(
+        ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
+    ),
+    **dict.fromkeys(("transfer.documents", "transfer.end_documents"), _route_by_project),
+    **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),
+    **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _route_by_project),
+    **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _route_by_project),
+}

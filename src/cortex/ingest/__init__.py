@@ -1,0 +1,1 @@
+"""The way in for files: imports, followed files, memory folders and team files."""

@@ -1,0 +1,399 @@
+"""Importing the changed files of a followed file, folder or set of rules."""
+
+import asyncio
+import itertools
+import os
+import shutil
+import tempfile
+import time
+from collections.abc import Collection, Sequence
+from contextlib import ExitStack, suppress
+from functools import cache
+from pathlib import Path
+
+import msgspec
+from msgspec import structs
+
+from cortex.base import limits
+from cortex.base.system import client_folders
+from cortex.errors import CortexError, TooLarge
+from cortex.importers import discovery, files, readers, rule_imports
+from cortex.importers.detect import detect
+from cortex.importers.discovery import Discovered
+from cortex.importers.following import sources
+from cortex.importers.following.sources import FollowedFile, FollowedSource
+from cortex.importers.following.stamps import UNSETTLED, Stamps
+from cortex.importers.items import Item
+from cortex.importers.notes import exported, markdown
+from cortex.importers.notes.decisions import is_record_name
+from cortex.importers.sources import folders
+from cortex.importers.sources.collect import SourceFile
+from cortex.importers.sources.folders import FolderListing, SkippedFile
+from cortex.ingest.following import shared_versions
+from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.imports.documents import EndDocuments
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
+from cortex.ingest.imports.import_sources import ImportTarget, sum_reports
+from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
+from cortex.settings import document_naming
+from cortex.settings.document_naming import NamingContext, escape_name
+from cortex.settings.project_detection import USER, resolve_path
+
+FOLLOWED_FILES_MAX = 20_000
+# New rule files are noticed at once in this many of a repository's folders, nearest to its root first, and within a
+# day in the others.
+RULE_FOLDERS_MAX = 500
+REDISCOVER_SECONDS = 86_400
+# The deadline is checked, and progress is saved, after this many files.
+_STEP_FILES = 50
+# A checkout moves HEAD within this time after it has written the files and released the index.
+_CHECKOUT_SECONDS = 0.05
+
+_SYMLINK = "it is a symbolic link, and a followed file of a repository cannot be one"
+_NESTED = "it is in a repository of its own: follow it there"
+EXPORT_REFUSAL = "it is an export of Cortex, which can carry pins and review decisions: import it without following it"
+
+
+async def import_path(run: SourceRun) -> ImportReport:
+    """Import what changed in a followed file or folder."""
+    source, path = run.source, Path(run.source.path)
+    request = msgspec.convert(source.options | {"paths": [source.path]}, ImportFiles)
+    target = _ChangedFiles(run)
+    (run.stamps.add_file if source.kind == "file" else run.stamps.add_folder)(path)
+    if source.repository and resolve_path(path) != path:
+        return await target.finish([report_unread(escape_name(source.path), "", error=_SYMLINK)], [])
+    if files.is_missing(path):
+        return await target.finish([], [])
+    if source.kind == "folder":
+        await asyncio.to_thread(_stamp_folder, run.stamps, path)
+        request = structs.replace(request, paths=target.narrow_to_edits() or request.paths)
+    report = await target.import_changes(request)
+    return structs.replace(await target.finish(report.files, report.passed_over), pending=report.pending)
+
+
+async def import_rules(run: SourceRun) -> ImportReport:
+    """Import what changed among the files that discovery finds, including new ones."""
+    discovered, skipped = await asyncio.to_thread(_discover_rules, run)
+    target, reports = _ChangedFiles(run), []
+    target.included = {str(each.path) for each in discovered if each.imported_by}
+    for form, group in itertools.groupby(sorted(discovered, key=lambda each: each.format), lambda each: each.format):
+        paths = [str(each.path) for each in group]
+        for start in range(0, len(paths), limits.IMPORT_FILES_MAX):
+            batch = paths[start : start + limits.IMPORT_FILES_MAX]
+            request = ImportFiles(paths=batch, format=form, allow_secret="allow_secret" in run.source.options)
+            reports += (await target.import_changes(request)).files
+    return await target.finish(reports, skipped)
+
+
+class _ChangedFiles:
+    """An import target that passes on only the files that changed, and that the source may import."""
+
+    def __init__(self, run: SourceRun) -> None:
+        self.included: Collection[str] = ()
+        self._run, self._source = run, run.source
+        self._seen: set[str] = set()
+        self._is_shared: bool | None = None
+        # A file that is followed more specifically is imported with that source's options.
+        self._others = [
+            Path(other.path)
+            for other in sources.list_sources(run.access.settings)
+            if other.id != run.source.id and other.project == run.source.project and other.kind in {"file", "folder"}
+            if run.source.kind == "rules" or Path(run.source.path) in Path(other.path).parents
+        ]
+
+    def narrow_to_edits(self) -> list[str]:
+        """Return the edited files if they can be imported without the rest of their folder, which is much faster."""
+        run = self._run
+        before = sources.read_record(sources.locate_record(run.access.settings, run.source, "stamps"), Stamps)
+        # Stamps expire if a file failed, and that file must be tried again.
+        if before is None or before.expires_at or run.is_requested or "name" in run.source.options:
+            return []
+        edited, known = run.stamps.list_edited(before) or [], {file.path for file in run.state.files.values()}
+        if not 0 < len(edited) <= _STEP_FILES or not all(
+            path in known and _stands_alone(Path(path)) for path in edited
+        ):
+            return []
+        self._seen.update(run.state.files)
+        return edited
+
+    async def import_changes(self, request: ImportFiles) -> ImportReport:
+        def adapt(target: ImportTarget, naming: NamingContext) -> tuple[ImportTarget, NamingContext]:
+            self._target, self._request = target, request
+            IMPORT_ADAPTER.set(None)  # the dry runs that compare versions are ordinary imports
+            return self, build_naming(self._source, shared=bool(naming.whose))
+
+        token = IMPORT_ADAPTER.set(adapt)
+        try:
+            # The project is always passed, so that a file cannot name another one.
+            return await self._run.access.call(structs.replace(request, project=self._source.project, end_missing=True))
+        finally:
+            IMPORT_ADAPTER.reset(token)
+
+    async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
+        reports = {file.name: report_unread(file.path, file.format or "") for file in sources}
+        self._seen.update(reports)
+        changed = await asyncio.to_thread(self._select_changed, sources)
+        nested = await asyncio.to_thread(self._find_nested, changed)
+        reports |= {file.name: report_skipped(file.path, _NESTED) for file in changed if file.name in nested}
+        changed = [file for file in changed if file.name not in nested]
+        for start in range(0, len(changed), _STEP_FILES):
+            if not self._run.may_continue():
+                break
+            reports |= await self._import_step(changed[start : start + _STEP_FILES])
+            if start + _STEP_FILES < len(changed):
+                self._run.save_state()
+        return [reports[file.name] for file in sources]
+
+    async def find_names(self, names: Sequence[str]) -> set[str]:
+        return await self._target.find_names(names)
+
+    async def list_documents(self) -> Sequence[str]:
+        """List the documents that end if their file is missing. `finish` ends those that this source imported.
+
+        In a shared memory, a missing file may be one that a teammate has just added.
+        """
+        return await self._target.list_documents() if self._run.is_requested and not await self._check_shared() else ()
+
+    async def end_document(self, name: str) -> int:
+        return (
+            await self._target.end_document(name)
+            if name not in self._source.excluded and self._run.may_continue()
+            else 0
+        )
+
+    async def finish(self, reports: list[FileImported], skipped: list[SkippedFile]) -> ImportReport:
+        """Record the failures, and end the documents whose files were deleted or are skipped now."""
+        state, source = self._run.state, self._source
+        state.problems |= {each.path: each.reason for each in skipped if each.unread}
+        state.problems |= {report.path: _describe_failure(report) for report in reports if report.failed}
+        failed = set(map(Path, state.problems))
+        gone = [
+            name
+            for name, file in state.files.items()
+            if name not in self._seen and name not in source.excluded and not self._is_in_other_worktree(file)
+            if failed.isdisjoint((Path(file.path), *Path(file.path).parents))
+        ]
+        for start in range(0, len(gone), _STEP_FILES):
+            if not self._run.may_continue():
+                break
+            request = EndDocuments(names=gone[start : start + _STEP_FILES], project=source.project, missing=True)
+            for ended in (await self._run.access.call(request)).documents:
+                path = state.files.pop(ended.name).path
+                reports += [report_unread(path, "markdown", ended=ended.facts)] if ended.facts else []
+        for name, file in state.files.items():
+            if file.path in state.problems:
+                state.files[name] = structs.replace(file, stamp=UNSETTLED)
+        return sum_reports(source.project, reports, skipped, dry_run=False)
+
+    def _is_in_other_worktree(self, file: FollowedFile) -> bool:
+        """Check whether the first import took the file from a linked worktree, which still has it."""
+        path = Path(file.path)
+        if not self._source.repository or path.is_relative_to(self._source.repository):
+            return False
+        self._run.stamps.add_file(path)
+        return not files.is_missing(path)
+
+    def _select_changed(self, listed: Sequence[SourceFile]) -> list[SourceFile]:
+        own = []
+        for file in listed:
+            if file.name in self._source.excluded or any(map(Path(file.path).is_relative_to, self._others)):
+                self._run.state.files.pop(file.name, None)
+            else:
+                own.append(file)
+        changed = {file.name for file in own if self._run.is_requested or self._has_changed(file)}
+        if changed or self._run.state.files.keys() - self._seen:
+            changed.update(file.name for file in own if folders.is_read_with_siblings(Path(file.path)))
+        return [file for file in own if file.name in changed]
+
+    def _find_nested(self, changed: Sequence[SourceFile]) -> set[str]:
+        """Find the files of repositories inside the followed folder. They would escape the rules for repositories."""
+        top = Path(self._source.path)
+        is_root = cache(lambda folder: top in folder.parents and os.access(folder / ".git", os.F_OK))
+        listed = changed if self._source.kind == "folder" else ()
+        return {file.name for file in listed if any(map(is_root, Path(file.path).parents))}
+
+    def _has_changed(self, file: SourceFile) -> bool:
+        before, stamp = self._run.state.files.get(file.name), self._stamp(file)
+        return before is None or stamp == UNSETTLED or (before.stamp, before.format) != (stamp, file.format)
+
+    def _stamp(self, file: SourceFile) -> int:
+        # A member of an archive is a temporary copy. The archive itself is stamped.
+        return self._run.stamps.add_file(file.path) if escape_name(file.path) == file.shown else UNSETTLED
+
+    async def _import_step(self, step: Sequence[SourceFile]) -> dict[str, FileImported]:
+        run, known = self._run, self._run.state.files
+        stamps = {file.name: self._stamp(file) for file in step}
+        refused = await asyncio.to_thread(self._find_exports, step) if self._source.repository else {}
+        allowed = [file for file in step if file.name not in refused]
+        if is_shared := await self._check_shared():
+            versions = {file.name: known[file.name].version for file in allowed if file.name in known}
+            request = structs.replace(self._request, project=self._source.project)
+            refused |= await shared_versions.find_outdated(run.access.call, request, allowed, versions)
+            allowed = [file for file in step if file.name not in refused]
+        if (reports := await self._import_allowed(allowed)) is None:
+            return {}
+        documents = await shared_versions.read_documents(run.access.call, self._source.project) if is_shared else {}
+        for file in step:
+            if file.name in refused:
+                reports[file.name] = report_unread(file.path, file.format or "", error=refused[file.name])
+                continue
+            known[file.name] = FollowedFile(
+                path=file.shown,
+                stamp=UNSETTLED if reports[file.name].failed else stamps[file.name],
+                format=file.format,
+                version=shared_versions.format_version(documents.get(file.name)),
+                is_included=file.path in self.included,
+            )
+        return reports
+
+    async def _import_allowed(self, allowed: Sequence[SourceFile]) -> dict[str, FileImported] | None:
+        """Import files, or return None if the run must stop.
+
+        A repository's documents are read from copies, because a checkout may replace them at any moment.
+        """
+        run, known = self._run, self._run.state.files
+        with ExitStack() as stack:
+            copies = list(allowed)
+            if self._source.repository and not run.is_requested:
+                folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="cortex-import-")))
+                copies = await asyncio.to_thread(_copy_documents, allowed, folder)
+                if not run.may_continue():
+                    return None
+            if new := {file.name: FollowedFile(path=file.shown) for file in allowed if file.name not in known}:
+                known.update(new)
+                run.save_state()  # even if this process is killed, a later deletion must end the file's facts
+            reports = await self._target.import_files(copies)
+        return {
+            copy.name: structs.replace(report, error=report.error and report.error.replace(copy.path, copy.shown))
+            for copy, report in zip(copies, reports, strict=True)
+        }
+
+    async def _check_shared(self) -> bool:
+        if self._is_shared is None:
+            self._is_shared = await shared_versions.has_other_checkouts(self._run.access, self._source)
+        return self._is_shared
+
+    def _find_exports(self, step: Sequence[SourceFile]) -> dict[str, str]:
+        return {file.name: EXPORT_REFUSAL for file in step if is_export(file, self._request)}
+
+
+def _stands_alone(path: Path) -> bool:
+    return folders.is_markdown(path.name) and not (
+        folders.is_read_with_siblings(path) or is_record_name(path.as_posix())
+    )
+
+
+def _copy_documents(listed: Sequence[SourceFile], folder: Path) -> list[SourceFile]:
+    """Copy the documents among the files, and wait until a checkout that wrote them would have moved HEAD."""
+    copies, newest = list(listed), 0.0
+    for number, file in enumerate(listed):
+        path = Path(file.path)
+        is_document = file.format in markdown.FORMATS if file.format else folders.is_document(path.name)
+        if is_document and not folders.is_read_with_siblings(path):
+            with suppress(OSError):  # the import reports an unreadable file
+                (folder / str(number)).mkdir()
+                copy = shutil.copyfile(path, folder / str(number) / path.name)
+                copies[number] = structs.replace(file, path=str(copy))
+                newest = max(newest, path.stat().st_mtime)
+    if abs(time.time() - newest) < _CHECKOUT_SECONDS:
+        time.sleep(_CHECKOUT_SECONDS)
+    return copies
+
+
+def report_skipped(path: str, reason: str) -> FileImported:
+    skip = Skipped(where="the whole file", reason=reason, loss=False)
+    return structs.replace(report_unread(path, ""), parts=1, skipped=1, skips=[skip])
+
+
+def build_naming(source: FollowedSource, *, shared: bool) -> NamingContext:
+    naming = document_naming.build_naming_context(Path(source.base or source.path), source.first_project, shared=shared)
+    return structs.replace(naming, project=naming.own) if source.base else naming
+
+
+def is_export(file: SourceFile, request: ImportFiles) -> bool:
+    """Check whether a file restores facts by their ids. Only such facts can have pins and review decisions."""
+    path, options = Path(file.path), request.read_options()
+    with suppress(CortexError, OSError):  # the import stops at the same place, and reports why
+        form = file.format or detect(path, options)
+        if form in {exported.FORMAT, "cortex", "cortex4"} or exported.is_export(path):
+            return True
+        entries = () if form in markdown.FORMATS else readers.read(path, form, name=file.name, options=options)
+        return any(isinstance(entry, Item) and entry.origin is not None for entry in entries)
+    return False
+
+
+def _describe_failure(report: FileImported) -> str:
+    lost = next((skip for skip in report.skips if skip.loss), Skipped(where="a part", reason="it was lost"))
+    more = f" (and {report.lost - 1} more)" if report.lost > 1 else ""
+    return report.error or f"{lost.where}: {lost.reason}{more}"
+
+
+def _stamp_folder(stamps: Stamps, root: Path) -> None:
+    """Stamp the subfolders and files that an import of `root` reads, and the rules that make it skip others."""
+    skipped = {each.path for each in FolderListing(root).passed_over if not each.unread}
+    waiting, count = [str(root)], 0
+    for folder in waiting:  # the list grows as subfolders are found
+        stamps.add_folder(folder)
+        with suppress(OSError), os.scandir(folder) as entries:  # the import reports an unreadable folder
+            for entry in entries:
+                if entry.name == ".gitignore" or not (entry.path in skipped or entry.name == ".git"):
+                    count += 1
+                    (waiting.append if entry.is_dir(follow_symlinks=False) else stamps.add_file)(entry.path)
+        if count > FOLLOWED_FILES_MAX:
+            raise TooLarge(f"the folder has more than {FOLLOWED_FILES_MAX} files", "follow some of its subfolders")
+
+
+def _discover_rules(run: SourceRun) -> tuple[list[Discovered], list[SkippedFile]]:
+    source, stamps, root = run.source, run.stamps, Path(run.source.path)
+    # A client's notes are outside of the project's folder, which is then in the options.
+    project_root = Path(str(source.options.get("root", root)))
+    naming = document_naming.build_naming_context(project_root, source.project, shared=False)
+    if source.project == USER:
+        naming = structs.replace(naming, root=None)
+        for folder in filter(None, client_folders.locate_client_folders(naming.home).values()):
+            if folder != naming.home:
+                stamps.add_folder(folder)
+                _stamp_rule_folders(stamps, [folder / "rules", folder / "instructions"])
+    else:
+        _stamp_rule_folders(stamps, [root])
+    stamps.expire_after(REDISCOVER_SECONDS)
+    everything, skipped = discovery.discover(naming)
+    if source.project != USER:
+        skipped = [each for each in skipped if Path(each.path).is_relative_to(root)]
+    discovered = [
+        each
+        for each in everything
+        if each.project == source.project and (source.project == USER or each.path.is_relative_to(root))
+    ]
+    listed = {str(each.path) for each in discovered} | {each.path for each in skipped}
+    if source.project == USER or project_root != root:
+        discovered += _keep_unlisted(run, listed)
+    for path in map(Path, listed):
+        _stamp_rule_file(stamps, path, naming.home)
+    return discovered, skipped
+
+
+def _stamp_rule_file(stamps: Stamps, path: Path, home: Path) -> None:
+    if path.is_dir():  # a skipped repository
+        return
+    stamps.add_file(path)
+    stamps.add_folder(path.parent)
+    for target in () if path.is_symlink() else rule_imports.list_imports(path, home):
+        stamps.add_file(target)  # it may not exist yet
+
+
+def _keep_unlisted(run: SourceRun, listed: Collection[str]) -> list[Discovered]:
+    """Return the known files that discovery missed because this process's environment names other client folders."""
+    return [
+        Discovered(path=Path(file.path), kind="", format=file.format or "markdown", project=run.source.project)
+        for file in run.state.files.values()
+        if file.path not in listed and not file.is_included and not files.is_missing(Path(file.path))
+    ]
+
+
+def _stamp_rule_folders(stamps: Stamps, waiting: list[Path]) -> None:
+    for folder in itertools.islice(waiting, RULE_FOLDERS_MAX):  # the list grows as subfolders are found
+        stamps.add_folder(folder)
+        with suppress(OSError), os.scandir(folder) as entries:
+            below = sorted(Path(entry.path) for entry in entries if entry.is_dir(follow_symlinks=False))
+            waiting += [path for path in below if discovery.should_enter(path, [])]

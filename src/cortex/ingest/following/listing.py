@@ -1,0 +1,114 @@
+"""Reports on followed files for `document list`, `doctor` and `audit`."""
+
+import asyncio
+import shlex
+from datetime import UTC, datetime
+from pathlib import Path
+
+from cortex.base import times
+from cortex.base.plurals import format_count
+from cortex.errors import CortexError
+from cortex.importers import document_names
+from cortex.importers.following import check, checkouts, sources
+from cortex.ingest.imports import documents
+from cortex.ingest.imports.documents import FollowedPath, ImportedDocument
+from cortex.ingest.imports.import_request import ImportFiles
+from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.ops.node.doctor import Check
+from cortex.settings import Settings, document_naming
+from cortex.settings.document_naming import NamingContext, escape_name
+from cortex.settings.project_detection import USER
+
+# The maximum number of modified files that are read to find out whether their facts are outdated.
+CHANGED_FILES_MAX = 100
+_PROBLEMS_SHOWN = 10
+
+
+def list_followed(settings: Settings, project: str | None) -> tuple[list[FollowedPath], set[str]]:
+    """Return the followed paths of a project and of `user`, and the project's followed documents. None means all."""
+    paths: list[FollowedPath] = []
+    names: set[str] = set()
+    for source in check.select_sources(sources.list_sources(settings), None if project is None else [project, USER]):
+        state = sources.read_state(settings, source)
+        names.update(state.files.keys() - source.excluded if source.project != USER or project == USER else ())
+        pause = check.explain_pause(source)
+        paths.append(
+            FollowedPath(
+                path=escape_name(source.path),
+                kind=source.kind,
+                project=source.project,
+                paused=pause,
+                problems=state.problems,
+            )
+        )
+    return paths, names
+
+
+def diagnose_followed(settings: Settings) -> list[Check]:
+    name = "followed files"
+    try:
+        paths, _ = list_followed(settings, None)
+    except CortexError as error:
+        return [Check(name=name, ok=False, found=error.message, hint=error.hint)]
+    paths = [each for each in paths if each.kind != "notes"]  # the hooks' log has their problems
+    problems = [f"{path}: {problem}" for each in paths for path, problem in each.problems.items()]
+    if len(problems) > _PROBLEMS_SHOWN:
+        problems[_PROBLEMS_SHOWN:] = [f"{len(problems) - _PROBLEMS_SHOWN} more files cannot be imported"]
+    hint = "its earlier facts stay until you fix the file; see `cortex document list`"
+    checks = [Check(name=name, ok=False, found=problem, hint=hint) for problem in problems]
+    checks += [
+        Check(name=name, ok=True, found=f"{each.path} is paused: {each.paused}", hint="")
+        for each in paths
+        if each.paused
+    ][:_PROBLEMS_SHOWN]
+    return checks or [Check(name=name, ok=True, found=format_count(len(paths), "path"), hint="")] * bool(paths)
+
+
+def diagnose_changed(paths: list[str]) -> list[Check]:
+    if not paths:
+        return []
+    more = f" and {len(paths) - _PROBLEMS_SHOWN} more" if len(paths) > _PROBLEMS_SHOWN else ""
+    finding = f"changed since the import: {', '.join(paths[:_PROBLEMS_SHOWN])}{more}"
+    hint = f"run `cortex import --follow {shlex.quote(paths[0])}` to keep a file up to date"
+    return [Check(name="imported files", ok=True, found=finding, hint=hint)]
+
+
+async def find_changed_files(access: MemoryAccess, project: str, folder: Path) -> list[str]:
+    """Return the paths of a project's documents that are not followed, and that changed after their import."""
+    naming = document_naming.build_naming_context(folder, project, shared=access.local is None)
+    if naming.root and (naming.root / ".git").exists() and checkouts.explain_wrong_state(naming.root, ""):
+        return []  # files differ between branches
+    followed = list_followed(access.settings, project)[1]
+    others = [each for each in await documents.list_all(access.call, project) if each.name not in followed]
+    modified = await asyncio.to_thread(_find_modified, others, naming)
+    # A server is not sent the files. Their names come from its documents, which anyone on the team can choose.
+    return [
+        escape_name(str(path))
+        for name, path in modified[:CHANGED_FILES_MAX]
+        if access.local is None or await _has_new_text(access, name, path, project)
+    ]
+
+
+def _find_modified(listed: list[ImportedDocument], naming: NamingContext) -> list[tuple[str, Path]]:
+    modified = []
+    for document in listed:
+        path = document_names.find_path(document.name, naming)
+        try:
+            seconds = path.stat().st_mtime if path is not None and path.is_file() else 0
+        except (OSError, ValueError):
+            continue
+        if path is not None and times.to_stored(datetime.fromtimestamp(seconds, UTC)) > document.changed_at:
+            modified.append((document.name, path))
+    return modified
+
+
+async def _has_new_text(access: MemoryAccess, name: str, path: Path, project: str) -> bool:
+    # Discovery takes only the decisions from a README.
+    for form in (None, "decisions") if path.name.lower() == "readme.md" else (None,):
+        request = ImportFiles(
+            paths=[str(path)], name=name, format=form, project=project, end_missing=True, dry_run=True
+        )
+        report = await access.call(request)
+        if report.complete and not (report.stored or report.revised or report.ended):
+            return False
+    return True

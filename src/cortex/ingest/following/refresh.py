@@ -1,0 +1,114 @@
+"""Importing changed sources again, one process at a time."""
+
+import asyncio
+import logging
+import math
+import os
+import pkgutil
+import time
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from dataclasses import replace
+
+from cortex.base.system import file_lock
+from cortex.errors import CortexError, Forbidden, Unauthenticated, Unavailable
+from cortex.importers.following import check, sources
+from cortex.importers.following.sources import FollowedSource, SourceState
+from cortex.importers.following.stamps import Stamps
+from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.ops.consistency import suspend_following
+from cortex.ops.context import Context
+from cortex.ops.permissions import EVERYTHING
+from cortex.settings import Settings
+from cortex.settings.document_naming import escape_name
+
+# A failure may have a passing cause, such as a full disk, so unchanged files are tried again after this time.
+RETRY_SECONDS = 300
+_POLL_SECONDS = 0.02
+
+# The functions that import each kind of source. They are listed by name, so that each is loaded only when needed.
+_IMPORTERS = {
+    "file": "cortex.ingest.following.files:import_path",
+    "folder": "cortex.ingest.following.files:import_path",
+    "rules": "cortex.ingest.following.files:import_rules",
+    "team": "cortex.ingest.following.team:import_team_memory",
+}
+
+_log = logging.getLogger(__name__)
+
+
+async def refresh_sources(access: MemoryAccess, due: Sequence[FollowedSource], seconds: float = math.inf) -> bool:
+    """Import sources again. Return False if time ran out or the memory was unavailable. They then stay due."""
+    deadline, is_complete = time.monotonic() + seconds, True
+    for source in due:
+        try:
+            is_complete &= await _refresh_source(access, source, deadline)
+        except (Forbidden, Unauthenticated, PermissionError):
+            continue  # a caller that may not write reads the last import
+        except (Unavailable, OSError):
+            is_complete = False
+    return is_complete
+
+
+async def _refresh_source(access: MemoryAccess, source: FollowedSource, deadline: float) -> bool:
+    settings = access.settings
+    async with lock_source(settings, source, deadline) as is_locked:
+        if not is_locked:
+            return False
+        # While this process waited, another may have imported the source or stopped following it.
+        latest = next((each for each in sources.list_sources(settings) if each.id == source.id), None)
+        if latest is None or check.is_current(settings, latest) or check.explain_pause(latest):
+            return True
+        with begin_run(access, latest, deadline) as run:
+            try:
+                await pkgutil.resolve_name(_IMPORTERS[latest.kind])(run)
+            except (Forbidden, Unauthenticated, Unavailable):
+                raise
+            except Exception as error:  # noqa: BLE001  # one source must not stop every search; `doctor` reports it
+                if not isinstance(error, CortexError):
+                    _log.exception("cannot import a followed source")
+                run.state.problems[escape_name(latest.path)] = str(error) or type(error).__name__
+        return run.is_complete
+
+
+@asynccontextmanager
+async def lock_source(settings: Settings, source: FollowedSource, deadline: float) -> AsyncIterator[bool]:
+    """Hold a source's lock. Yield False if another import still holds it at `deadline`."""
+    with ExitStack() as stack:
+        handle = os.open(sources.locate_record(settings, source, "lock"), os.O_RDWR | os.O_CREAT, 0o600)
+        stack.callback(os.close, handle)
+        while True:
+            with file_lock.try_lock(handle) as is_locked:
+                if is_locked or time.monotonic() > deadline:
+                    yield is_locked
+                    return
+            await asyncio.sleep(_POLL_SECONDS)
+
+
+@contextmanager
+def begin_run(access: MemoryAccess, source: FollowedSource, deadline: float = math.inf) -> Iterator[SourceRun]:
+    """Yield a run for a source whose lock is held. Record its result afterwards, unless the block raises."""
+    settings = access.settings
+    if access.local is not None:
+        access = build_local_access(access.local, source)
+    state = SourceState(sources.read_state(settings, source).files)
+    run = SourceRun(access, source, state, Stamps(only_rules=source.kind == "rules"), deadline)
+    with suspend_following():
+        yield run
+    run.save_state()
+    # The files of a commit never change, so only a failure of a team memory as a whole is worth retrying.
+    if state.problems and (source.kind != "team" or escape_name(source.path) in state.problems):
+        run.stamps.expire_after(RETRY_SECONDS)
+    if run.is_complete:
+        check.mark_current(settings, source, run.stamps)
+
+
+def build_local_access(ctx: Context, source: FollowedSource) -> MemoryAccess:
+    """Act as the user who followed the source, even if another caller's search caused the import."""
+    # Without `alone`, the import does not embed. The search that follows does, as for any pending fact.
+    caller = replace(
+        ctx.caller, actor=source.actor, project=source.project, grant=EVERYTHING, claimed=False, alone=False
+    )
+    owner = replace(ctx, caller=caller, emit=None)
+    return MemoryAccess(ctx.settings, owner.call, owner)

@@ -1,0 +1,108 @@
+"""Protects a memory that several checkouts import into, so that an older checkout does not revert newer facts."""
+
+import asyncio
+import os
+import tempfile
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.base import times
+from cortex.db.connect import query_value
+from cortex.importers.following import checkouts, sources
+from cortex.importers.following.sources import FollowedSource
+from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports import documents
+from cortex.ingest.imports.documents import ImportedDocument
+from cortex.ingest.imports.import_request import ImportFiles
+from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
+from cortex.settings import project_detection
+
+# The number of a file's earlier versions in git that are compared with the memory.
+VERSIONS_COMPARED_MAX = 20
+
+OUTDATED = "the memory has a version from another checkout: pull, or run `cortex import FILE` to replace it"
+
+_HAS_KEY_USERS = "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL AND scope != 'read'"
+
+
+async def has_other_checkouts(access: MemoryAccess, source: FollowedSource) -> bool:
+    """Check whether another clone of the source's repository may import into the same project."""
+    if not source.repository:
+        return False
+    settings = access.settings
+    if access.local is None or settings.hub_file.exists() or settings.roster_path.exists():
+        return True
+    others = {each.repository for each in sources.list_sources(settings) if each.project == source.project}
+    if any(os.access(other, os.F_OK) for other in others - {"", source.repository}):
+        return True
+    return await access.local.database.read(lambda tx: query_value(tx, _HAS_KEY_USERS) is not None)
+
+
+async def read_documents(call: RequestRunner, project: str | None) -> dict[str, ImportedDocument]:
+    return {document.name: document for document in await documents.list_all(call, project)}
+
+
+def format_version(document: ImportedDocument | None) -> str:
+    return "" if document is None else f"{document.facts} {document.changed_at}"
+
+
+async def find_outdated(
+    call: RequestRunner, request: ImportFiles, files: Sequence[SourceFile], versions: Mapping[str, str]
+) -> dict[str, str]:
+    """Find the files that must not be imported, and return the reason by document name.
+
+    `versions` are the documents' versions after this checkout's last import. If a document has changed since, the file
+    replaces it only if git shows that the file is newer.
+    """
+    stored = await read_documents(call, request.project)
+    suspects = [file for file in files if format_version(stored.get(file.name)) != versions.get(file.name, "")]
+    return {file.name: OUTDATED for file in suspects if not await _is_newer(call, request, file, stored.get(file.name))}
+
+
+async def _is_newer(
+    call: RequestRunner, request: ImportFiles, file: SourceFile, stored: ImportedDocument | None
+) -> bool:
+    async def matches_memory(path: Path) -> bool:
+        changes = {"paths": [str(path)], "name": file.name, "format": file.format, "dry_run": True, "end_missing": True}
+        report = await call(structs.replace(request, **changes))
+        return not (report.stored or report.revised or report.ended or any(each.error for each in report.files))
+
+    path = Path(file.path)
+    commits = await asyncio.to_thread(_list_commits, path)
+    if not commits or await matches_memory(path):  # a file that git does not track has no versions to compare
+        return True
+    if stored is not None and await asyncio.to_thread(_read_publication_time, path) > stored.changed_at:
+        return True
+    with tempfile.TemporaryDirectory(prefix="cortex-import-") as folder:
+        copy = Path(folder, path.name)
+        for commit in commits:
+            content = await asyncio.to_thread(
+                checkouts.run_git, path.parent, "cat-file", "blob", f"{commit}:./{path.name}"
+            )
+            await asyncio.to_thread(copy.write_bytes, content or b"")
+            if await matches_memory(copy):
+                return True
+    return False
+
+
+def _list_commits(path: Path) -> list[str]:
+    """List the last commits that changed a file in the checked-out history."""
+    log = ("--literal-pathspecs", "rev-list", f"-{VERSIONS_COMPARED_MAX}", "HEAD", "--", path.name)
+    return (checkouts.run_git(path.parent, *log) or b"").decode().split()
+
+
+def _read_publication_time(path: Path) -> str:
+    """Return when the file's content was committed to the remote's default branch, or "" if it differs from that."""
+    root = project_detection.find_repository_root(path.parent, home=Path(path.anchor))
+    ref = root and checkouts.find_remote_default(checkouts.locate_git_folders(root)[1])
+    if not ref:
+        return ""
+    published = checkouts.run_git(path.parent, "cat-file", "blob", f"{ref}:./{path.name}")
+    if published is None or published.splitlines() != path.read_bytes().splitlines():
+        return ""
+    log = ("--literal-pathspecs", "rev-list", "-1", "--first-parent", "--timestamp", ref, "--", path.name)
+    seconds = (checkouts.run_git(path.parent, *log) or b"0").split()[0]
+    return times.to_stored(datetime.fromtimestamp(int(seconds), UTC))

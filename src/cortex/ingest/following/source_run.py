@@ -1,0 +1,41 @@
+"""The state of one import of a followed source."""
+
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from cortex.importers.following import check, checkouts, sources
+from cortex.importers.following.sources import FollowedSource, SourceState
+from cortex.importers.following.stamps import Stamps
+from cortex.ingest.imports.memory_access import MemoryAccess
+
+
+@dataclass
+class SourceRun:
+    """One import. It updates `state`, and adds everything that it reads to `stamps`."""
+
+    access: MemoryAccess
+    source: FollowedSource
+    state: SourceState
+    stamps: Stamps
+    deadline: float
+    is_complete: bool = True
+    # True if the user ran the import. Every file is then read and reported, whatever the branch.
+    is_requested: bool = False
+
+    def __post_init__(self) -> None:
+        self._head = self._stamp_head()
+
+    def may_continue(self) -> bool:
+        """Check the time and the checkout, which must have stayed on its branch. If not, the run is incomplete."""
+        if not self.is_requested and (
+            time.monotonic() > self.deadline or check.explain_pause(self.source) or self._stamp_head() != self._head
+        ):
+            self.is_complete = False
+        return self.is_complete
+
+    def save_state(self) -> None:
+        sources.write_state(self.access.settings, self.source, self.state)
+
+    def _stamp_head(self) -> object:
+        return checkouts.stamp_head(Path(self.source.repository)) if self.source.repository else None

@@ -1,0 +1,143 @@
+"""Beginning to follow files: the checks, the entry in the list, and the first import."""
+
+import math
+import os
+from pathlib import Path
+from typing import Literal
+
+from msgspec import structs
+
+from cortex.base.system.folder_identity import identify_folder
+from cortex.base.system.invocation import get_current_folder, make_absolute
+from cortex.errors import Invalid, NotFound
+from cortex.importers.following import check, checkouts, sources
+from cortex.importers.following.sources import FollowedSource
+from cortex.ingest.following import files, refresh
+from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+from cortex.ingest.imports.import_sources import sum_reports
+from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.settings import document_naming
+from cortex.settings.document_naming import NamingContext, escape_name
+from cortex.settings.project_detection import USER, find_repository_root, resolve_path
+
+# The fields of a request that apply to every later import.
+_OPTIONS = ("format", "allow_secret", "name", "encoding", "separator", "columns", "sheets", "date_order", "timezone")
+
+
+async def follow_paths(access: MemoryAccess, request: ImportFiles, project: str, actor: str) -> ImportReport:
+    """Import the request's paths, and follow them from now on."""
+    naming = document_naming.build_naming_context(get_current_folder(), project, shared=False)
+    options = {name: value for name in _OPTIONS if (value := getattr(request, name))}
+    described = [_describe_path(argument, naming, actor) for argument in request.paths]
+    reports = [await follow_source(access, structs.replace(source, options=options)) for source in described]
+    listed = [file for report in reports for file in report.files]
+    skipped = [each for report in reports for each in report.passed_over]
+    return structs.replace(sum_reports(naming.project, listed, skipped, dry_run=False), pending=reports[-1].pending)
+
+
+async def follow_source(access: MemoryAccess, source: FollowedSource) -> ImportReport:
+    """Follow a source, and import all its files now.
+
+    A source in a linked worktree is followed in the main checkout. Its first import reads it where it is, on any
+    branch. Once it is followed, only the main checkout on its default branch changes its facts.
+    """
+    settings = access.settings
+    main = locate_in_main(source)
+    reason = explain_wrong_checkout(source)
+    is_followed = sources.find_source(settings, main) is not None
+    main = sources.add_source(settings, main)
+    if reason and is_followed:
+        return sum_reports(source.project, [files.report_skipped(escape_name(source.path), reason)], [], dry_run=False)
+    try:
+        async with refresh.lock_source(settings, main, math.inf):
+            with refresh.begin_run(access, structs.replace(source, id=main.id)) as run:
+                run.is_requested = True
+                report = await (files.import_rules if source.kind == "rules" else files.import_path)(run)
+            if reason:
+                sources.expire_source(settings, main)
+    except Exception:  # the user is told that the import failed, so nothing may stay followed
+        if not is_followed:
+            sources.remove_source(settings, main)
+        raise
+    if reason and report.files:
+        first = structs.replace(report.files[0], notices=[*report.files[0].notices, describe_replacement(reason)])
+        return structs.replace(report, files=[first, *report.files[1:]])
+    return report
+
+
+def describe_source(
+    kind: Literal["file", "folder", "rules"], path: Path, naming: NamingContext, actor: str
+) -> FollowedSource:
+    """Describe a resolved path as a source of the project `naming.project`."""
+    folder = path.parent if kind == "file" else path
+    root = find_repository_root(folder, home=naming.home)
+    if root is not None and not os.access(checkouts.locate_git_folders(root)[0] / "HEAD", os.F_OK):
+        root = None  # git would not take it for a repository either
+    places = (
+        document_naming.build_naming_context(place, naming.project, shared=False) for place in (folder, naming.folder)
+    )
+    base = next((place.root for place in places if place.own == naming.project), None)
+    return FollowedSource(
+        kind=kind,
+        path=str(path),
+        project=naming.project,
+        actor=actor,
+        repository=str(root or ""),
+        branch=(checkouts.read_branch(checkouts.find_main_checkout(root)) or "") if root else "",
+        base=str(base or ""),
+        first_project=naming.project,
+    )
+
+
+def locate_in_main(source: FollowedSource) -> FollowedSource:
+    """Return the source with its paths in the main checkout, and with the identities of its folders."""
+
+    def move(path: str, root: str) -> str:
+        if not (root and Path(path).is_relative_to(root)):
+            return path
+        return str(checkouts.find_main_checkout(Path(root)) / Path(path).relative_to(root))
+
+    root = source.repository
+    main = structs.replace(
+        source, path=move(source.path, root), repository=move(root, root), base=move(source.base, source.base)
+    )
+    if root:
+        clone = Path(main.repository)
+        main = structs.replace(
+            main, clone_project=checkouts.detect_project(clone), clone_identity=checkouts.identify_clone(clone)
+        )
+    container, base = identify_folder(check.locate_container(main)), main.base and identify_folder(Path(main.base))
+    return structs.replace(main, inode=container.inode if container else 0, identity=base or None)
+
+
+def explain_wrong_checkout(source: FollowedSource) -> str | None:
+    """Return why the files at the source's own path do not count, or None."""
+    if not source.repository:
+        return None
+    if (main := checkouts.find_main_checkout(Path(source.repository))) != Path(source.repository):
+        return f"this is a linked worktree, and only the main checkout {escape_name(str(main))} counts"
+    return check.explain_pause(source)
+
+
+def describe_replacement(reason: str) -> str:
+    return f"{reason}; the files of the main checkout on its default branch will replace this import"
+
+
+def _describe_path(argument: str, naming: NamingContext, actor: str) -> FollowedSource:
+    named = Path(os.path.normpath(make_absolute(Path(argument))))
+    path = resolve_path(named)
+    if not os.access(path, os.F_OK):
+        raise NotFound(f"cannot follow {argument!r}: it does not exist", "check the path")
+    for link in filter(os.path.islink, (named, *named.parents)):
+        root = find_repository_root(link.parent, home=naming.home)
+        if root is not None and not path.is_relative_to(root):
+            raise Invalid(
+                f"cannot follow {argument!r}: a symbolic link leads out of its repository", "pass the link's target"
+            )
+    source = describe_source("folder" if path.is_dir() else "file", path, naming, actor)
+    if source.repository and source.project == USER:
+        raise Invalid(
+            f"cannot follow {argument!r} into the project {USER!r}: a pull could then change every project's memory",
+            "choose another project, or import it without --follow",
+        )
+    return source

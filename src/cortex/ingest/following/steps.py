@@ -1,0 +1,201 @@
+"""The steps that following adds before and after an operation, on a local database and in a server's client.
+
+Searches pass through this module, so it imports the rest of the package only when there is work for it.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from msgspec import structs
+
+from cortex.base.system.invocation import make_absolute
+from cortex.errors import CortexError, Invalid, Unavailable
+from cortex.importers.following import check, sources
+from cortex.importers.following.sources import FollowedSource
+from cortex.ops.consistency import suspend_following
+from cortex.ops.context import Caller, Context
+from cortex.settings import Settings
+from cortex.settings.project_detection import USER, check_name
+
+if TYPE_CHECKING:
+    from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
+
+# A read waits this long for changed files to be imported. The next one continues the import.
+REFRESH_SECONDS = 10
+UNFINISHED_NOTE = "some followed files changed and are not imported yet, so their facts may be outdated"
+
+
+@dataclass(frozen=True)
+class FollowedCall:
+    """A permitted and valid call. `proceed` runs a request for its operation, and `call` runs any other."""
+
+    settings: Settings
+    caller: Caller
+    proceed: Callable[[Any], Awaitable[Any]]
+    call: "RequestRunner"
+    local: Context | None = None
+
+    @property
+    def access(self) -> "MemoryAccess":
+        from cortex.ingest.imports.memory_access import MemoryAccess
+
+        return MemoryAccess(self.settings, self.call, self.local)
+
+    @property
+    def folder(self) -> Path | None:
+        """The caller's folder, if the caller is the owner on this machine. Only that caller may name or see paths."""
+        if self.caller.folder is None or self.caller.grant.key is not None:
+            return None
+        try:
+            return make_absolute(self.caller.folder)
+        except OSError:  # the working directory was deleted
+            return None
+
+    def name_project(self, request: Any) -> str:
+        return self.caller.project if request.project is None else check_name(request.project)
+
+
+async def run_steps(call: FollowedCall, operation: str, request: Any) -> Any:
+    return await _STEPS[operation](call, request)
+
+
+async def _refresh(call: FollowedCall, projects: Collection[str] | None) -> bool:
+    """Import the changed files of these projects. Return False if some are left."""
+    grant = call.caller.grant
+    if not grant.allows("write"):
+        return True
+    due = await asyncio.to_thread(check.list_due_sources, call.settings, projects, call.folder)
+    if not (due := [source for source in due if grant.reach.includes(source.project)]):
+        return True
+    from cortex.ingest.following import refresh
+
+    return await refresh.refresh_sources(call.access, due, REFRESH_SECONDS)
+
+
+async def _read_facts(call: FollowedCall, request: Any) -> Any:
+    if getattr(request, "prompt", None) is not None:  # the prompt hook has no time to wait
+        return await call.proceed(request)
+    projects = None if getattr(request, "all_projects", False) else (call.name_project(request), USER)
+    notes = [] if await _refresh(call, projects) else [UNFINISHED_NOTE]
+    if call.caller.grant.key is None:
+        notes += await asyncio.to_thread(check.list_stalled_notes, call.settings, projects)
+    result = await call.proceed(request)
+    if not (notes and hasattr(result, "notes")):
+        return result
+    return structs.replace(result, notes=list(dict.fromkeys((*result.notes, *notes))))
+
+
+async def _forget(call: FollowedCall, request: Any) -> Any:
+    result = await call.proceed(request)
+    with suppress(Unavailable):  # `doctor` reports a damaged list
+        await asyncio.to_thread(sources.erase_team_problems, call.settings)
+    return result
+
+
+async def _list_documents(call: FollowedCall, request: Any) -> Any:
+    from cortex.ingest.following import listing
+
+    await _refresh(call, (call.name_project(request), USER))
+    result = await call.proceed(request)
+    paths, names = await asyncio.to_thread(listing.list_followed, call.settings, result.project)
+    listed = [structs.replace(each, followed=each.name in names) for each in result.documents]
+    return structs.replace(result, documents=listed, followed=paths if call.caller.grant.key is None else [])
+
+
+async def _diagnose(call: FollowedCall, request: Any) -> Any:
+    from cortex.ingest.following import listing
+
+    if call.caller.grant.key is not None:
+        return await call.proceed(request)
+    await _refresh(call, None)
+    result = await call.proceed(request)
+    added = await asyncio.to_thread(listing.diagnose_followed, call.settings)
+    added += listing.diagnose_changed(await _find_changed_files(call, call.caller.project))
+    return structs.replace(result, ok=result.ok and all(each.ok for each in added), checks=[*result.checks, *added])
+
+
+async def _audit(call: FollowedCall, request: Any) -> Any:
+    result = await call.proceed(request)
+    if request.paths or (request.kinds and "stale" not in request.kinds):
+        return result
+    return structs.replace(result, changed_files=await _find_changed_files(call, call.name_project(request)))
+
+
+async def _find_changed_files(call: FollowedCall, project: str) -> list[str]:
+    from cortex.ingest.following import listing
+
+    changed: list[str] = []
+    with suspend_following():
+        for name in dict.fromkeys((project, USER)):
+            with suppress(CortexError):  # an API key may lack the project, and `doctor` reports a damaged database
+                changed += await listing.find_changed_files(call.access, name, call.folder) if call.folder else []
+    return changed
+
+
+async def _import(call: FollowedCall, request: Any) -> Any:
+    if request.follow and (call.folder is None or call.caller.face in {"rest", "dashboard"}):
+        raise Invalid("a server cannot follow a client's files", "run `cortex import --follow` where the files are")
+    if request.follow and not request.dry_run:
+        from cortex.ingest.following import starting
+
+        return await starting.follow_paths(call.access, request, call.name_project(request), call.caller.actor)
+    if request.follow:
+        return await call.proceed(
+            structs.replace(request, follow=False, end_missing=True, project=call.name_project(request))
+        )
+    result = await call.proceed(request)
+    with suppress(OSError, CortexError):  # the problems are then shown until the next retry
+        for source in () if request.dry_run else sources.list_sources(call.settings):
+            if source.project == result.project and sources.read_state(call.settings, source).problems:
+                sources.expire_source(call.settings, source)  # this import may have resolved them
+    return result
+
+
+async def _end_documents(call: FollowedCall, request: Any) -> Any:
+    if request.missing:
+        return await call.proceed(request)
+    from cortex.ingest.following import stopping
+
+    project = call.name_project(request)
+    call.caller.grant.check_project(project)
+    return await stopping.end_followed(call.settings, request, project, call.folder, call.proceed)
+
+
+async def _rename_project(call: FollowedCall, request: Any) -> Any:
+    result, old = await call.proceed(request), check_name(request.old)
+
+    def rename(source: FollowedSource) -> FollowedSource:
+        return structs.replace(source, project=result.name) if source.project == old else source
+
+    await asyncio.to_thread(sources.change_sources, call.settings, rename)
+    return result
+
+
+async def _delete_project(call: FollowedCall, request: Any) -> Any:
+    result, name = await call.proceed(request), check_name(request.name)
+    if result.state != "preview":
+        await asyncio.to_thread(
+            sources.change_sources, call.settings, lambda each: None if each.project == name else each
+        )
+    return result
+
+
+_STEPS: dict[str, Callable[[FollowedCall, Any], Awaitable[Any]]] = {
+    "memory.search": _read_facts,
+    "memory.recall": _read_facts,
+    "memory.hook_facts": _read_facts,
+    "fact.forget": _forget,
+    "fact.forget_many": _forget,
+    "fact.forget_tagged": _forget,
+    "memory.audit": _audit,
+    "node.doctor": _diagnose,
+    "transfer.import": _import,
+    "transfer.documents": _list_documents,
+    "transfer.end_documents": _end_documents,
+    "project.rename": _rename_project,
+    "project.delete": _delete_project,
+}

@@ -1,0 +1,1 @@
+"""Operations that import files and track imported documents."""

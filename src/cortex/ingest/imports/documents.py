@@ -1,0 +1,149 @@
+"""Operations that list imported documents and end their facts."""
+
+from collections.abc import Awaitable, Callable
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from cortex.base import limits
+from cortex.db.connect import Tx
+from cortex.errors import Invalid, NotFound
+from cortex.ingest.imports import document_facts, document_updates
+from cortex.memory.time_view import compute_effective_now
+from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.ops.operation import Cli, Request, operation
+
+
+class ImportedDocument(Struct, frozen=True, kw_only=True):
+    """An imported document: its name in fact keys, its number of current facts, and the time of its last change."""
+
+    name: str
+    facts: int
+    changed_at: str
+    followed: Annotated[bool, Meta(description="True if its file is imported again whenever it changes.")] = False
+
+
+class FollowedPath(Struct, frozen=True, kw_only=True):
+    """A path that this machine follows, for the listed project or for `user`.
+
+    `kind` is `file`, `folder`, `rules` (found by discovery), `team` (shared through git) or `notes` (kept by clients).
+    `paused` says why changes do not count at present. `problems` says, by path, why files could not be imported.
+    """
+
+    path: str
+    kind: str
+    project: str
+    paused: str | None = None
+    problems: dict[str, str] = {}
+
+
+class ImportedDocuments(Struct, frozen=True, kw_only=True):
+    """A project's documents, sorted by name. If `ended` is true, the counts are of the facts that were just ended."""
+
+    project: str
+    documents: list[ImportedDocument]
+    ended: bool = False
+    next: Annotated[str | None, Meta(description="The cursor of the next page.")] = None
+    followed: list[FollowedPath] = []
+    unfollowed: Annotated[list[str], Meta(description="The names and paths that are no longer followed.")] = []
+
+
+class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
+    """List imported documents."""
+
+    project: fields.Project | None = None
+    limit: fields.Limit = limits.PAGE_MAX
+    cursor: fields.Cursor | None = None
+
+
+@operation(
+    "transfer.documents",
+    effect="read",
+    order="local",
+    method="documents",
+    cli=(Cli("document list"),),
+    http=("GET /v1/documents",),
+    confined=True,
+)
+async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocuments:
+    """List the documents imported into a project, and the paths that are followed."""
+    project = fields.project_name(ctx, request.project)
+
+    def read(tx: Tx) -> ImportedDocuments:
+        counts = document_facts.count_documents(tx, project, compute_effective_now(tx, ctx.now()))
+        names = [name for name in counts if name > (request.cursor or "")]
+        page = names[: request.limit]
+        documents = [ImportedDocument(name=name, facts=counts[name][0], changed_at=counts[name][1]) for name in page]
+        return ImportedDocuments(project=project, documents=documents, next=page[-1] if page != names else None)
+
+    return await ctx.database.read(read)
+
+
+async def list_all(
+    ask: Callable[[ListDocuments], Awaitable[ImportedDocuments]], project: str | None
+) -> list[ImportedDocument]:
+    pages = [await ask(ListDocuments(project=project))]
+    while pages[-1].next is not None:
+        pages.append(await ask(ListDocuments(project=project, cursor=pages[-1].next)))
+    return [document for page in pages for document in page.documents]
+
+
+class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
+    """End the facts of imported documents."""
+
+    names: Annotated[
+        list[fields.Key],
+        Meta(
+            description="Document names or followed paths, as shown by `cortex document list`.",
+            min_length=1,
+            max_length=limits.IMPORT_FILES_MAX,
+        ),
+    ]
+    project: fields.Project | None = None
+    dry_run: Annotated[bool, Meta(description="Only count the facts that would end.")] = False
+    missing: Annotated[
+        bool, Meta(description="Treat the files as deleted, so that their facts return if they are imported again.")
+    ] = False
+    keep_facts: Annotated[bool, Meta(description="Only stop following the files.")] = False
+
+    def check(self) -> None:
+        if self.keep_facts and self.missing:
+            raise Invalid("`keep_facts` and `missing` cannot be combined", "pass only one of them")
+
+
+def make_unfollowed_error(name: str) -> NotFound:
+    return NotFound(f"{name!r} is not followed in this project", "`cortex document list` shows what is followed")
+
+
+@operation(
+    "transfer.end_documents",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="end_documents",
+    positional=(),
+    cli=(Cli("document end NAMES..."),),
+    http=("POST /v1/documents/end",),
+    confined=True,
+)
+async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocuments:
+    """Mark the facts from imported documents as no longer true, and stop following them.
+
+    Reports the number of facts for each document. Their history is kept, so `as_of` still finds them.
+    """
+    project = fields.project_name(ctx, request.project)
+    if request.keep_facts:  # `ingest/following` handles the request if anything is followed
+        raise make_unfollowed_error(request.names[0])
+    now = ctx.now()
+    ended = [
+        ImportedDocument(
+            name=name,
+            facts=await document_updates.end_document(
+                ctx, name, project, dry_run=request.dry_run, missing=request.missing
+            ),
+            changed_at=now,
+        )
+        for name in dict.fromkeys(request.names)
+    ]
+    return ImportedDocuments(project=project, documents=ended, ended=not request.dry_run)

@@ -1,0 +1,319 @@
+"""Imports one file in batches. Each batch is one transaction, so an interrupted import can resume."""
+
+import asyncio
+import itertools
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import cache, partial
+
+from msgspec import structs
+
+from cortex.base import limits
+from cortex.base.letter_case import fold_case
+from cortex.base.version import __version__
+from cortex.db.connect import Tx
+from cortex.errors import CortexError
+from cortex.importers import files, readers
+from cortex.importers.cortex4 import facts as cortex4_facts
+from cortex.importers.cortex4 import votes as cortex4_votes
+from cortex.importers.detect import detect
+from cortex.importers.items import Entry, Item, Skip
+from cortex.importers.notes import exported
+from cortex.ingest.imports import document_updates, former_parts, import_cortex4_votes, import_edits
+from cortex.ingest.imports.document_updates import DocumentUpdate
+from cortex.ingest.imports.import_cortex4_votes import VotesImport
+from cortex.ingest.imports.import_request import FileImported
+from cortex.ingest.imports.import_task import ImportTask
+from cortex.memory import spellings
+from cortex.memory.changes import facts, import_runs, restored_facts
+from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.model import RevisionContent
+from cortex.ops import fields, spelling
+from cortex.ops.facts import write_guard
+from cortex.ops.facts.commands import ImportAdvanced
+
+IMPORT_BATCH_BYTES = 4 << 20
+# Each earlier revision counts as at least this size, so that a batch with history stays within LEDGER_BATCH_MAX.
+_REVISION_BYTES_MIN = 4 << 10
+
+
+async def import_file(task: ImportTask) -> FileImported:
+    """Import a file. Errors go into its report and do not stop other files."""
+    try:
+        for warning in [] if task.request.dry_run else await write_guard.read_warnings(task.ctx):
+            task.notice(warning)
+        if task.request.end_missing and files.is_missing(task.path):
+            task.ended = await document_updates.end_document(
+                task.ctx, task.name, task.project, dry_run=task.request.dry_run
+            )
+            if task.ended:
+                return task.report()
+        task.format = await asyncio.to_thread(_choose_format, task)
+        await (import_edits.import_edits if task.format == exported.FORMAT else _import_entries)(task)
+    except CortexError as error:
+        return task.report(str(error))
+    except OSError as error:
+        return task.report(f"cannot read the file ({error.strerror})")
+    if not task.report().parts:
+        task.notice("the file contains no text")
+    return task.report()
+
+
+def _choose_format(task: ImportTask) -> str:
+    files.check_size(task.path)
+    file_format = task.format or detect(task.path, task.request.read_options())
+    # An export made with `--format markdown` is likely to be imported with the same option.
+    may_be_export = file_format in {"markdown", "obsidian"} or (file_format == "text" and not task.format)
+    return exported.FORMAT if may_be_export and exported.is_export(task.path) else file_format
+
+
+def _read_entries(task: ImportTask) -> Iterator[Entry]:
+    return readers.read(task.path, task.format, name=task.name, options=task.request.read_options())
+
+
+def _spell_projects(task: ImportTask, loop: asyncio.AbstractEventLoop) -> Iterator[Entry]:
+    """Yield the file's entries, and look up the existing spelling of each project that they name. Run it in a thread.
+
+    Two spellings that both occur in the file stay apart.
+    """
+    in_file: set[str | None] | None = None
+    for entry in _read_entries(task):
+        name = entry.project if isinstance(entry, Item) and task.request.project is None else None
+        if name is not None and name not in task.spellings:
+            existing = asyncio.run_coroutine_threadsafe(spelling.spell_project(task.ctx, name), loop).result()
+            if existing != name and in_file is None:
+                in_file = {other.project for other in _read_entries(task) if isinstance(other, Item)}
+            task.spellings[name] = name if existing in (in_file or ()) else existing
+        yield entry
+
+
+def _spell_keys(task: ImportTask, entries: Iterator[Entry], loop: asyncio.AbstractEventLoop) -> Iterator[Entry]:
+    """Give the keys that a file names the spelling of existing ones, unless it has both. Run it in a thread.
+
+    The facts of a Cortex export keep their keys.
+    """
+
+    @cache
+    def load_stored(project: str) -> dict[str, list[str]]:
+        if not task.ctx.reach.includes(project):
+            return {}
+        reading = task.ctx.database.read(partial(spellings.map_keys, project=project))
+        return asyncio.run_coroutine_threadsafe(reading, loop).result()
+
+    @cache
+    def list_in_file() -> set[str | None]:
+        return {entry.key for entry in _read_entries(task) if isinstance(entry, Item)}
+
+    for entry in entries:
+        if isinstance(entry, Item) and entry.key and entry.origin is None and not spellings.is_imported_key(entry.key):
+            stored = load_stored(task.choose_project(entry)).get(fold_case(entry.key))
+            if stored and entry.key not in stored and stored[0] not in list_in_file():
+                yield structs.replace(entry, key=stored[0])
+                continue
+        yield entry
+
+
+async def _import_entries(task: ImportTask) -> None:
+    remaining = await former_parts.read_remaining(task)
+    loop = asyncio.get_running_loop()
+    entries: Iterator[Entry] = task.count_remarks(remaining or _spell_keys(task, _spell_projects(task, loop), loop))
+    # Read the first entry before hashing the file, so that the reader can reject an oversized file early.
+    entries = itertools.chain(await asyncio.to_thread(list, itertools.islice(entries, 1)), entries)
+    document = await document_updates.begin_update(task)
+    writer = _BatchWriter(task, await _begin_run(task), document)
+    damage = None if task.request.dry_run else await _read_trust(task)
+    await writer.write_all(document.compare(entries))
+    if damage is not None:
+        raise damage
+    if not writer.run.finished and task.trust is not None:
+        await import_cortex4_votes.import_votes(task.ctx, task.trust, await _find_voted_facts(task, task.trust.voted))
+        await writer.commit(structs.replace(writer.run, finished=True), (), task.ctx.now())
+    await document.finish(writer.run)
+    if displaced := document.repeats.list_displaced():
+        await _store_displaced(task, document, displaced)
+
+
+async def _store_displaced(task: ImportTask, document: DocumentUpdate, items: list[Item]) -> None:
+    """Store entries in a run of their own, and correct their earlier count as duplicates."""
+    resumed_at, stored, duplicates = task.resumed_at, task.stored, task.duplicates
+    added = len(items)  # a dry run has not rewritten their duplicates
+    if not task.request.dry_run:
+        await _BatchWriter(task, await asyncio.to_thread(task.new_run, "displaced"), document).write_all(iter(items))
+        added = task.stored
+    task.resumed_at, task.stored, task.duplicates = resumed_at, stored + added, max(0, duplicates - added)
+
+
+async def _begin_run(task: ImportTask) -> ImportRun:
+    """Start a run, or resume an interrupted one. A saved position is valid only for the same bytes and options."""
+    request = task.request
+    flags = (request.project is None, request.all_projects, request.allow_secret, request.restore_forgotten)
+    variant = (__version__, request.read_options(), *flags)
+    run = await asyncio.to_thread(task.new_run, repr(variant))
+    in_use = os.access(f"{task.path}-wal", os.F_OK)  # A database's digest does not cover its write-ahead log.
+    if task.ctx.reach.limited or request.dry_run or in_use:
+        return run
+    before = await task.ctx.database.read(
+        lambda tx: import_runs.find_unfinished(tx, run.project, run.digest, run.format)
+    )
+    return before if before is not None and before.name == run.name else run
+
+
+class _BatchWriter:
+    """Writes a file's entries in batches and records the progress of the import run."""
+
+    def __init__(self, task: ImportTask, run: ImportRun, document: DocumentUpdate) -> None:
+        self.run = run
+        self._task, self._document = task, document
+        self._recorded = run.position > 0
+        # Hashes of the facts that a dry run would have stored, so that it counts duplicates as a real import does.
+        self._rehearsed: set[int] = set()
+
+    async def write_all(self, entries: Iterator[Entry]) -> None:
+        task = self._task
+        task.resumed_at, task.stored, task.duplicates = self.run.position, self.run.stored, self.run.duplicates
+        if task.resumed_at:
+            await self._replay(entries)
+        last = False
+        while not last:
+            now = task.ctx.now()
+            batch = await asyncio.to_thread(take_batch, entries)
+            new = await self._accept(batch, now)
+            last = _is_last_batch(batch)
+            run = structs.replace(
+                self.run,
+                position=self.run.position + len(batch),
+                skipped=self.run.skipped + len(batch) - len(new),
+                finished=last and (task.trust is None or not task.trust.source.agents),  # otherwise the votes come next
+            )
+            await self._write(run, new, now)
+            task.stored, task.duplicates = self.run.stored, self.run.duplicates
+            task.ctx.progress(self.run.position, 0, task.path.name)
+
+    async def commit(self, run: ImportRun, new: tuple[RevisionContent, ...], now: str) -> None:
+        ctx = self._task.ctx
+        if ctx.reach.limited:
+            # Never resume this run, because the next caller may have access to projects that this one skipped.
+            run = structs.replace(run, finished=True)
+        self.run = await ctx.journal.commit(ImportAdvanced(actor=ctx.caller.actor, at=now, run=run, facts=new))
+        self._recorded = True
+
+    async def _replay(self, entries: Iterator[Entry]) -> None:
+        """Skip the entries imported before the interruption. Recount their losses, which were never reported."""
+        done = itertools.islice(entries, self.run.position)
+        while batch := await asyncio.to_thread(take_batch, done):
+            if self.run.skipped:
+                await self._accept(batch, self._task.ctx.now())
+        self._task.personal = 0
+
+    async def _accept(self, batch: list[Entry], now: str) -> tuple[RevisionContent, ...]:
+        task, entries = self._task, batch
+        if not task.request.restore_forgotten and any(isinstance(entry, Item) and entry.origin for entry in batch):
+            entries = await task.ctx.database.read(lambda tx: [self._skip_forgotten(tx, entry) for entry in batch])
+        parts = await asyncio.to_thread(self._document.accept, entries, now)
+
+        def select(tx: Tx) -> tuple[RevisionContent, ...]:
+            return self._document.find_copies(tx, task.respect_decisions(tx, parts, now), now)
+
+        return await task.ctx.database.read(select)
+
+    def _skip_forgotten(self, tx: Tx, entry: Entry) -> Entry:
+        if isinstance(entry, Item) and entry.origin is not None:
+            with suppress(CortexError):  # `accept` reports an inaccessible project.
+                project = fields.project_name(self._task.ctx, self._task.choose_project(entry))
+                if restored_facts.was_forgotten(tx, entry.origin.id, project):
+                    return Skip(entry.where, "it was forgotten here; --restore-forgotten stores it again", loss=False)
+        return entry
+
+    async def _write(self, run: ImportRun, new: tuple[RevisionContent, ...], now: str) -> None:
+        read, stored = self._task.ctx.database.read, 0
+        counted = restored_facts.list_counted(new)
+        if len(counted) < len(new):
+            self._task.notice("facts that are retracted in the export are imported as retracted, and are not counted")
+        if self._task.request.dry_run:
+            before = len(self._rehearsed)
+            await read(lambda tx: self._rehearsed.update(map(_hash_fact, self._filter_new(tx, counted, now))))
+            stored = len(self._rehearsed) - before
+        # A file with nothing new writes nothing, not even a ledger entry.
+        elif self._recorded or await read(lambda tx: any(self._filter_new(tx, new, now))):
+            await self.commit(run, new, now)
+            if self._task.request.restore_forgotten:
+                await self._task.ctx.database.write(lambda tx: self._task.decisions.clear_marks(tx, new))
+            return
+        self.run = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + len(counted) - stored)
+
+    def _filter_new(self, tx: Tx, new: Sequence[RevisionContent], now: str) -> Iterator[RevisionContent]:
+        return (fact for fact in new if not restored_facts.is_known(tx, fact, now, self._task.ctx.caller.actor))
+
+
+def _hash_fact(fact: RevisionContent) -> int:
+    times = (fact.dated and fact.valid_from, fact.valid_until)
+    return hash((fact.project, fact.type, fact.key, fact.thread, fact.seq, fact.content, times))
+
+
+async def _read_trust(task: ImportTask) -> CortexError | None:
+    """Read a Cortex 4 database's agents and votes. Errors are returned, not raised, so the facts are still imported."""
+    if task.format != "cortex4":
+        return None
+    if task.ctx.settings.is_private_file:
+        task.notice("private facts cannot have votes, so no votes are imported")
+        return None
+    if task.ctx.reach.limited or task.ctx.caller.grant.agent is not None:
+        # Agents belong to the entire database, and a key bound to one agent may not vote for others.
+        task.skip(
+            "agents and votes",
+            "importing them needs an API key for all projects that is not bound to an agent",
+            loss=False,
+        )
+        return None
+    try:
+        old_trust = await asyncio.to_thread(cortex4_votes.read, task.path)
+    except CortexError as error:
+        return error
+    if old_trust.agents or old_trust.skips or old_trust.chains:
+        task.trust = VotesImport(old_trust, task.file_digest, task.path.name, task.request.allow_secret)
+    return None
+
+
+async def _find_voted_facts(task: ImportTask, voted_ids: frozenset[int | str]) -> dict[int | str | float, str]:
+    """Map the Cortex 4 ids of the facts with votes to their local ids."""
+    local_ids: dict[int | str | float, str] = {}
+
+    def look_up(tx: Tx, batch: list[Entry]) -> None:
+        now = task.ctx.now()
+        for item in (entry for entry in batch if isinstance(entry, Item)):
+            old_id = cortex4_facts.get_original_id(item)
+            if old_id is None or old_id not in voted_ids or old_id in local_ids:
+                continue
+            with suppress(CortexError):  # it was reported as skipped
+                if fact_id := facts.find_duplicate(tx, task.decide(item, now), now, task.ctx.caller.actor):
+                    local_ids[old_id] = fact_id
+
+    entries = _read_entries(task) if voted_ids else iter(())
+    while batch := await asyncio.to_thread(take_batch, entries):
+        await task.ctx.database.read(partial(look_up, batch=batch))
+    return local_ids
+
+
+def take_batch(entries: Iterator[Entry]) -> list[Entry]:
+    """Take up to IMPORT_BATCH_FACTS entries, stopping early once they reach IMPORT_BATCH_BYTES."""
+    batch: list[Entry] = []
+    size = 0
+    while len(batch) < limits.IMPORT_BATCH_FACTS and size < IMPORT_BATCH_BYTES:
+        entry = next(entries, None)
+        if entry is None:
+            break
+        batch.append(entry)
+        size += _measure_entry(entry)
+    return batch
+
+
+def _is_last_batch(batch: list[Entry]) -> bool:
+    return len(batch) < limits.IMPORT_BATCH_FACTS and sum(map(_measure_entry, batch)) < IMPORT_BATCH_BYTES
+
+
+def _measure_entry(entry: Entry) -> int:
+    if not isinstance(entry, Item):
+        return 0
+    earlier = entry.origin.earlier if entry.origin else ()
+    return len(entry.content.encode()) + sum(max(_measure_entry(one), _REVISION_BYTES_MIN) for one in earlier)

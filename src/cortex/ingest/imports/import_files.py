@@ -1,0 +1,103 @@
+"""The operation that imports files: exports of other memories, documents, conversations and Cortex 4 databases."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import cast
+
+from msgspec import structs
+
+from cortex.base.system.invocation import get_current_folder
+from cortex.db.connect import Tx, query_value
+from cortex.errors import CortexError
+from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports import document_updates, documents
+from cortex.ingest.imports.import_private import FileRouter
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped
+from cortex.ingest.imports.memory_access import run_import
+from cortex.memory import projects
+from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.ops.operation import Cli, operation
+from cortex.settings import document_naming
+
+__all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
+
+# A section's fact key starts with its file's name and `#`. A conversation's thread is the file's name.
+_IS_KNOWN = (
+    "SELECT EXISTS (SELECT 1 FROM revision WHERE project_id = ?1 AND key >= ?2 || '#' AND key < ?2 || '$')"
+    " OR EXISTS (SELECT 1 FROM revision WHERE project_id = ?1 AND thread = ?2)"
+)
+
+
+@operation(
+    "transfer.import",
+    effect="write",
+    order="gossip",
+    method="import_files",
+    cli=(Cli("import PATHS...", rename={"columns": "column", "sheets": "sheet"}),),
+    http=("POST /v1/import",),
+    confined=True,
+    heavy=True,
+    growing=True,
+)
+async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
+    """Import facts from files, folders and zip archives.
+
+    Reads notes, tables, chats, and exports from Cortex or other memories. The report covers every part of each file and
+    says whether any was lost. Duplicates are counted but not stored again. An interrupted import resumes where it
+    stopped.
+    """
+    project = fields.project_name(ctx, request.project)
+    naming = await asyncio.to_thread(document_naming.build_naming_context, get_current_folder(), project, shared=False)
+    report = await run_import(request, _LocalTarget(ctx, project, request), naming, ctx.called)
+    return report if request.dry_run else structs.replace(report, pending=await embed_imported(ctx))
+
+
+async def embed_imported(ctx: Context) -> int:
+    """Embed the imported facts, unless a background thread will. Return the number still pending.
+
+    If the embedder fails, the facts stay imported, and searches report that they are pending.
+    """
+    if ctx.caller.alone:
+        await ctx.semantic_index.try_embed_pending(ctx.progress)
+    return await ctx.database.read(lambda tx: ctx.semantic_index.count_pending(tx, ctx.reach))
+
+
+class _LocalTarget:
+    def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
+        self._ctx, self._project, self._request = ctx, project, request
+
+    async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
+        ctx, show = self._ctx, self._ctx.progress
+        if len(sources) > 1:  # Each label gets its own progress bar.
+            ctx = replace(ctx, progress=lambda done, total, _: show(done, total, "entries of this file"))
+        reports = []
+        router = FileRouter(ctx, self._project, self._request)
+        for source in sources:
+            reports.append(await router.import_file(source))
+            if len(sources) > 1:
+                show(len(reports), len(sources), "files")
+        try:
+            if not self._request.dry_run:
+                await router.reviews.write(ctx)
+        except CortexError as error:
+            failure = f"cannot import the review decisions: {error}"
+            reports[-1] = structs.replace(reports[-1], error=reports[-1].error or failure)
+        return reports
+
+    async def find_names(self, names: Sequence[str]) -> set[str]:
+        def read(tx: Tx) -> set[str]:
+            number = projects.find_number(tx, self._project)
+            return {name for name in names if number is not None and query_value(tx, _IS_KNOWN, (number, name))}
+
+        return await self._ctx.database.read(read)
+
+    async def list_documents(self) -> Sequence[str]:
+        async def read_page(request: documents.ListDocuments) -> documents.ImportedDocuments:
+            return cast("documents.ImportedDocuments", await documents.list_documents.run(self._ctx, request))
+
+        return [document.name for document in await documents.list_all(read_page, self._project)]
+
+    async def end_document(self, name: str) -> int:
+        return await document_updates.end_document(self._ctx, name, self._project, dry_run=self._request.dry_run)

@@ -1,0 +1,107 @@
+"""Imports a file that may contain private facts. One pass takes the shared facts, and a second the private ones."""
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import TypeVar
+
+from msgspec import structs
+
+from cortex.importers.items import Entry, Item, Skip
+from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports.document_facts import DocumentIndex
+from cortex.ingest.imports.import_decisions import UserDecisions
+from cortex.ingest.imports.import_file import import_file
+from cortex.ingest.imports.import_request import FileImported, ImportFiles
+from cortex.ingest.imports.import_reviews import ImportedReviews
+from cortex.ingest.imports.import_task import ImportTask
+from cortex.memory.model import RevisionContent
+from cortex.ops.context import Context
+from cortex.ops.transfer import private_marks
+from cortex.settings.project_detection import USER
+
+_NO_API_KEY = "it is private, and an API key cannot store a private fact; import it on your own machine"
+_COUNTS = ("parts", "stored", "revised", "duplicates", "skipped", "lost", "ended", "personal")
+
+_Task = TypeVar("_Task", bound=ImportTask)
+
+
+class _WholeTask(ImportTask):
+    """An import task that takes every entry of the file."""
+
+    def decide(self, item: Item, now: str) -> RevisionContent:
+        return super().decide(private_marks.remove_mark(item), now)
+
+
+class _PartTask(_WholeTask):
+    """An import task that takes either the private items of the file or all other entries."""
+
+    takes_private = keeps_user = is_private_page = left_private = False
+
+    def count_remarks(self, entries: Iterable[Entry]) -> Iterator[Item | Skip]:
+        return super().count_remarks(self._select(entries))
+
+    def _select(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        for entry in entries:
+            is_private = isinstance(entry, Item) and self._is_private(entry)
+            if is_private == self.takes_private:
+                yield entry
+            elif isinstance(entry, Item) and self.ctx.caller.grant.key is not None:
+                yield Skip(entry.where, _NO_API_KEY)
+            elif is_private:
+                self.left_private = True
+
+    def _is_private(self, item: Item) -> bool:
+        return (
+            self.is_private_page
+            or private_marks.is_marked(item)
+            or (self.keeps_user and self.choose_project(item) == USER)
+        )
+
+
+class FileRouter:
+    """Imports the files of one request, sending each fact to the shared or the private database."""
+
+    def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
+        self._ctx, self._project, self._request = ctx, project, request
+        self.reviews = ImportedReviews()
+        # The state shared by all files of an import: one copy for the shared database and one for the private.
+        self._state: list[tuple[dict[str, dict[str, str]], UserDecisions, DocumentIndex]] = [
+            ({}, UserDecisions(ctx.node_key, ctx.caller.actor), DocumentIndex(project)) for _ in range(2)
+        ]
+
+    async def import_file(self, source: SourceFile) -> FileImported:
+        ctx = self._ctx
+        if ctx.settings.is_private_file:
+            return await import_file(self._create_task(_WholeTask, ctx, source, is_private=True))
+        shared = self._create_task(_PartTask, ctx, source, is_private=False)
+        shared.keeps_user = await ctx.private.keeps_user()
+        header = await asyncio.to_thread(private_marks.read_page_header, Path(source.path))
+        is_user_page = shared.keeps_user and self._request.project is None and header.get("project") == USER
+        shared.is_private_page = is_user_page or header.get(private_marks.MARK) is True
+        if shared.is_private_page and ctx.caller.grant.key is None:
+            return await import_file(
+                self._create_task(_WholeTask, await ctx.private.open(ctx), source, is_private=True)
+            )
+        report = await import_file(shared)
+        if not shared.left_private:
+            return report
+        private = self._create_task(_PartTask, await ctx.private.open(ctx), source, is_private=True)
+        private.takes_private, private.keeps_user = True, shared.keeps_user
+        return _add_reports(report, await import_file(private))
+
+    def _create_task(self, kind: type[_Task], ctx: Context, source: SourceFile, *, is_private: bool) -> _Task:
+        copies, decisions, index = self._state[is_private]
+        return kind(ctx, source, self._project, self._request, copies, decisions, self.reviews, index)
+
+
+def _add_reports(shared: FileImported, private: FileImported) -> FileImported:
+    notices = [*(shared.notices if shared.parts else ()), *private.notices, "its private facts stay on this machine"]
+    return structs.replace(
+        shared,
+        **{name: getattr(shared, name) + getattr(private, name) for name in _COUNTS},
+        skips=[*shared.skips, *private.skips],
+        notices=list(dict.fromkeys(notices)),
+        projects=sorted({*shared.projects, *private.projects}),
+        error=shared.error or private.error,
+    )

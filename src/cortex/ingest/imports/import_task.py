@@ -1,0 +1,239 @@
+"""The import of one file: the destination of each entry, and the counts for the report."""
+
+import hashlib
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.base import limits
+from cortex.base.sensitive import credentials
+from cortex.db.connect import Tx
+from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
+from cortex.importers.items import Entry, Item, Notice, Passage, Skip
+from cortex.importers.notes.exported import ExportedItem
+from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports.document_facts import DocumentIndex
+from cortex.ingest.imports.import_cortex4_votes import VotesImport
+from cortex.ingest.imports.import_decisions import UserDecisions
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skipped
+from cortex.ingest.imports.import_reviews import ImportedReviews
+from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
+from cortex.memory import import_marks
+from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.changes.restored_facts import RestoredFact
+from cortex.memory.model import RevisionContent
+from cortex.ops import refuse_secrets
+from cortex.ops.context import Context
+from cortex.ops.facts.write import NewFact, decide
+from cortex.settings.project_detection import USER
+
+EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY})
+
+# An entry of a file, and the fact that was built for it.
+Part = tuple[Item, RevisionContent]
+
+
+class ImportTask:
+    """The state of one file's import."""
+
+    def __init__(
+        self,
+        ctx: Context,
+        source: SourceFile,
+        project: str,
+        request: ImportFiles,
+        copies: dict[str, dict[str, str]],
+        decisions: UserDecisions,
+        reviews: ImportedReviews,
+        index: DocumentIndex | None = None,
+    ) -> None:
+        self.ctx, self.project, self.request = ctx, project, request
+        self.path, self.name, self.format = Path(source.path), source.name, source.format or ""
+        self.stored = self.revised = self.duplicates = self.passages = 0
+        self.ended = self.personal = self.resumed_at = 0
+        self.projects: set[str] = set()
+        # The spelling of each project that the file names. An existing project may differ in letter case.
+        self.spellings: dict[str, str] = {}
+        # The sources of the sections that have no text of their own.
+        self.empty_sections: set[str | None] = set()
+        # `copies` maps each project to its imported facts by original id. All files of an import share it.
+        self.copies, self.decisions, self.reviews = copies, decisions, reviews
+        self.index = index or DocumentIndex(project)
+        # The SHA-256 of the file, once a run has begun. It is never stored.
+        self.file_digest = b""
+        self.skips: list[Skipped] = []
+        # The agents and votes of a Cortex 4 database.
+        self.trust: VotesImport | None = None
+        self._skipped_by_loss: Counter[bool] = Counter()
+        self._notices: dict[str, None] = {}
+
+    def skip(self, where: str, reason: str, *, loss: bool = True) -> None:
+        """Count a skipped entry. Losses have their own quota in the report, so harmless skips cannot hide them."""
+        self._skipped_by_loss[loss] += 1
+        if self._skipped_by_loss[loss] <= limits.IMPORT_SKIPS_SHOWN:
+            self.skips.append(Skipped(where=where, reason=reason, loss=loss))
+
+    def notice(self, text: str) -> None:
+        if text not in self._notices:
+            self._notices[text if len(self._notices) < limits.IMPORT_SKIPS_SHOWN else "more notices were omitted"] = (
+                None
+            )
+
+    def count_remarks(self, entries: Iterable[Entry]) -> Iterator[Item | Skip]:
+        """Count passages, collect notices and review decisions, and yield the remaining entries."""
+        for entry in entries:
+            if isinstance(entry, Passage):
+                self.passages += 1
+                self.empty_sections.add(entry.source)
+            elif isinstance(entry, Notice):
+                self.notice(entry.text)
+            else:
+                if isinstance(entry, Item) and entry.meta and REVIEW_EXPORT_KEY in entry.meta:
+                    self._collect_review(entry)
+                yield entry
+
+    def _collect_review(self, item: Item) -> None:
+        if notice := self.reviews.collect(self.ctx, item, self.choose_project(item)):
+            self.notice(notice)
+
+    def accept(self, entry: Entry, now: str) -> RevisionContent | None:
+        """Convert an entry to a fact. If that fails, count the entry as skipped and return None."""
+        if isinstance(entry, Skip):
+            self.skip(entry.where, entry.reason, loss=entry.loss)
+        if not isinstance(entry, Item):
+            return None
+        try:
+            fact = _decide_history(self.ctx, entry, lambda item: self.decide(item, now), self.skip)
+        except CortexError as error:
+            self.skip(entry.where, error.message)
+            return None
+        self.projects.add(fact.project)
+        self.personal += bool(fact.personal)
+        return fact
+
+    def respect_decisions(self, tx: Tx, parts: list[Part], now: str) -> list[Part]:
+        """Return the parts to store, skipping those whose facts the user changed or removed."""
+        if self.request.restore_forgotten:
+            return parts
+        accepted = []
+        results = self.decisions.check(tx, [new for _, new in parts], now, partial(self._read_as_before, parts))
+        for (item, new), result in zip(parts, results, strict=True):
+            if isinstance(result, str):
+                self.skip(item.where, f"{result}; --restore-forgotten stores it again", loss=False)
+                continue
+            if result is not new:
+                self.notice(f"{item.where} was revised here, and keeps the revised text")
+            accepted.append((item, result))
+        return accepted
+
+    def _read_as_before(self, parts: list[Part], position: int) -> RevisionContent | None:
+        """Return the fact that earlier Cortex versions built for a part, or None if it is the same."""
+        item, new = parts[position]
+        if item.former is None:
+            return None
+        project = (item.former.project if self.request.project is None else None) or new.project
+        return structs.replace(new, content=item.former.content, project=project)
+
+    def choose_project(self, item: Item) -> str:
+        """Return an item's project. A project in the request overrides the one in the file."""
+        named = item.project if self.request.project is None else None
+        return self.spellings.get(named, named) if named else self.project
+
+    def decide(self, item: Item, now: str) -> RevisionContent:
+        """Build the fact for an item. Raises CortexError if it cannot be stored."""
+        if not item.meta or EXPORT_KEYS.isdisjoint(item.meta):
+            return self._decide(item, now)
+        meta = {name: value for name, value in item.meta.items() if name not in EXPORT_KEYS}
+        is_exported = item.origin is not None or isinstance(item, ExportedItem)
+        new = self._decide(structs.replace(item, meta=meta or None), now)
+        return structs.replace(new, pinned=is_exported and item.meta.get(PIN_EXPORT_KEY) is True)
+
+    def _decide(self, item: Item, now: str) -> RevisionContent:
+        project = self.choose_project(item)
+        if project == USER != self.project and not self.request.all_projects:
+            # Facts in `user` appear in every project, so a file cannot choose that project by itself.
+            raise Invalid(
+                f"the entry is for the project {USER!r}: import it with --all-projects",
+                "or pass that project explicitly",
+            )
+        values = {name: getattr(item, name) for name in FACT_FIELDS}
+        values.update(tags=list(item.tags), project=project)
+        fact = NewFact(**values)
+        fact.check()
+        try:
+            return decide(self.ctx, fact, now, allow_secret=self.request.allow_secret)
+        except Sensitive:
+            if {match.kind for match in credentials.find(self.name)} != {"random string"}:
+                raise
+        # The path of a download or a temporary folder can look like a secret. Check again without the path.
+        new = decide(self.ctx, fact, now, allow_secret=True)
+        unnamed = {name: (values[name] or "").removeprefix(self.name) for name in ("key", "source", "thread")}
+        refuse_secrets.check_secrets(self.ctx, structs.replace(new, **unnamed), allow_secret=False)
+        return new
+
+    def new_run(self, variant: str) -> ImportRun:
+        """Create a run from the start of this file. `variant` distinguishes it from other runs in the same format."""
+        try:
+            with self.path.open("rb") as file:
+                self.file_digest = hashlib.file_digest(file, "sha256").digest()
+        except OSError as error:
+            raise Unavailable(f"cannot read {self.path} ({error.strerror})", "check its permissions") from None
+        digest = b"" if self.request.dry_run else import_marks.hide_digest(self.ctx.node_key, self.file_digest)
+        return ImportRun(
+            id=self.ctx.new_id(), project=self.project, name=self.name, digest=digest, salt=self.ctx.new_salt(),
+            format=f"{self.format}:{hashlib.sha256(variant.encode()).hexdigest()[:16]}",
+            position=0, stored=0, duplicates=0, skipped=0, finished=False,
+        )  # fmt: skip
+
+    def report(self, error: str | None = None) -> FileImported:
+        skipped = self._skipped_by_loss.total()
+        return FileImported(
+            path=str(self.path),
+            format=self.format,
+            parts=self.stored + self.revised + self.duplicates + skipped + self.passages,
+            stored=self.stored,
+            revised=self.revised,
+            duplicates=self.duplicates,
+            skipped=skipped,
+            passages=self.passages,
+            lost=self._skipped_by_loss[True],
+            skips=self.skips,
+            notices=list(self._notices),
+            resumed_at=self.resumed_at,
+            projects=sorted(self.projects),
+            error=error,
+            ended=self.ended,
+            personal=self.personal,
+            trust=None if self.trust is None else self.trust.report(),
+        )
+
+
+def _decide_history(
+    ctx: Context, item: Item, decide: Callable[[Item], RevisionContent], skip: Callable[[str, str], None]
+) -> RevisionContent:
+    """Build the fact for an item, with its history if it comes from an export.
+
+    `decide` may reject an earlier revision, for example because of a secret. That revision is passed to `skip`, and the
+    fact is still imported.
+    """
+    last = decide(item)
+    if item.origin is None:
+        return last
+    earlier = []
+    for revision in item.origin.earlier:
+        try:
+            earlier.append(decide(revision))
+        except CortexError as error:
+            skip(revision.where, f"an earlier revision: {error.message}")
+    return RestoredFact(
+        **structs.asdict(last),
+        origin_id=item.origin.id,
+        earlier=tuple(earlier),
+        retracted=item.origin.retracted,
+        nested=item.origin.nested,
+        keep_ending=not ctx.reach.limited,
+    )

@@ -1,0 +1,48 @@
+"""The interface through which followed files are imported, into a local database or a server."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Protocol, TypeVar
+
+from msgspec import Struct
+
+from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+from cortex.ingest.imports.import_sources import ImportTarget, import_sources
+from cortex.ops.context import Context
+from cortex.ops.operation import Request
+from cortex.settings import Settings
+from cortex.settings.document_naming import NamingContext
+
+R = TypeVar("R", bound=Struct)
+
+
+class RequestRunner(Protocol):
+    """A function that runs any request and returns its response."""
+
+    def __call__(self, request: Request[R], /) -> Awaitable[R]:
+        """Run the request."""
+
+
+@dataclass(frozen=True)
+class MemoryAccess:
+    """A memory, as its owner on this machine uses it. `local` is None if the memory is on a server."""
+
+    settings: Settings
+    call: RequestRunner
+    local: Context | None = None
+
+
+ImportAdapter = Callable[[ImportTarget, NamingContext], tuple[ImportTarget, NamingContext]]
+
+# Set while a followed source is imported, to leave out its unchanged files and to keep its document names. The import
+# is an ordinary request otherwise, so that it gets the same routing, limits and sync as any other.
+IMPORT_ADAPTER: ContextVar[ImportAdapter | None] = ContextVar("import_adapter", default=None)
+
+
+async def run_import(
+    request: ImportFiles, target: ImportTarget, naming: NamingContext, names: Mapping[str, str]
+) -> ImportReport:
+    if (adapt := IMPORT_ADAPTER.get()) is not None:
+        target, naming = adapt(target, naming)
+    return await import_sources(request, target, naming, names)

@@ -1,0 +1,139 @@
+"""Matching of team files with the facts that follow them."""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from cortex.db.connect import Tx
+from cortex.ingest.team.files import TeamFile, compute_sums, describe_fact
+from cortex.ingest.team.model import TeamFileState, read_state
+from cortex.memory import lookup, team
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView
+from cortex.memory.unvouched import APART
+
+# `current`: it follows a file. `awaited`: it was shared here, but its file was not seen yet. `overruled`: it follows a
+# file, but was ended, replaced or retracted here. `deleted`: its file is gone. `twin`: it only has the same text.
+Standing = Literal["current", "awaited", "overruled", "deleted", "twin"]
+
+IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
+
+
+@dataclass(eq=False)
+class LinkedFact:
+    """A fact that is linked to a team file. `local_sums` has the checksums of its revisions since `state` was set."""
+
+    history: list[Fact]
+    state: TeamFileState | None
+    shared_as: str | None
+    standing: Standing
+    local_sums: list[list[str]]
+
+    @property
+    def fact(self) -> Fact:
+        return self.history[-1]
+
+    @property
+    def file_ids(self) -> set[str]:
+        return set(filter(None, (self.shared_as, self.state.file if self.state else None)))
+
+    @property
+    def text_sums(self) -> set[str]:
+        if self.state is not None:
+            return {self.state.sums[0]}
+        return {sums[0] for sums in (self.local_sums if self.standing == "twin" else self.local_sums[-1:])}
+
+
+@dataclass(eq=False)
+class Statement:
+    """The files that have one text. They make one fact, with the fields of the first file."""
+
+    files: list[TeamFile]
+    sums: list[str]
+    match: LinkedFact | None = None
+    # A fact with the same text that the team does not own.
+    twin: str | None = None
+
+
+def group_files(files: Iterable[TeamFile]) -> list[Statement]:
+    by_text: dict[str, list[TeamFile]] = defaultdict(list)
+    for file in sorted(files, key=lambda one: one.id):
+        by_text[file.content].append(file)
+    return [Statement(group, compute_sums(group[0])) for group in by_text.values()]
+
+
+def read_linked_facts(tx: Tx, project: str, now: str) -> list[LinkedFact]:
+    links = team.read_links(tx, project)
+    rows: list[Any] = tx.execute(
+        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {IN_PROJECT} AND {team.HAS_STATE}", {"project": project}
+    ).fetchall()
+    visible, bindings = TimeView(now).to_sql()
+    linked = []
+    for fact_id in sorted({*links, *(fact_id for (fact_id,) in rows)}):
+        history = lookup.read_history(tx, fact_id)
+        state, since = read_state(history)
+        if not history or (state is None and fact_id not in links):
+            continue
+        shared_as = links[fact_id][0] if fact_id in links and links[fact_id][0] != team.NO_FILE else None
+        standing: Standing = "awaited" if shared_as else "twin"
+        if state is not None:
+            query = f"SELECT 1 FROM revision AS r WHERE r.fact_id = :id AND {visible}"
+            is_visible = tx.execute(query, {**bindings, "id": fact_id}).fetchall()
+            standing = "deleted" if state.deleted else "current" if is_visible else "overruled"
+        local_sums = [compute_sums(describe_fact(one)) for one in history if one.revision > since]
+        linked.append(LinkedFact(history, state, shared_as, standing, local_sums))
+    return linked
+
+
+def find_twins(tx: Tx, project: str, now: str, statements: list[Statement], owned: set[str]) -> None:
+    """Find the current facts that have the text of an unmatched statement, and that briefings do not set apart."""
+    wanted = {one.files[0].content: one for one in statements if not (one.match or one.twin)}
+    if not wanted:
+        return
+    visible, bindings = TimeView(now).to_sql()
+    rows: Any = tx.execute(
+        f"SELECT r.fact_id, r.content FROM revision AS r WHERE {IN_PROJECT} AND r.thread IS NULL"
+        f" AND length(r.content) <= :chars AND {visible} AND NOT {APART}",
+        {**bindings, "project": project, "chars": 2 * max(map(len, wanted)) + 100},
+    )
+    for fact_id, content in rows:
+        if fact_id not in owned and (statement := wanted.pop(team.normalize_text(content), None)):
+            statement.twin = fact_id
+
+
+class StatementMatcher:
+    """Gives each statement at most one of the `unmatched` facts."""
+
+    def __init__(self, statements: list[Statement], linked: Iterable[LinkedFact]) -> None:
+        self._statements = statements
+        self.unmatched = dict.fromkeys(linked)
+
+    def match_texts(self, standing: Standing) -> None:
+        self._match(standing, lambda one: one.text_sums, lambda statement: statement.sums[:1])
+
+    def match_ids(self, standing: Standing) -> None:
+        self._match(standing, lambda one: one.file_ids, lambda statement: [file.id for file in statement.files])
+
+    def match_paths(self, standing: Standing) -> None:
+        self._match(
+            standing,
+            lambda one: [one.state.path] if one.state else [],
+            lambda statement: [file.path for file in statement.files],
+        )
+
+    def _match(
+        self,
+        standing: Standing,
+        fact_names: Callable[[LinkedFact], Iterable[str]],
+        statement_names: Callable[[Statement], Iterable[str]],
+    ) -> None:
+        index: dict[str, list[LinkedFact]] = defaultdict(list)
+        for linked in self.unmatched:
+            for name in fact_names(linked) if linked.standing == standing else ():
+                index[name].append(linked)
+        for statement in self._statements:
+            candidates = [one for name in statement_names(statement) for one in index[name] if one in self.unmatched]
+            if candidates and not (statement.match or statement.twin):
+                statement.match = max(candidates, key=lambda one: (one.shared_as is not None, one.fact.recorded_at))
+                del self.unmatched[statement.match]

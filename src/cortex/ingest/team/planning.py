@@ -1,0 +1,224 @@
+"""The changes that bring a project's facts in line with its team files."""
+
+import itertools
+from typing import Any
+
+import msgspec
+from msgspec import structs
+
+from cortex.base import ids, times
+from cortex.db.connect import Tx, query_value
+from cortex.errors import CortexError
+from cortex.ingest.imports.import_changes import ImportedChange
+from cortex.ingest.team import files, matching
+from cortex.ingest.team.files import FILE_FIELDS, TeamFile
+from cortex.ingest.team.matching import LinkedFact, Statement, StatementMatcher
+from cortex.ingest.team.model import TeamFileState, UpdateTeamMemory
+from cortex.memory import captured, import_marks, replacements, slots, team
+from cortex.memory.import_marks import FilePart
+from cortex.memory.model import Fact, RevisionContent
+from cortex.ops import fields, refuse_secrets
+from cortex.ops.context import Context
+from cortex.ops.facts import replacing
+from cortex.ops.facts.write import NewFact, decide
+
+_ERASED_UNSEEN = (
+    "SELECT 1 FROM fact WHERE id = ?1 AND erased_at IS NOT NULL"
+    " AND NOT EXISTS (SELECT 1 FROM forgotten_part WHERE fact_id = ?1)"
+)
+
+
+class TeamPlan:
+    """The plan for one snapshot of the database. `twins` are the facts to mark as having the text of a file."""
+
+    def __init__(self, tx: Tx, ctx: Context, request: UpdateTeamMemory, project: str) -> None:
+        self._tx, self._ctx, self._request, self._project = tx, ctx, request, project
+        self.now = replacing.choose_time(tx, ctx.now())
+        self.changes: list[ImportedChange] = []
+        self.twins: list[str] = []
+        self.problems: dict[str, str] = {}
+        self.forgotten: list[str] = []
+        self.revised = self.ended = 0
+        self._secret = import_marks.derive_secret(ctx.node_key)
+        self._links = team.read_links(tx, project)
+        # A device that never had the text of a forgotten fact can only recognize its file.
+        self._erased_files = {
+            file_id for fact_id, (file_id, _) in self._links.items() if query_value(tx, _ERASED_UNSEEN, (fact_id,))
+        }
+        # The keys whose holder this plan changes.
+        self._holders: dict[str, str | None] = {}
+        self._build()
+
+    def _build(self) -> None:
+        statements = matching.group_files(self._accept_files())
+        linked = matching.read_linked_facts(self._tx, self._project, self.now)
+        names = {self._request.repository, *self._request.former_names}
+        own = [one for one in linked if one.state is None or one.state.repository in names]
+        unmatched = self._match(statements, own)
+        taken = {file.id: one for one in statements for file in one.files}
+        for one in unmatched:
+            if self._has_lost_file(one, taken):
+                self._end(one)
+        foreign = {one.state.file for one in linked if one.state and one.state.repository not in names}
+        # Revise first, so that a key which one file gives up is free for another.
+        for statement in sorted(statements, key=lambda one: one.match is None):
+            first = statement.files[0]
+            if statement.twin is not None:
+                self.twins += [] if team.is_team_fact(self._tx, statement.twin) else [statement.twin]
+            elif statement.match is not None:
+                self._follow(statement, statement.match)
+            elif first.id in foreign:
+                self.problems[first.path] = "its id belongs to a file of another repository; remove the id"
+            else:
+                self._add(statement)
+
+    def _accept_files(self) -> list[TeamFile]:
+        accepted = []
+        for file in self._request.files:
+            try:
+                checked = files.check_file(file)
+                if checked.valid_until is None or checked.valid_until > self.now:
+                    self._decide(checked)
+                    accepted.append(checked)
+            except CortexError as error:
+                self.problems[file.path] = error.message
+        return accepted
+
+    def _match(self, statements: list[Statement], own: list[LinkedFact]) -> list[LinkedFact]:
+        """Match by text before id, so that a rename, a copy or a second file with the same text changes no fact."""
+        matcher = StatementMatcher(statements, own)
+        matcher.match_texts("current")
+        matcher.match_texts("awaited")
+        owned = {one.fact.id for one in matcher.unmatched if one.standing != "twin"}
+        matching.find_twins(self._tx, self._project, self.now, statements, owned)
+        matcher.match_texts("twin")
+        matcher.match_ids("current")
+        matcher.match_texts("overruled")
+        matcher.match_ids("awaited")
+        matcher.match_paths("current")
+        matcher.match_ids("overruled")
+        matcher.match_paths("overruled")
+        matcher.match_texts("deleted")
+        matcher.match_ids("deleted")
+        return list(matcher.unmatched)
+
+    def _has_lost_file(self, linked: LinkedFact, taken: dict[str, Statement]) -> bool:
+        if linked.state is not None:
+            is_unread = linked.state.path in self.problems or linked.state.path in self._request.unread
+            return not (linked.state.deleted or is_unread)
+        if linked.shared_as not in taken:
+            return linked.shared_as in self._request.deleted
+        # Its file now repeats another fact. But a successor waits while the file still has its predecessor's text.
+        other = taken[linked.shared_as].match
+        return other is None or linked.shared_as not in other.file_ids
+
+    def _end(self, linked: LinkedFact) -> None:
+        fact = linked.fact
+        if fact.retired_at is not None or (fact.valid_until is not None and fact.valid_until <= self.now):
+            return
+        file = files.describe_fact(fact)
+        state = linked.state or self._describe(structs.replace(file, id=linked.shared_as), files.compute_sums(file))
+        end = max(self.now, times.add_seconds(fact.valid_from, seconds=1e-6))
+        self._revise(fact, structs.replace(state, deleted=True), {"valid_until": end})
+        if fact.key is not None and self._find_holder(fact.key) == fact.id:
+            self._holders[fact.key] = None
+        self.ended += 1
+
+    def _follow(self, statement: Statement, linked: LinkedFact) -> None:
+        """Apply the fields that changed in the file. A change that was made here stands until then."""
+        if linked.standing == "twin":
+            return
+        first, fact, before = statement.files[0], linked.fact, linked.state
+        edits = {
+            name: getattr(first, name)
+            for number, name in enumerate(FILE_FIELDS)
+            if statement.sums[number]
+            not in {sums[number] for sums in (*linked.local_sums, *([before.sums] if before else []))}
+        }
+        if fact.retired_at is not None:
+            if "content" in edits:
+                self._add(statement)
+            return
+        if "content" in edits and self._is_forgotten(first):
+            self.forgotten += [one.path for one in statement.files]
+            self._end(linked)
+            return
+        if linked.standing == "deleted" or ("content" in edits and linked.standing == "overruled"):
+            edits |= {"valid_from": self.now, "valid_until": first.valid_until, "key": first.key}
+        own = next((file for file in statement.files if file.id in linked.file_ids), first)
+        state = self._describe(own, statement.sums)
+        if edits or state != before:
+            self._revise(fact, state, self._merge_edits(fact, first, edits))
+            self.revised += bool(edits)
+
+    def _merge_edits(self, fact: Fact, file: TeamFile, edits: dict[str, Any]) -> dict[str, Any]:
+        if "tags" in edits:
+            edits["tags"] = [*file.tags, *filter(files.is_local_tag, fact.tags)]
+        if "key" in edits:
+            if fact.key is not None and self._find_holder(fact.key) == fact.id:
+                self._holders[fact.key] = None
+            edits["key"] = self._claim_key(file, fact.id)
+            if edits["key"] not in {None, fact.key}:
+                edits["valid_from"] = self.now  # the value that starts last holds a key
+        return edits
+
+    def _revise(self, fact: Fact, state: TeamFileState, edits: dict[str, Any]) -> None:
+        meta = replacements.strip_links(fact.meta) if "valid_from" in edits else fact.meta
+        meta = {**(meta or {}), team.META_KEY: msgspec.to_builtins(state)}
+        is_from_file = (fact.source or "").startswith(f"{team.TEAM_FOLDER}/")
+        source = _name_source(state.path) if is_from_file else fact.source
+        values = fields.as_stored(structs.replace(fact, meta=meta, source=source, **edits))
+        # Reusing the salt preserves the author and the votes of an unchanged statement.
+        salt = replacing.read_salt(self._tx, fact) if edits.keys() <= {"valid_until"} else self._ctx.new_salt()
+        new = RevisionContent(id=fact.id, project=self._project, salt=salt, dated=True, **values)
+        self.changes.append(ImportedChange(new, fact.revision))
+
+    def _add(self, statement: Statement) -> None:
+        file = statement.files[0]
+        if self._is_forgotten(file) or any(one.id in self._erased_files for one in statement.files):
+            self.forgotten += [one.path for one in statement.files]
+            return
+        # Synced devices derive the same id, so they store one fact even if both read the file while offline.
+        for number in itertools.count():
+            fact_id = ids.uuid8(f"team\n{self._project}\n{file.id}\n{number}")
+            if not captured.is_used(self._tx, fact_id):
+                break
+            if query_value(self._tx, _ERASED_UNSEEN, (fact_id,)):
+                return
+        meta = fields.encode_meta({team.META_KEY: msgspec.to_builtins(self._describe(file, statement.sums))})
+        new = structs.replace(self._decide(file), id=fact_id, key=self._claim_key(file, fact_id), meta=meta)
+        self.changes.append(ImportedChange(new))
+
+    def _decide(self, file: TeamFile) -> RevisionContent:
+        """Build the fact of a file. Raises Sensitive for a secret."""
+        values = {name: getattr(file, name) for name in FILE_FIELDS}
+        refuse_secrets.refuse_secret("file's name", file.path, "rename the file")
+        return decide(self._ctx, NewFact(**values, source=_name_source(file.path), project=self._project), self.now)
+
+    def _describe(self, file: TeamFile, sums: list[str]) -> TeamFileState:
+        return TeamFileState(repository=self._request.repository, file=file.id, path=file.path, sums=sums)
+
+    def _find_holder(self, key: str) -> str | None:
+        if key in self._holders:
+            return self._holders[key]
+        return slots.find_current_id(self._tx, self._project, key, self.now)
+
+    def _claim_key(self, file: TeamFile, fact_id: str) -> str | None:
+        """Return the file's key if it is free. Taking it from another fact would replace that fact."""
+        if file.key is None:
+            return None
+        if (holder := self._find_holder(file.key)) not in {None, fact_id}:
+            self.problems[file.path] = f"fact {ids.shorten_id(str(holder))} has its key, so it was stored without one"
+            return None
+        self._holders[file.key] = fact_id
+        return file.key
+
+    def _is_forgotten(self, file: TeamFile) -> bool:
+        if self._secret is None:
+            return False
+        mark = import_marks.compute_mark(self._secret, FilePart(file.content, None, None, None, None, None))
+        return bool(import_marks.find_forgotten(self._tx, mark, self._project))
+
+
+def _name_source(path: str) -> str:
+    return path.replace("#", "%23")  # a source with `#` would mean a section of an imported document

@@ -1,9 +1,0 @@
-"""Importing the team memory of a followed clone."""
-
-from cortex.ops.following.source_run import SourceRun
-from cortex.ops.team import refresh
-
-
-async def import_team_memory(run: SourceRun) -> None:
-    update = await refresh.update_from_clone(run.access.call, run.source, run.stamps.add_file)
-    run.state.problems |= update.problems
