@@ -31,6 +31,7 @@ from cortex.server.problems import STATUSES
 from cortex.server.rest.openapi import SUBJECTS, find_subject
 from cortex.server.rest.routes import build_routes
 from cortex.settings import SETTINGS, Setting
+from cortex.settings.state_files import STATE_FILES
 from cortex.settings.value_types import TOOL_PRESETS
 
 TEMPLATES = Path(__file__).parent / "reference"
@@ -261,6 +262,14 @@ def describe_setting(setting: Setting) -> list[str]:
     ]
 
 
+def render_state_files() -> Blocks:
+    rows = [
+        ("<br>".join(f"`{pattern}`" for pattern in row.patterns), row.contents, row.text, row.backup, row.loss)
+        for row in STATE_FILES
+    ]
+    yield format_table(["Location", "Contents", "Forgotten text", "Backups", "If it is lost"], rows)
+
+
 def render_exit_codes() -> Blocks:
     rows = [(str(getattr(exit_codes, name)), text) for _, name, text in read_documented_constants(exit_codes)]
     yield format_table(["Code", "Meaning"], rows)
@@ -325,6 +334,7 @@ PARTS: dict[str, Callable[[], Blocks]] = {
     "prompts_and_resources": render_prompts_and_resources,
     "routes": render_routes,
     "settings": render_settings,
+    "state_files": render_state_files,
     "exit_codes": render_exit_codes,
     "error_kinds": render_error_kinds,
     "findings": lambda: render_findings(findings.CODES),

@@ -1,0 +1,299 @@
+"""The registry of the files in which Cortex keeps its state.
+
+Backup and restore take their files from it, `forget` and `doctor` take the places that can hold a fact's text, and
+docs/reference/files.md is generated from it. Add a row for every new file, then run `make lists`.
+
+A pattern starts with a root: `<db>` is the database, `<key>` its signing key, `<data>` the folder of the database, and
+`<home>` the Cortex home. A pattern that matches a folder covers everything in it.
+"""
+
+import glob
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Literal, NamedTuple, TypeAlias
+
+from cortex.settings.table import Settings
+
+# What `forget` does about a file. `none`: the file never holds a fact's text. `erased`: `forget` removes the text, or
+# the data derived from it. `named`: `forget` never changes the file, and names it instead.
+FactText: TypeAlias = Literal["none", "erased", "named"]
+# The backups that contain a file.
+BackedUp: TypeAlias = Literal["every", "encrypted", "none"]
+
+
+class StateFile(NamedTuple):
+    """One kind of file. `loss` says what happens if it is deleted or destroyed."""
+
+    name: str
+    patterns: tuple[str, ...]
+    contents: str
+    loss: str
+    text: FactText = "none"
+    backup: BackedUp = "none"
+    # The command that removes forgotten text from a `named` file. By default the file is deleted.
+    remedy: str = ""
+
+
+_REBUILT = "Nothing. It is created again."
+
+# A path belongs to the first row that matches it, so a row comes before the row of the folder that contains it.
+STATE_FILES: tuple[StateFile, ...] = (
+    StateFile(
+        "database",
+        ("<db>", "<db>-wal", "<db>-shm"),
+        "The shared facts, the ledger, votes and API keys.",
+        "Restore a backup.",
+        text="erased",
+        backup="every",
+    ),
+    StateFile(
+        "private database",
+        ("<db>.private", "<db>.private-wal", "<db>.private-shm"),
+        "The private facts and their ledger.",
+        "Restore a backup with `--only private`.",
+        text="erased",
+        backup="every",
+    ),
+    StateFile(
+        "database copies",
+        (
+            "<db>.schema-*.bak*",
+            "<db>.before-restore-*.bak",
+            "<db>.damaged-*",
+            "<db>.v4.bak*",
+            "<db>.private.schema-*.bak*",
+            "<db>.private.before-restore-*.bak",
+            "<db>.private.damaged-*",
+        ),
+        "A database as it was before an upgrade or a restore.",
+        "You cannot go back to that state.",
+        text="named",
+    ),
+    StateFile(
+        "replaced files",
+        ("<db>.*.before-restore-*.bak", "<home>/config.toml.*", "<data>/code/*/work.db.before-restore-*"),
+        "Keys, settings and workspaces as they were before a restore.",
+        "You cannot go back to that state.",
+    ),
+    StateFile(
+        "signing key",
+        ("<key>", "<key>.votes", "<key>.cluster"),
+        "The key that signs the ledger, and the keys that the members of a cluster share.",
+        "The ledger continues under a new key, and imports no longer recognize forgotten text.",
+        backup="encrypted",
+    ),
+    StateFile("settings", ("<home>/config.toml",), "Your settings.", "The defaults apply.", backup="encrypted"),
+    StateFile(
+        "vote receipts",
+        ("<home>/agents/*/*.receipts",),
+        "Each agent's proof of its votes, with their reasons.",
+        "Votes that a restore dropped cannot be replayed.",
+        text="erased",
+        backup="encrypted",
+    ),
+    StateFile(
+        "voting keys",
+        ("<home>/admin", "<home>/agents", "<home>/custody"),
+        "The admin key and the agents' signing keys.",
+        "Agents need new keys. Without the admin key, nobody can set trust or resolve disputes.",
+        backup="encrypted",
+    ),
+    StateFile(
+        "restored keys",
+        ("<home>/keys",),
+        "Keys and certificates that a restore placed here. They are backed up through the settings that name them.",
+        "Those settings stop working.",
+    ),
+    StateFile(
+        "known folders",
+        ("<db>.folders", "<home>/remote.folders"),
+        "The folders in which each project was used.",
+        "Cortex does not notice that a folder was renamed.",
+        backup="encrypted",
+    ),
+    StateFile(
+        "consents",
+        ("<db>.consents", "<home>/remote.consents"),
+        "The repositories that may use another folder's project.",
+        "Cortex asks again.",
+    ),
+    StateFile(
+        "followed list",
+        ("<db>.followed/sources.json", "<home>/remote-*.followed/sources.json"),
+        "The files and folders that this machine follows.",
+        "Edits are no longer imported.",
+        backup="every",
+    ),
+    StateFile(
+        "followed state",
+        ("<db>.followed/*.state", "<home>/remote-*.followed/*.state"),
+        "The files that each followed source had at its last import. The name of a team file repeats part of its text.",
+        "The files are read again.",
+        text="erased",
+        backup="every",
+    ),
+    StateFile(
+        "followed stamps",
+        ("<db>.followed", "<home>/remote-*.followed"),
+        "The sizes and times of followed files.",
+        _REBUILT,
+    ),
+    StateFile(
+        "hub address",
+        ("<db>.hub/hub.json", "<db>.hub/ca.pem"),
+        "The URL, API key and certificate of a device's hub.",
+        "The device stops syncing until you run `cortex hub set`.",
+        backup="encrypted",
+    ),
+    StateFile("sync position", ("<db>.hub",), "The last ledger entry that a device sent.", _REBUILT),
+    StateFile(
+        "cluster membership",
+        ("<db>.cluster", "<db>.download"),
+        "A member's identity and etcd's data, which must never be rolled back.",
+        "The member must join its cluster again.",
+    ),
+    StateFile(
+        "workspaces",
+        ("<data>/code/*/work.db", "<data>/code/*/work.db-wal", "<data>/code/*/work.db-shm"),
+        "File versions, work sessions and commands.",
+        "Restore a backup with `--workspace NAME`.",
+        backup="every",
+    ),
+    StateFile("code indexes", ("<data>/code",), "The code indexes and the code worker's files.", _REBUILT),
+    StateFile(
+        "vector graphs",
+        ("<db>.hnsw-*", "<db>.private.hnsw-*"),
+        "The semantic search index of a large database.",
+        "Searches are slower until you run `cortex embed`.",
+        text="erased",
+    ),
+    StateFile(
+        "activity record",
+        ("<db>.activity*",),
+        "The ids of the facts that each client stored or was shown.",
+        "`cortex activity` starts empty.",
+        text="erased",
+    ),
+    StateFile(
+        "mirror",
+        ("<db>.mirror",),
+        "The SurrealDB mirror.",
+        "Run `cortex mirror rebuild`.",
+        text="named",
+        remedy="cortex mirror rebuild",
+    ),
+    StateFile(
+        "save queue",
+        ("<home>/hooks/waiting",),
+        "Rules and agent sessions that a hook captured. An entry is deleted when it becomes a fact.",
+        "Those rules and sessions are not saved.",
+    ),
+    StateFile(
+        "hook state",
+        ("<home>/hooks/sessions", "<home>/hooks/review*", "<home>/hooks/team-offers", "<home>/hooks/trouble.log"),
+        "Checksums of the facts and notices that the hooks have shown, and the hooks' errors.",
+        "A fact or notice may be shown twice.",
+    ),
+    StateFile(
+        "verified state",
+        ("<home>/verified",),
+        "The state of each ledger at its last verification.",
+        "The next verification cannot detect a rollback.",
+    ),
+    StateFile(
+        "backup record",
+        ("<db>.backup.json", "<db>.backups.json"),
+        "The outcome of the last backup, and the locations of the backups.",
+        "`forget` and `doctor` cannot name the earlier backups.",
+    ),
+    StateFile(
+        "unfinished restore",
+        ("<db>.restoring",),
+        "The verified files of a restore that is being installed. The next command finishes it.",
+        "The restore stays incomplete until you repeat it.",
+    ),
+    StateFile(
+        "work folders",
+        ("<data>/.<name>.????????", "<data>/.<name>.migrating", "<data>/.export-*"),
+        "The temporary copies of a backup, restore, migration or export that is running or was killed.",
+        "Nothing, unless that command is still running.",
+        text="named",
+    ),
+    StateFile(
+        "client installation",
+        ("<home>/hosts", "<home>/git-merge", "<home>/program"),
+        "The settings that `cortex install` changed, and its copy of the program.",
+        "Run `cortex install` again.",
+    ),
+    StateFile(
+        "witness",
+        ("<home>/witness.*",),
+        "The state, key and list of logs of `cortex witness serve`.",
+        "The witness gets a new key and forgets the checkpoints that it signed.",
+    ),
+    StateFile(
+        "quickstart proof",
+        ("<data>/proof.json", "<data>/trust.txt"),
+        "The example proof of `cortex quickstart`.",
+        "Nothing.",
+    ),
+    StateFile("models", ("<home>/models",), "Embedding models, if there is no cache folder.", "Install them again."),
+    StateFile(
+        "process files",
+        (
+            "<db>.node",
+            "<db>.reserve",
+            "<db>.*lock",
+            "<home>/*.lock",
+            "<home>/.resident",
+            "<home>/hooks/saving",
+            "<home>/notices.txt",
+        ),
+        "Locks, sockets, a server's address and reserved disk space, and the notices that were shown once.",
+        _REBUILT,
+    ),
+)
+
+
+def get_state_file(name: str) -> StateFile:
+    return next(row for row in STATE_FILES if row.name == name)
+
+
+def find_state_file(settings: Settings, path: Path) -> StateFile | None:
+    """Return the row that covers `path`, or None if Cortex does not know the file."""
+    for row in STATE_FILES:
+        for folder, pattern in _expand_patterns(settings, row):
+            if path.is_relative_to(folder) and _is_covered(path.relative_to(folder).parts, pattern.split("/")):
+                return row
+    return None
+
+
+def list_paths(settings: Settings, row: StateFile) -> list[Path]:
+    """List the existing files and folders that match a row's patterns."""
+    return sorted({path for folder, pattern in _expand_patterns(settings, row) for path in folder.glob(pattern)})
+
+
+def locate_shared_database(settings: Settings) -> Path:
+    """Return the path that `<db>` stands for, even if `settings` are those of the private database."""
+    return settings.db.with_suffix("") if settings.is_private_file else settings.db
+
+
+def _expand_patterns(settings: Settings, row: StateFile) -> Iterator[tuple[Path, str]]:
+    """Yield each of a row's patterns as a folder and a glob pattern inside it."""
+    database = locate_shared_database(settings)
+    name = glob.escape(database.name)
+    roots = {
+        "<db": (database.parent, name),
+        "<key": (settings.node_key_path.parent, glob.escape(settings.node_key_path.name)),
+        "<data": (database.parent, ""),
+        "<home": (settings.home, ""),
+    }
+    for pattern in row.patterns:
+        root, _, rest = pattern.partition(">")
+        folder, start = roots[root]
+        yield folder, start + rest.removeprefix("/").replace("<name>", name)
+
+
+def _is_covered(parts: tuple[str, ...], patterns: list[str]) -> bool:
+    return len(parts) >= len(patterns) and all(map(fnmatchcase, parts, patterns))
