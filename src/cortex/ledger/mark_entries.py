@@ -14,6 +14,11 @@ TEAM_LINK, TEAM_VERSION = f"{PREFIX}05", f"{PREFIX}06"
 PIN_EXPORT_KEY = "cortex.pinned"
 # The `meta` key for a fact's review decisions in an export (`carried_decisions.py`).
 REVIEW_EXPORT_KEY = "cortex.review"
+# The `meta` key of a revision in which a file overruled a person's correction. It holds that revision's number.
+OVERRULES_KEY = "cortex.overrules"
+# The marks of a fact from a file (`ingest/DESIGN.md`): it was also stored by hand, or it has outlived its entry.
+RESTATED = f"{PREFIX}20"
+ENTRY_GONE = f"{PREFIX}21"
 
 ENDING_DIGITS = 12
 # Decision topics. A dismissed link is marked on the later fact, and its topic is the earlier fact's id suffix.
