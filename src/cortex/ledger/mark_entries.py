@@ -10,6 +10,12 @@ PIN = f"{PREFIX}01"
 DECISION, PROPOSAL, UNDO_STEP = f"{PREFIX}02", f"{PREFIX}03", f"{PREFIX}04"
 # The marks of team memory (`ingest/team/DESIGN.md`).
 TEAM_LINK, TEAM_VERSION = f"{PREFIX}05", f"{PREFIX}06"
+# The links of a statement's history (`memory/histories.py`). Only a private database has those of a share.
+CONTINUES = f"{PREFIX}07"
+CONTINUED_BY = f"{PREFIX}08"
+SHARED_AS = f"{PREFIX}09"
+SHARED_FROM = f"{PREFIX}0a"
+SHARE_FORGOTTEN = f"{PREFIX}0b"
 # The `meta` key that marks a fact as pinned in an export. It has no effect in a stored fact.
 PIN_EXPORT_KEY = "cortex.pinned"
 # The `meta` key for a fact's review decisions in an export (`carried_decisions.py`).

@@ -6,7 +6,6 @@ database, plain backup or export. Reading those is thus not enough to test a gue
 
 import hashlib
 import hmac
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -16,6 +15,7 @@ from cortex.ledger.mark_entries import PREFIX as MARK_PREFIX
 
 if TYPE_CHECKING:
     from cortex.ledger.node_key import NodeKey  # hooks import this module but never sign
+    from cortex.memory.model import RevisionContent
 
 # A shorter text, such as "ok", is too common to identify a part. Its position is then included.
 DISTINCT_CHARS_MIN = 24
@@ -42,10 +42,30 @@ class FilePart(NamedTuple):
     thread: str | None
     seq: int | None
 
+    @classmethod
+    def from_revision(cls, new: "RevisionContent") -> "FilePart":
+        return cls(new.content, new.key, new.source, new.meta, new.thread, new.seq)
+
+    @property
+    def is_record(self) -> bool:
+        """Whether the part is a row of a table, or a similar record with columns."""
+        return self.identify_record() is not None
+
     @property
     def is_section(self) -> bool:
         name = (self.source or "").rpartition("#")[0]
         return bool(name) and (self.key or "").startswith(f"{name}#")
+
+    def split_label(self) -> tuple[str, str]:
+        """Split the text into the headings that an import put in front of it, and the rest."""
+        path = msgspec.json.decode(self.meta or "{}").get("path") if self.is_section else None
+        if not path or not isinstance(path, list):
+            return "", self.content
+        before, heading, body = self.content.partition(f"{path[-1]}:")
+        if not heading or (before and not before.endswith(" > ")):
+            return "", self.content
+        body = body.lstrip()
+        return self.content.removesuffix(body), body
 
     def identify(self) -> bytes:
         """Return the part's identity. It omits the file's name, title and outer headings, which may change."""
@@ -105,26 +125,6 @@ def compute_marks(secret: bytes, part: FilePart) -> list[bytes]:
 def hide_digest(key: "NodeKey", digest: bytes) -> bytes:
     """Return the keyed hash under which a file's digest is stored. A plain digest could confirm a guessed file."""
     return hmac.digest(key.read_seed(""), b"cortex-import-digest/v1" + digest, "sha256")
-
-
-def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
-    """Store marks for facts that are about to be erased, except those that were clearly not imported."""
-    from cortex.memory import team  # searches import this module, but forget nothing
-
-    secret = derive_secret(key)
-    if secret is None:
-        return
-    for fact_id in fact_ids:
-        rows: list[Any] = tx.execute(
-            f"SELECT r.log, r.idx, {COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number", (fact_id,)
-        ).fetchall()
-        parts = [FilePart(*row[2:]) for row in rows]
-        is_team_fact = team.is_team_fact(tx, fact_id)
-        if is_team_fact:  # a team file is recognized by its text alone
-            parts += [FilePart(team.normalize_text(part.content), None, None, None, None, None) for part in parts]
-        if parts and (is_team_fact or parts[0].source or parts[0].thread or is_bulk_entry(tx, *rows[0][:2])):
-            marks = [(mark, fact_id) for part in parts for mark in compute_marks(secret, part)]
-            tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", marks)
 
 
 def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:

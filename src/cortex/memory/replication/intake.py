@@ -17,7 +17,7 @@ from cortex.ledger.exchange.foreign_log import CheckedRange, HashedLeaf, require
 from cortex.ledger.exchange.messages import LogRange, WireText
 from cortex.ledger.mark_entries import TEAM_VERSION
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import change_versions, erasure, import_marks, marks, projects
+from cortex.memory import change_versions, erasure, forgotten_lines, marks, projects
 from cortex.memory.changes import bulk_erase, derived_data, facts
 from cortex.memory.replication import erasures, placement, rule, settle
 
@@ -181,7 +181,7 @@ class _SliceWriter:
             fact_id = str(leaf.subject)
             self.result.samples = self.result.samples or erasure.take_samples(self._tx, fact_id)
             at = sent.gone.get(place, leaf.ts)
-            import_marks.mark_forgotten(self._tx, self._key, [fact_id])
+            forgotten_lines.mark_forgotten(self._tx, self._key, [fact_id])
             self.result.erased += erasures.make_tombstone(self._tx, fact_id, str(leaf.project), at)
             return True
         if marks.is_mark(leaf.kind, leaf.subject) and leaf.digest:

@@ -12,7 +12,7 @@ from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 from cortex.ledger.chain import LogAppender
-from cortex.memory import erasure, import_marks, team
+from cortex.memory import erasure, forgotten_lines, team
 from cortex.memory.activity.record import list_records
 from cortex.memory.changes import bulk_erase
 from cortex.memory.episodes.queries import find_citing_patterns
@@ -126,7 +126,7 @@ async def _prepare_erasure(ctx: Context, fact_ids: Sequence[str]) -> tuple[erasu
     await _drop_reasons(ctx, fact_ids)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         batch = fact_ids[start : start + ERASE_BATCH_FACTS]
-        await ctx.database.write(partial(import_marks.mark_forgotten, key=ctx.node_key, fact_ids=batch))
+        await ctx.database.write(partial(forgotten_lines.mark_forgotten, key=ctx.node_key, fact_ids=batch))
     sampled = fact_ids[:: len(fact_ids) // SAMPLED_FACTS + 1]
     return await ctx.database.read(lambda tx: tuple(one for fact in sampled for one in erasure.take_samples(tx, fact)))
 

@@ -1,0 +1,287 @@
+"""Keeps forgotten lines out of later imports, although the file still has them.
+
+Forgetting an imported fact leaves keyed hashes (`import_marks.py`) of its lines and of its place in the file. Whether a
+line is held back depends on where it turns up:
+
+- In the same entry of the same file: always.
+- Nearby (in that file, or under the same headings in another): unless it is short and a current fact has it too.
+- Elsewhere in the project: if it is a whole, distinctive line that no current fact has.
+
+Headings are not lines. These rules keep boilerplate and common cell values in the entries that were not forgotten.
+"""
+
+import hashlib
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import msgspec
+from msgspec import structs
+
+from cortex.db.connect import Tx, query_value
+from cortex.memory import histories, import_marks, projects, team, text_lines
+from cortex.memory.import_marks import FilePart
+from cortex.memory.model import RevisionContent
+from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
+from cortex.memory.time_view import TimeView
+from cortex.retrieval.index import full_text
+
+if TYPE_CHECKING:
+    from cortex.ledger.node_key import NodeKey
+
+# A phrase of this length is held back even inside a longer sentence of another document.
+_QUOTE_WORDS_MIN = 6
+# `meta` keys that say where an entry is, rather than what it states.
+_POSITION_KEYS = ("path", "imported")
+_REVISIONS = f"SELECT r.log, r.idx, {import_marks.COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number"
+# A fact that a restore dropped has no project, so its marks apply to every project.
+_OWNER = (
+    "SELECT (SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id"
+    " WHERE f.id = ?1 AND f.erased_at IS NOT NULL),"
+    " NOT EXISTS (SELECT 1 FROM transactions WHERE subject = ?1 AND kind IN ('fact', 'revise'))"
+)
+
+
+def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
+    """Store marks for facts that are about to be erased, except those that were clearly not imported."""
+    secret = import_marks.derive_secret(key)
+    if secret is None:
+        return
+    for fact_id in fact_ids:
+        rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
+        parts = [FilePart(*row[2:]) for row in rows]
+        is_team_fact = team.is_team_fact(tx, fact_id)
+        if is_team_fact:  # a team file is recognized by its text alone
+            parts += [FilePart(team.normalize_text(part.content), None, None, None, None, None) for part in parts]
+        has_origin = any(part.source or part.thread or import_marks.list_files(part.meta) for part in parts)
+        if parts and (is_team_fact or has_origin or import_marks.is_bulk_entry(tx, *rows[0][:2])):
+            store_marks(tx, secret, fact_id, parts)
+
+
+def store_marks(tx: Tx, secret: bytes, fact_id: str, parts: Iterable[FilePart]) -> None:
+    marks = {mark for part in set(parts) for mark in _compute_marks(secret, part)}
+    tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", [(mark, fact_id) for mark in marks])
+
+
+def list_phrases(part: FilePart) -> list[Words]:
+    """Return the phrases of a part's lines, without its headings."""
+    return text_lines.list_phrases(part.split_label()[1], is_record=part.is_record)
+
+
+def _hash(secret: bytes, kind: bytes, words: Iterable[str]) -> bytes:
+    return hashlib.blake2b(" ".join(words).encode(errors="replace"), key=secret, person=kind, digest_size=16).digest()
+
+
+def _compute_marks(secret: bytes, part: FilePart) -> Iterator[bytes]:
+    yield from import_marks.compute_marks(secret, part)
+    yield from (_hash(secret, b"entry", [name]) for name in _name_entry(part))
+    yield from (_hash(secret, b"nearby", [name]) for name in _name_surroundings(part))
+    phrases = list_phrases(part)
+    for words in phrases:
+        yield _hash(secret, b"line", words)
+        if len(words) >= PHRASE_WORDS_MIN:
+            yield _hash(secret, b"opening", words[:PHRASE_WORDS_MIN])
+    if part.is_record and len(phrases) > 1:
+        yield _hash_cells(secret, phrases)
+
+
+def _hash_cells(secret: bytes, phrases: Iterable[Words]) -> bytes:
+    return _hash(secret, b"cells", sorted(" ".join(words) + ";" for words in set(phrases)))
+
+
+def _name_entry(part: FilePart) -> list[str]:
+    name = part.source if part.is_section else part.key
+    return [name] if name else []
+
+
+def _name_surroundings(part: FilePart) -> list[str]:
+    source = part.source or ""
+    if part.is_section:
+        file, _, headings = source.rpartition("#")
+        return [file, f"#{headings}"] if headings else [file]
+    if part.is_record:  # The rows of a table share values, so only a row with the same title counts.
+        return [source + "#" + re.split(r": | \(", part.content, maxsplit=1)[0]]
+    return import_marks.list_files(part.meta) if part.thread is None else []
+
+
+class _Match(NamedTuple):
+    """A forgotten phrase in a new text, with the lines that it touches. `is_whole` means that it fills them."""
+
+    words: Words
+    mark: bytes
+    lines: list[Line]
+    is_whole: bool
+
+
+class ForgottenLines:
+    """A snapshot of the marks in a database and in its shared or private counterpart. It is false if there are none."""
+
+    def __init__(self, secret: bytes, now: str) -> None:
+        self._secret = secret
+        self._now = now
+        self._facts: dict[bytes, set[str]] = defaultdict(set)
+        self._projects: dict[str, set[str] | None] = {}
+        self._shared: dict[str, str] = {}
+        self._by_project: dict[tuple[bytes, str], set[str]] = {}
+        self._is_common: dict[tuple[Words, str], bool] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._facts)
+
+    def read(self, tx: Tx, other: Tx | None) -> None:
+        """Add the marks of the database `tx`. Its counterpart `other` knows about later renames and erasures."""
+        rows: list[Any] = tx.execute("SELECT mark, fact_id FROM forgotten_part").fetchall()
+        for mark, fact_id in rows:
+            self._facts[mark].add(fact_id)
+        names: dict[str, set[str]] = {}
+        for fact_id in {fact_id for _, fact_id in rows}:
+            owner: Any = tx.execute(_OWNER, (fact_id,)).fetchone()
+            project, is_dropped = owner
+            shared_id = histories.find_shared_id(tx, fact_id)
+            if shared_id and not (other and query_value(other, _OWNER, (shared_id,))):
+                self._shared[fact_id] = project
+            elif is_dropped:
+                self._projects[fact_id] = None
+            elif project is not None:
+                if project not in names:
+                    names[project] = {project, projects.follow_renames(other or tx, project)}
+                self._projects[fact_id] = names[project]
+
+    def remove_from(self, tx: Tx, new: RevisionContent) -> RevisionContent | None:
+        """Return an entry without its forgotten lines: `new` itself if it has none, and None if nothing else remains.
+
+        `tx` is the database in which the entry would be stored.
+        """
+        if not self._projects:
+            return new
+        part = FilePart.from_revision(new)
+        if any(self._find(mark, new.project) for mark in import_marks.compute_marks(self._secret, part)):
+            return None
+        label, body = part.split_label()
+        matches = list(self._match(body, new.project, is_record=part.is_record))
+        if part.is_record and self._has_all_cells(matches, new.project):
+            return None
+        held = [match for match in matches if self._is_held(tx, match, part, new.project)]
+        if not held:
+            return new
+        rest = text_lines.remove_lines(body, {line for match in held for line in match.lines})
+        if not text_lines.list_phrases(rest):
+            return None
+        meta = _remove_from_meta(new.meta, {match.words for match in held})
+        return structs.replace(new, content=label + rest, meta=meta)
+
+    def find_shared(self, new: RevisionContent) -> tuple[str, bool] | None:
+        """Return the private id of an entry that was shared, and whether the entry's text is still the same."""
+        if not self._shared:
+            return None
+        part = FilePart.from_revision(new)
+        same_text = import_marks.compute_marks(self._secret, part)
+        for mark in (*same_text, *(_hash(self._secret, b"entry", [name]) for name in _name_entry(part))):
+            if ids := [one for one in self._facts.get(mark, ()) if self._shared.get(one) == new.project]:
+                return max(ids), mark in same_text
+        return None
+
+    def list_rows(self, new: RevisionContent) -> list[tuple[bytes, str]]:
+        """Return the rows of `forgotten_part` that could hold back any of an entry."""
+        part = FilePart.from_revision(new)
+        matches = self._match(part.split_label()[1], new.project, is_record=part.is_record)
+        marks = [*import_marks.compute_marks(self._secret, part), *(match.mark for match in matches)]
+        rows = [(mark, fact_id) for mark in marks for fact_id in self._find(mark, new.project)]
+        # The caller deletes these rows, so each is returned only once.
+        self._by_project.update({(mark, new.project): set() for mark in marks})
+        return rows
+
+    def _find(self, mark: bytes, project: str) -> set[str]:
+        """Return the project's forgotten facts that have this mark."""
+        if mark not in self._facts:
+            return set()
+        if (mark, project) not in self._by_project:
+            forgotten = (one for one in self._facts[mark] if one in self._projects)
+            self._by_project[mark, project] = {
+                one for one in forgotten if project in (self._projects[one] or [project])
+            }
+        return self._by_project[mark, project]
+
+    def _match(self, text: str, project: str, *, is_record: bool) -> Iterator[_Match]:
+        for sentence in text_lines.split_sentences(text, is_record=is_record):
+            for line in sentence:
+                for words in {line.words, line.value, *line.cells, sum(line.cells[:2], ())} - {()}:
+                    if self._find(mark := _hash(self._secret, b"line", words), project):
+                        yield _Match(words, mark, [line], is_whole=True)
+            yield from self._match_inside(sentence, project)
+
+    def _match_inside(self, sentence: list[Line], project: str) -> Iterator[_Match]:
+        """Find the phrases that are only a part of a line, or that continue on the next."""
+        words = tuple(word for line in sentence for word in line.words)
+        numbers = [number for number, line in enumerate(sentence) for _ in line.words]
+        for start in range(len(words) - PHRASE_WORDS_MIN + 1):
+            if _hash(self._secret, b"opening", words[start : start + PHRASE_WORDS_MIN]) not in self._facts:
+                continue
+            for end in range(start + PHRASE_WORDS_MIN, min(start + PHRASE_WORDS_MAX, len(words)) + 1):
+                if self._find(mark := _hash(self._secret, b"line", words[start:end]), project):
+                    lines = sentence[numbers[start] : numbers[end - 1] + 1]
+                    yield _Match(words[start:end], mark, lines, sum(len(one.words) for one in lines) == end - start)
+
+    def _has_all_cells(self, matches: list[_Match], project: str) -> bool:
+        """Check whether a record has every cell of a forgotten one, as it does after a column was added."""
+        owners = {match.words: self._find(match.mark, project) for match in matches if match.is_whole}
+        for fact_id in min(owners.values(), key=len, default=set()):
+            cells = [words for words, ids in owners.items() if fact_id in ids]
+            if fact_id in self._find(_hash_cells(self._secret, cells), project):
+                return True
+        return False
+
+    def _is_held(self, tx: Tx, match: _Match, part: FilePart, project: str) -> bool:
+        owners = self._find(match.mark, project)
+
+        def is_at(kind: bytes, names: list[str]) -> bool:
+            return any(not owners.isdisjoint(self._find(_hash(self._secret, kind, [name]), project)) for name in names)
+
+        if is_at(b"entry", _name_entry(part)):
+            return True
+        is_distinctive = text_lines.is_distinctive(match.words)
+        if is_at(b"nearby", _name_surroundings(part)):
+            return is_distinctive or not self._is_in_current_fact(tx, match.words, project)
+        is_same = is_distinctive and (match.is_whole or len(match.words) >= _QUOTE_WORDS_MIN)
+        return is_same and not self._is_in_current_fact(tx, match.words, project)
+
+    def _is_in_current_fact(self, tx: Tx, words: Words, project: str) -> bool:
+        project_id = projects.find_number(tx, project)
+        if project_id is None:
+            return False
+        if (words, project) not in self._is_common:
+            phrase = " ".join(words)
+            visible, bindings = TimeView(self._now).to_sql()
+            rows: Any = tx.execute(
+                "SELECT r.content FROM revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid"
+                f" WHERE revision_fts MATCH :query AND {visible}",
+                {**bindings, "query": full_text.match_phrases([f'"{phrase}"'], (project_id,), full_text.FACTS)},
+            )
+            self._is_common[words, project] = any(_contains(content, [words]) for (content,) in rows)
+            rows.close()
+        return self._is_common[words, project]
+
+
+def _contains(text: str, phrases: Iterable[Words]) -> bool:
+    padded = f" {' '.join(text_lines.split_words(text))} "
+    return any(f" {' '.join(words)} " in padded for words in phrases)
+
+
+def _remove_from_meta(meta: str | None, phrases: set[Words]) -> str | None:
+    """Drop the columns and properties that repeat a line that is held back."""
+    values = msgspec.json.decode(meta or "{}")
+    kept = {
+        name: value
+        for name, value in values.items()
+        if name.startswith("cortex.") or name in _POSITION_KEYS or not _contains(_join_strings(value), phrases)
+    }
+    return meta if kept == values else msgspec.json.encode(kept).decode()
+
+
+def _join_strings(value: object) -> str:
+    if isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list):
+        return " ".join(map(_join_strings, value))
+    return value if isinstance(value, str) else ""

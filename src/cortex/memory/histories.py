@@ -1,0 +1,97 @@
+"""The history of a statement that has had several ids.
+
+An edited entry of a file, a moved file, an undone retraction and a shared private fact each give a statement a new id.
+The change that does so records a link. Nothing else joins two facts: not a common key, a replacement or similarity.
+
+A link is a pair of marks (`marks.py`), one under each fact, so the index on subjects finds it from both ends. Each
+digest holds the marked fact's id and then the other id. Links contain no text, and outlive the erasure of their facts.
+"""
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+from cortex.base.ids import to_hex
+from cortex.db.connect import Tx, query_value
+from cortex.ledger.mark_entries import CONTINUED_BY, CONTINUES, ENTRY_KIND, SHARE_FORGOTTEN, SHARED_AS, SHARED_FROM
+from cortex.memory import marks
+
+if TYPE_CHECKING:
+    from cortex.ledger.chain import LogAppender
+
+_LINKS = f"SELECT digest FROM transactions WHERE subject = ? AND kind = '{ENTRY_KIND}' ORDER BY ts, log, idx"
+_PROJECT = "SELECT project_id FROM fact WHERE id = ?"
+_FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
+
+
+def join(tx: Tx, log: "LogAppender", earlier_id: str, later_id: str, project: str) -> None:
+    """Record that a fact continues an earlier fact of the same project. This changes neither fact."""
+    if earlier_id != later_id and earlier_id not in _read_links(tx, CONTINUES, later_id):
+        _write_link(log, CONTINUES, later_id, earlier_id, project)
+        _write_link(log, CONTINUED_BY, earlier_id, later_id, project)
+
+
+def list_earlier(tx: Tx, fact_id: str) -> list[str]:
+    """Return the facts that this fact continues directly."""
+    return _read_links(tx, CONTINUES, fact_id)
+
+
+def list_later(tx: Tx, fact_id: str) -> list[str]:
+    """Return the facts that continue this fact directly."""
+    return _read_links(tx, CONTINUED_BY, fact_id)
+
+
+def collect_ids(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
+    """Return these ids, followed by all other ids of their histories, including erased ones.
+
+    A link into another project is ignored, so a history never leads beyond the projects that a caller may access.
+    """
+    collected = dict.fromkeys(fact_ids)
+    waiting = [(fact_id, query_value(tx, _PROJECT, (fact_id,))) for fact_id in collected]
+    while waiting:
+        fact_id, project_id = waiting.pop()
+        for other in (*list_earlier(tx, fact_id), *list_later(tx, fact_id)):
+            if other not in collected and query_value(tx, _PROJECT, (other,)) in (project_id, None):
+                collected[other] = None
+                waiting.append((other, project_id))
+    return list(collected)
+
+
+def list_versions(tx: Tx, fact_id: str) -> list[str]:
+    """Return the ids in a fact's history that are not erased, oldest first."""
+    revs = {one: query_value(tx, _FIRST_REV, (one,)) for one in collect_ids(tx, [fact_id])}
+    return sorted((one for one in revs if revs[one] is not None), key=lambda one: str(revs[one]))
+
+
+def record_share(tx: Tx, log: "LogAppender", private_id: str, shared_id: str, project: str) -> None:
+    """Record in the private database that a shared fact continues a private one."""
+    if shared_id not in _read_links(tx, SHARED_AS, private_id):
+        _write_link(log, SHARED_AS, private_id, shared_id, project)
+        _write_link(log, SHARED_FROM, shared_id, private_id, project)
+
+
+def record_share_forgotten(tx: Tx, log: "LogAppender", private_id: str, project: str) -> None:
+    """Record that the statement of a shared private fact was forgotten afterwards."""
+    if (shared_id := find_shared_id(tx, private_id)) is not None:
+        _write_link(log, SHARE_FORGOTTEN, private_id, shared_id, project)
+
+
+def find_shared_id(tx: Tx, private_id: str) -> str | None:
+    """Return the id under which a private fact was shared, unless the statement has been forgotten here since."""
+    shared = _read_links(tx, SHARED_AS, private_id)
+    if not shared or shared[-1] in _read_links(tx, SHARE_FORGOTTEN, private_id):
+        return None
+    return shared[-1]
+
+
+def list_private_ids(tx: Tx, shared_id: str) -> list[str]:
+    """Return the private facts that a shared fact continues."""
+    return _read_links(tx, SHARED_FROM, shared_id)
+
+
+def _write_link(log: "LogAppender", mark: str, fact_id: str, other_id: str, project: str) -> None:
+    log.add(ENTRY_KIND, subject=mark + fact_id[8:], project=project, digest=bytes.fromhex(to_hex(fact_id + other_id)))
+
+
+def _read_links(tx: Tx, mark: str, fact_id: str) -> list[str]:
+    rows: list[Any] = tx.execute(_LINKS, (mark + fact_id[8:],)).fetchall()
+    return [marks.read_fact_id(digest[16:]) for (digest,) in rows if digest and marks.read_fact_id(digest) == fact_id]

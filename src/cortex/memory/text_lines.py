@@ -1,0 +1,118 @@
+"""Splitting of a fact's text into lines: sentences, list items, table rows and the cells of a record.
+
+A line is compared by its words alone, so wrapping, list markers, emphasis and letter case make no difference.
+"""
+
+import re
+import unicodedata
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+Words = tuple[str, ...]
+
+# A shorter phrase is never searched for inside a line.
+PHRASE_WORDS_MIN = 3
+# A longer line is recognized in pieces of this length.
+PHRASE_WORDS_MAX = 60
+_DISTINCT_CHARS_MIN = 16
+
+_UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
+_WORD = re.compile(rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+")
+_BULLET = r"(?:[-*+•]|\d{1,3}[.)]|#{1,6})[ \t]"
+_MARKER = re.compile(rf"[\s>]*(?:{_BULLET}\s*(?:\[[ xX]\] )?)?")
+_BLOCK_END = re.compile(rf"\n(?=[ \t>\r]*(?:\n|\||```|{_BULLET}))|(?<=\|)\n")
+_NO_ABBREVIATION = r"(?<!\b(?:Dr|Mr|Ms|St|vs))(?<!\b(?:Mrs|e\.g|i\.e))"
+_SENTENCE_END = re.compile(rf"{_NO_ABBREVIATION}[.!?…\u0964][\"'”)\]*_`]{{0,4}}(?=\s|$)|[\u3002\uff01\uff1f]")
+_LINE_END = re.compile(r"(?<!,)\n|;(?=\s)")
+_CELL_END = re.compile(r"(?<!,)\n|;(?=\s)| (?=\([^():]{1,60}: )|\):(?=\s)")
+# Layout that states nothing: the header of a table, and the fence of a code block.
+_LAYOUT = re.compile(r"\|[^\n]*\n[ \t]*\|[ :]*-[-| :]*(?=\n|$)|```\w*\s*")
+_EMPTY_ITEM = re.compile(rf"^[ \t>]*(?:{_BULLET}[ \t]*(?:\[[ xX]\] )?)?\ufdd0[\ufdd0 \t\r]*(?:\n|$)", re.MULTILINE)
+
+
+class Line(NamedTuple):
+    """A line and its position in the text. `value` holds the words after a label such as "owner: "."""
+
+    start: int
+    end: int
+    words: Words
+    value: Words
+    cells: tuple[Words, ...]
+
+
+def split_words(text: str) -> Words:
+    return tuple(_WORD.findall(unicodedata.normalize("NFKC", text).casefold()))
+
+
+def is_distinctive(words: Words) -> bool:
+    """Check whether a line is long enough to be the same statement wherever it appears."""
+    return len(words) >= PHRASE_WORDS_MIN or sum(map(len, words)) >= _DISTINCT_CHARS_MIN
+
+
+def split_sentences(text: str, *, is_record: bool = False) -> Iterator[list[Line]]:
+    """Yield the lines of each sentence. A sentence has several if it has line breaks that do not look like wrapping."""
+    for block_start, block_end in _cut(0, len(text), (found.end() for found in _BLOCK_END.finditer(text))):
+        start = _skip(_LAYOUT, text, _skip(_MARKER, text, block_start, block_end), len(text))
+        ends = [found.end() for found in _SENTENCE_END.finditer(text, start, block_end)]
+        is_row = text.startswith("|", start)
+        for first, last in _cut(start, block_end, () if is_row else ends):
+            breaks = [] if is_row else _find_breaks(text, first, last, is_record=is_record, is_prose=bool(ends))
+            lines = [_read_line(text, *span) for span in _cut(first, last, breaks)]
+            yield [line for line in lines if line.words]
+
+
+def list_phrases(text: str, *, is_record: bool = False) -> list[Words]:
+    """Return the phrases by which the lines of a text are recognized."""
+    phrases: list[Words] = []
+    for sentence in split_sentences(text, is_record=is_record):
+        for line in sentence:
+            phrases.append(line.value if is_record else line.words)
+            phrases += filter(is_distinctive, (line.value, *line.cells))
+    pieces = (words[at : at + PHRASE_WORDS_MAX] for words in phrases for at in range(0, len(words), PHRASE_WORDS_MAX))
+    return list(dict.fromkeys(pieces))
+
+
+def remove_lines(text: str, lines: Iterable[Line]) -> str:
+    """Return the text without these lines, and without the list items and paragraphs that they leave empty."""
+    pieces = []
+    position = 0
+    for line in sorted(lines):
+        pieces.append(text[position : line.start])
+        position = line.end
+    # U+FDD0 is a noncharacter, which Unicode reserves for such internal use.
+    rest = _EMPTY_ITEM.sub("", "\ufdd0".join([*pieces, text[position:]]))
+    rest = re.sub(r"\ufdd0[ \t]*", "", rest)
+    return re.sub(r"\n{3,}", "\n\n", rest).strip().removesuffix(";")
+
+
+def _skip(pattern: re.Pattern[str], text: str, start: int, end: int) -> int:
+    found = pattern.match(text, start, end)
+    return found.end() if found else start
+
+
+def _cut(start: int, end: int, positions: Iterable[int]) -> Iterator[tuple[int, int]]:
+    for position in (*positions, end):
+        if position > start:
+            yield start, position
+            start = position
+
+
+def _find_breaks(text: str, start: int, end: int, *, is_record: bool, is_prose: bool) -> list[int]:
+    breaks = []
+    for found in (_CELL_END if is_record else _LINE_END).finditer(text, start, end):
+        is_wrapped = is_prose and found[0] == "\n" and not text[found.end() : found.end() + 1].isupper()
+        if not is_wrapped:
+            breaks.append(found.end())
+    if is_record and start == 0 and (title_end := text.find(": ", 0, min([*breaks, end]))) > 0:
+        breaks.insert(0, title_end + 1)
+    return breaks
+
+
+def _read_line(text: str, start: int, end: int) -> Line:
+    padded = text[start:end]
+    line = padded.strip()
+    start += len(padded) - len(padded.lstrip())
+    words = split_words(line)
+    cells = re.split(r"\||[.!?] ", line) if line.startswith("|") else []
+    value = split_words(line.partition(": ")[2]) or words
+    return Line(start, start + len(line), words, value, tuple(filter(None, map(split_words, cells))))

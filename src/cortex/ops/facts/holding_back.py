@@ -1,0 +1,63 @@
+"""Loads and lifts the marks of forgotten lines. Text that was forgotten in one database is held back from both."""
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+
+import apsw
+
+from cortex.base.system.files import stat_or_none
+from cortex.db.connect import Tx, connect
+from cortex.db.sqlite_errors import translate
+from cortex.memory import import_marks
+from cortex.memory.forgotten_lines import ForgottenLines
+from cortex.memory.model import RevisionContent
+from cortex.ops.context import Context
+
+
+async def load(ctx: Context) -> ForgottenLines:
+    """Read the marks, once for a whole import. `ctx` may belong to the shared or the private database."""
+    return await ctx.database.read(lambda tx: read(tx, ctx))
+
+
+def read(tx: Tx, ctx: Context) -> ForgottenLines:
+    """Like `load`, inside a transaction on the database of `ctx`."""
+    forgotten = ForgottenLines(import_marks.derive_secret(ctx.node_key) or b"", ctx.now())
+    with open_counterpart(ctx) as other:
+        forgotten.read(tx, other)
+        if other is not None:
+            forgotten.read(other, tx)
+    return forgotten
+
+
+async def lift(ctx: Context, forgotten: ForgottenLines, entries: Iterable[RevisionContent]) -> None:
+    """Stop holding back the lines of these entries, which the user is importing again on purpose."""
+    rows = [row for new in entries for row in forgotten.list_rows(new)] if forgotten else []
+
+    def delete(tx: Tx) -> None:
+        tx.executemany("DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?", rows)
+
+    def delete_in_counterpart() -> None:
+        with open_counterpart(ctx) as other:
+            if other is not None:
+                with other:
+                    delete(other)
+
+    if rows:
+        await ctx.database.write(delete)
+        await asyncio.to_thread(delete_in_counterpart)
+
+
+@contextmanager
+def open_counterpart(ctx: Context) -> Iterator[Tx | None]:
+    """Connect to the other database of this memory, if it exists. A caller with an API key has only the shared one."""
+    own = ctx.settings.db
+    path = own.with_suffix("") if own.suffix == ".private" else ctx.settings.private_db
+    if ctx.caller.grant.key is not None or stat_or_none(path) is None:
+        yield None
+        return
+    try:
+        with closing(connect(path, busy_timeout_ms=ctx.settings.busy_timeout_ms)) as other:
+            yield other if other.table_exists("main", "forgotten_part") else None
+    except apsw.Error as error:
+        raise translate(error, str(path)) from error
