@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from cortex.base.version import __version__
+from cortex.base.version import DISTRIBUTION, __version__
 from cortex.integrations import clients, hooks_entry, mcp_entry
 from cortex.integrations.hooks.command import PLUGIN
 from cortex.mcp.initialize import TITLE
@@ -16,7 +16,7 @@ from cortex.mcp.initialize import TITLE
 ROOT = Path(__file__).parent.parent
 # Other products also install a command named `cortex`.
 PROGRAM = "cortex-memory"
-REGISTRY_NAME = "io.github.cortex-memory/cortex"
+REGISTRY_NAME = f"io.github.{DISTRIBUTION}/cortex"
 SUMMARY = "Local memory that coding agents share across sessions, in one SQLite file."
 DESCRIPTION = f"{SUMMARY} Needs the `{PROGRAM}` command: run `uv tool install .` in a clone of this repository."
 AUTHOR = {"name": "Cortex"}
@@ -66,7 +66,7 @@ def build_registry_entry() -> dict[str, Any]:
     ]
     package = {
         "registryType": "pypi",
-        "identifier": PROGRAM,
+        "identifier": DISTRIBUTION,
         "version": __version__,
         "runtimeHint": "uvx",
         "transport": {"type": "stdio"},

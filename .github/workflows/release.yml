@@ -33,7 +33,7 @@ jobs:
         if: github.event_name == 'push'
         run: |
           version=${GITHUB_REF_NAME#v}
-          if [ ! -f "dist/cortex_memory-$version.tar.gz" ]; then
+          if [ ! -f "dist/cortex_memory_ledger-$version.tar.gz" ]; then
             echo "::error::src/cortex/base/version.py does not say $version"
             exit 1
           fi

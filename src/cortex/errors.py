@@ -212,3 +212,8 @@ BY_KIND: dict[str, type[CortexError]] = {
 def by_kind(table: Mapping[str, T], error: type[CortexError]) -> T:
     """Return the table's entry for the error's kind, or else for the kind of its nearest base class."""
     return next(table[part.kind] for part in error.__mro__ if issubclass(part, CortexError) and part.kind in table)
+
+
+def advise_extra(extra: str) -> str:
+    """Return the hint for a missing extra. It names a path, because a package index could serve anyone's code."""
+    return f'in Cortex\'s source folder, run pip install ".[{extra}]"'

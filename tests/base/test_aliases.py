@@ -6,10 +6,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from cortex.ops.catalog import OPERATIONS
 
 from cortex import requests
 from cortex.base import aliases, metrics
+from cortex.dispatch.catalog import OPERATIONS
 
 # A line is a module of an earlier version, followed by the request and response classes that it offered.
 OLD_PATHS = [line.split() for line in Path(__file__).with_name("old_import_paths.txt").read_text().splitlines()]
@@ -28,6 +28,17 @@ def test_every_alias_leads_to_a_current_module():
         importlib.import_module(f"cortex.{old}")
         for target in targets.split():
             assert f"cortex.{target}" == importlib.import_module(f"cortex.{target}").__name__
+
+
+def test_no_alias_hides_a_current_module():
+    package = Path(requests.__file__).parent
+    paths = {old: package / old.replace(".", "/") for old in aliases.ALIASES}
+
+    existing = {
+        old for old, path in paths.items() if path.with_suffix(".py").exists() or (path / "__init__.py").exists()
+    }
+
+    assert existing == aliases.REMAINING_MODULES
 
 
 def test_a_moved_package_is_loaded_once():

@@ -203,7 +203,7 @@ def test_missing_matplotlib_gets_an_install_hint(tmp_path: Path, monkeypatch: py
     with pytest.raises(Unavailable, match="matplotlib is not installed") as refused:
         suites.run(suites.Options(suite="trust", plot=str(tmp_path / "plot.svg")))
 
-    assert "pip install 'cortex-memory[plots]'" == refused.value.hint
+    assert 'pip install ".[plots]"' in refused.value.hint
 
 
 def test_only_trust_is_plotted(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ CHANGELOG = "# Changelog\n## 1.3.0, unreleased\n- next\n## 1.2.0, 2026-05-04\n- 
 def check_tag(folder: Path, tag: str, version: str) -> None:
     (folder / "CHANGELOG.md").write_text(CHANGELOG)
     (folder / "dist").mkdir()
-    (folder / "dist" / f"cortex_memory-{version}.tar.gz").touch()
+    (folder / "dist" / f"cortex_memory_ledger-{version}.tar.gz").touch()
     run(*read_step("build", "version"), cwd=folder, GITHUB_REF_NAME=tag)
 
 

@@ -92,4 +92,7 @@ for name in ("langgraph", "anthropic", "openai_agents"):
 def test_a_missing_extra_is_named(tmp_path: Path) -> None:
     hints = run([sys.executable, "-c", MISSING_EXTRAS], tmp_path).splitlines()
 
-    assert [f"pip install 'cortex-memory[{name}]'" for name in ("langgraph", "anthropic", "openai-agents")] == hints
+    assert [
+        f'in Cortex\'s source folder, run pip install ".[{name}]"'
+        for name in ("langgraph", "anthropic", "openai-agents")
+    ] == hints

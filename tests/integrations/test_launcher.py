@@ -14,8 +14,8 @@ from cortex.integrations import launcher
 @pytest.fixture
 def packages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder = tmp_path / "cache" / "environment"
-    (folder / "cortex_memory-1.dist-info").mkdir(parents=True)
-    (folder / "cortex_memory-1.dist-info" / "METADATA").write_text("Name: cortex-memory\nVersion: 1\n")
+    (folder / "cortex_memory_ledger-1.dist-info").mkdir(parents=True)
+    (folder / "cortex_memory_ledger-1.dist-info" / "METADATA").write_text("Name: cortex-memory-ledger\nVersion: 1\n")
     (folder.parent / "CACHEDIR.TAG").touch()
     write_program(folder, "print('first')")
     monkeypatch.syspath_prepend(folder)
@@ -26,7 +26,7 @@ def packages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def write_program(packages: Path, source: str) -> None:
     (packages / "cortex.py").write_text(source)
-    (packages / "cortex_memory-1.dist-info" / "RECORD").write_text(source)
+    (packages / "cortex_memory_ledger-1.dist-info" / "RECORD").write_text(source)
 
 
 def run_copy(home: Path) -> str:

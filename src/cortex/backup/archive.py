@@ -121,7 +121,7 @@ def _read_header(file: ChunkReader, passphrase: str) -> sodium.crypto_secretstre
     header = _FAMILY + _read_exactly(file, _HEADER.size - len(_FAMILY))
     magic, passes, memory, salt, check, start = _HEADER.unpack(header)
     if magic != _MAGIC:
-        raise Unavailable(f"{file.name} is damaged, or was written by a newer Cortex", "upgrade cortex-memory")
+        raise Unavailable(f"{file.name} is damaged, or was written by a newer Cortex", "upgrade Cortex")
     bounded = 1 <= passes <= PASSPHRASE_OPS_MAX and argon2id.MEMLIMIT_MIN <= memory <= PASSPHRASE_MEMORY_BYTES_MAX
     if _read_exactly(file, 32) != hashlib.sha256(header).digest() or not bounded:
         raise Corrupt(f"{file.name} has a damaged header", _HINT)

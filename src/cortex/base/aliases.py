@@ -245,6 +245,19 @@ RENAMED_CLASSES = {
     "ops.settled": {"PersonsWord": "AdminResolution"},
     "ops.witnessing": {"Vouched": "WitnessResult"},
 }
+# The old modules that still exist. A file at any other old path was left by an earlier installation, and is ignored.
+REMAINING_MODULES = {
+    "code.flush.model",
+    "code.merge.worktree.model",
+    "memory.recall",
+    "ops.agents",
+    "ops.facts",
+    "ops.ledger",
+    "ops.node",
+    "ops.search",
+    "ops.transfer",
+    "ops.votes",
+}
 _PREFIX = "cortex."
 
 
@@ -269,9 +282,8 @@ class AliasFinder:
             targets = [f"{current_parent}.{child}"]
             if find_spec(targets[0]) is None:
                 return None
-        existing = PathFinder.find_spec(name, path) if current_parent == parent else None
-        # A folder without `__init__.py` has no origin. It holds only stale bytecode from an old checkout.
-        spec = existing if existing and existing.origin else ModuleSpec(name, None, is_package=True)
+        existing = PathFinder.find_spec(name, path) if name.removeprefix(_PREFIX) in REMAINING_MODULES else None
+        spec = existing or ModuleSpec(name, None, is_package=True)
         spec.loader = _AliasLoader(spec, targets)  # type: ignore[assignment]
         return spec
 

@@ -1,3 +1,7 @@
-"""The version. It has its own file, so that `cortex --version` and the build need no other imports."""
+"""The distribution's name and version. `cortex --version` and the build read them without other imports."""
 
 __version__ = "0.1.0"
+
+DISTRIBUTION = "cortex-memory-ledger"
+# On PyPI, this name belongs to an unrelated project.
+FORMER_DISTRIBUTION = "cortex-memory"

@@ -66,7 +66,7 @@ def _list_pending(db: Tx) -> tuple[str, ...]:
     ):
         raise Corrupt(f"{db.filename} is not a Cortex workspace database", _RESTORE_HINT)
     if version > len(load_migrations()):
-        raise Unavailable(f"{db.filename} was written by a newer Cortex (schema {version})", "upgrade cortex-memory")
+        raise Unavailable(f"{db.filename} was written by a newer Cortex (schema {version})", "upgrade Cortex")
     return load_migrations()[version:]
 
 

@@ -56,7 +56,7 @@ def list_pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]
             f"{path} was written by a newer Cortex (schema {query_value(tx, 'PRAGMA user_version')}, this version "
             "supports "
             f"{len(migrations)})",
-            "upgrade cortex-memory",
+            "upgrade Cortex",
         )
     applied = list(tx.execute("SELECT number, sha256 FROM migration ORDER BY number"))
     for migration, (number, digest) in zip(migrations, applied, strict=False):

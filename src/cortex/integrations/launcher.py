@@ -18,6 +18,7 @@ from pathlib import Path
 
 from cortex.base.system import file_lock
 from cortex.base.system.python_command import build_python_command
+from cortex.base.version import DISTRIBUTION
 from cortex.errors import Unavailable
 
 COPY_FOLDER = "program"
@@ -43,7 +44,7 @@ def copy_if_cached(home: Path) -> Path | None:
     target = home / COPY_FOLDER
     try:
         # The packages may not be under `sys.prefix`, because `uv run --with` layers an empty environment on top.
-        packages = Path(str(metadata.distribution("cortex-memory").locate_file("")))
+        packages = Path(str(metadata.distribution(DISTRIBUTION).locate_file("")))
         home.mkdir(mode=0o700, parents=True, exist_ok=True)
         with (
             target.with_suffix(".lock").open("a") as lock,

@@ -11,7 +11,7 @@ from typing import Any
 from starlette.types import ASGIApp
 
 from cortex.base import limits
-from cortex.errors import Unavailable
+from cortex.errors import Unavailable, advise_extra
 from cortex.settings import Settings
 
 
@@ -43,7 +43,7 @@ def _create_server(site: ASGIApp, settings: Settings, listening: socket.socket) 
         embed = importlib.import_module("granian.server.embed")
         constants, net = importlib.import_module("granian.constants"), importlib.import_module("granian.net")
     except ImportError:
-        raise Unavailable("HTTP/2 needs granian", "pip install 'cortex-memory[http2]'") from None
+        raise Unavailable("HTTP/2 needs granian", advise_extra("http2")) from None
     host, port = listening.getsockname()[:2]
     server = embed.Server(
         site,

@@ -206,7 +206,7 @@ def test_without_usearch_vectors_are_searched_by_their_bits(opening: Opening, mo
     hits = meant(memory, "red boat").hits
 
     assert (10, []) == (len(hits), beside(memory))
-    assert (True, True) == (check(memory).ok, "cortex-memory[scale]" in check(memory).found)
+    assert (True, True) == (check(memory).ok, ".[scale]" in check(memory).found)
 
 
 def test_a_process_that_only_stores_and_searches_imports_no_usearch(tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 from importlib.util import find_spec
 
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Invalid, Unavailable, advise_extra
 from cortex.settings import Settings
 
 
@@ -10,4 +10,4 @@ def require_mirror(settings: Settings) -> None:
     if not settings.surreal_url:
         raise Invalid("no mirror is configured", "set surreal.url (CORTEX_SURREAL_URL) to `embedded` or to a server")
     if find_spec("surrealdb") is None:
-        raise Unavailable("the mirror needs the extra `surreal`", 'in Cortex\'s folder, run pip install ".[surreal]"')
+        raise Unavailable("the mirror needs the extra `surreal`", advise_extra("surreal"))

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from cortex.backup.storage.folder import FolderStorage
 from cortex.base.system.files import is_folder_path, is_url
-from cortex.errors import Corrupt, Invalid, Unavailable
+from cortex.errors import Corrupt, Invalid, Unavailable, advise_extra
 from cortex.settings import Settings
 
 _S3_URL = re.compile(r"s3://([\w.-]+)(?:/([^@]*))?")
@@ -48,7 +48,7 @@ def _open_bucket(settings: Settings, url: str) -> tuple[Storage, str | None]:
     try:
         from cortex.backup.storage.bucket import BucketStorage  # Imported here because it needs the `s3` extra.
     except ImportError as error:
-        raise Unavailable(f"S3 storage needs the package {error.name}", "install Cortex with its extra `s3`") from None
+        raise Unavailable(f"S3 storage needs the package {error.name}", advise_extra("s3")) from None
     bucket, key = match[1], match[2] or ""
     if key and not {"", ".", ".."}.isdisjoint(key.removesuffix("/").split("/")):
         raise Invalid(f"{url} has an empty or relative path segment", "remove `//`, `.` and `..`")

@@ -14,7 +14,7 @@ from cortex.bench.memory import peers
 from cortex.bench.task import Task
 from cortex.bench.votes import scenarios, simulation_suite
 from cortex.bench.votes.simulation import SimulatedRun
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Invalid, Unavailable, advise_extra
 
 FORMATS = ("svg", "png")
 
@@ -35,7 +35,7 @@ def choose_format(target: Path) -> str:
     if extension not in FORMATS:
         raise Invalid(f"unsupported plot format: {target.name}", "use a name that ends in .svg or .png")
     if peers.find_version("matplotlib") is None:
-        raise Unavailable("cannot plot: matplotlib is not installed", "pip install 'cortex-memory[plots]'")
+        raise Unavailable("cannot plot: matplotlib is not installed", advise_extra("plots"))
     return extension
 
 

@@ -2,12 +2,15 @@
 
 import asyncio
 import shlex
+from importlib import metadata
+from pathlib import Path
 
 import click
 from msgspec import structs
 
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
+from cortex.base.version import DISTRIBUTION, FORMER_DISTRIBUTION
 from cortex.cli.click_classes import read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
@@ -49,6 +52,7 @@ class DoctorCommand(OperationCommand):
             *_check_private(settings),
             *_check_clients(settings),
             *_check_renamed_project(settings),
+            *_check_former_distribution(),
         ]
         checks += _check_merge_driver()
         return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=global_options.json)
@@ -81,6 +85,18 @@ def _check_private(settings: Settings) -> list[Check]:
         return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]
     message = f"`user` facts stay in {settings.private_db}" if is_private else SHARED_FOUND
     return [Check(name="personal facts", ok=True, found=message, hint="" if is_private else SHARED_HINT)]
+
+
+def _check_former_distribution() -> list[Check]:
+    """Report a package of the former name that shares Cortex's files. pip leaves it behind in an upgrade."""
+    packages = Path(__file__).parents[3]
+    former = metadata.distributions(name=FORMER_DISTRIBUTION, path=[str(packages)])
+    # Only an installed package has a RECORD. A source folder may hold the metadata of an earlier build.
+    if not any(distribution.read_text("RECORD") for distribution in former):
+        return []
+    message = f"the package {FORMER_DISTRIBUTION} is also installed, and upgrading it would overwrite Cortex"
+    hint = f"run `pip uninstall {FORMER_DISTRIBUTION} {DISTRIBUTION}`, then `pip install .` in Cortex's source folder"
+    return [Check(name="package", ok=False, found=message, hint=hint)]
 
 
 def _check_merge_driver() -> list[Check]:

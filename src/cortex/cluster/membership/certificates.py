@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.base.system import files
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Invalid, Unavailable, advise_extra
 
 try:
     from cryptography import x509
@@ -18,7 +18,7 @@ try:
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 except ImportError:
-    raise Unavailable("a cluster needs the package cryptography", "pip install 'cortex-memory[cluster]'") from None
+    raise Unavailable("a cluster needs the package cryptography", advise_extra("cluster")) from None
 
 # Every member holds the CA's key, so short-lived member certificates would add no protection.
 LIFETIME = timedelta(days=20 * 365)

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from cortex.errors import advise_extra
+
 
 @contextmanager
 def require_extra(extra: str) -> Iterator[None]:
@@ -10,5 +12,5 @@ def require_extra(extra: str) -> Iterator[None]:
     try:
         yield
     except ImportError as error:
-        message = f"this adapter needs the extra {extra!r} ({error}); pip install 'cortex-memory[{extra}]'"
+        message = f"this adapter needs the extra {extra!r} ({error}); {advise_extra(extra)}"
         raise type(error)(message, name=error.name) from error

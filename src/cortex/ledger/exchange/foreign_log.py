@@ -59,7 +59,7 @@ def hash_range(sent: LogRange) -> CheckedRange:
     batch = (sent.start, 0)
     for idx, leaf in enumerate(sent.leaves, sent.start):
         if leaf.v != encoding.VERSION or leaf.kind not in encoding.KINDS:
-            raise Invalid(f"entry {idx} is of an unknown kind or version: upgrade this node", "upgrade cortex-memory")
+            raise Invalid(f"entry {idx} is of an unknown kind or version: upgrade this node", "upgrade Cortex")
         batch = (idx, leaf.batch_n) if idx == sum(batch) else batch
         require((leaf.batch, leaf.batch_n) == batch, f"the batch of entry {idx} is incomplete")
         require(leaf.digest is None or _HASH.fullmatch(leaf.digest), f"entry {idx} has a malformed digest")

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from cortex.base import limits, times
 from cortex.base.system import http_post
 from cortex.base.system.http_post import HttpFailure
-from cortex.errors import Corrupt, Invalid, Unavailable
+from cortex.errors import Corrupt, Invalid, Unavailable, advise_extra
 
 if TYPE_CHECKING:
     from cryptography.x509 import Certificate
@@ -29,7 +29,7 @@ TIMESTAMP_SECONDS = 10
 TIMESTAMP_RETRY_MS = 5_000
 TIMESTAMP_NAME_CHARS = 200
 
-INSTALL_HINT = "install cortex-memory[timestamps]"
+INSTALL_HINT = advise_extra("timestamps")
 
 _SHA256 = "2.16.840.1.101.3.4.2.1"
 _GRANTED, _GRANTED_WITH_CHANGES = 0, 1

@@ -24,7 +24,7 @@ from nacl.exceptions import CryptoError
 from cortex.base import limits, metrics
 from cortex.base.system.circuit_breaker import Breaker
 from cortex.base.version import __version__
-from cortex.errors import Invalid
+from cortex.errors import Invalid, advise_extra
 
 # Timeouts and concurrency limits of the shared cache.
 SHARED_WAIT_SECONDS = 0.05
@@ -48,9 +48,7 @@ class RedisCache:
         try:
             self._library: Any = importlib.import_module("redis.asyncio")
         except ImportError:
-            raise Invalid(
-                "redis.url is set, but the package `redis` is not installed", "pip install 'cortex-memory[redis]'"
-            ) from None
+            raise Invalid("redis.url is set, but the package `redis` is not installed", advise_extra("redis")) from None
         self.breaker = Breaker()
         self._url = url
         self._prefix = f"cortex:{file.hex()}:"

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 from cortex.base.system import files
 from cortex.db.connect import Tx, is_writable, query_integer
-from cortex.errors import Corrupt, CortexError, Unavailable
+from cortex.errors import Corrupt, CortexError, Unavailable, advise_extra
 from cortex.retrieval.index import vector_store
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 
@@ -34,7 +34,7 @@ SIDECAR_NEWER_ONE_IN = 4
 SIDECAR_CLAIM_SECONDS = 60
 
 KINDS = (PASSAGE, WINDOW)
-INSTALL_HINT = "pip install 'cortex-memory[scale]'"
+INSTALL_HINT = advise_extra("scale")
 
 _LIBRARY = "usearch"
 # The links per vector, and the candidates considered for those links. These values give the recall of a full scan.

@@ -13,6 +13,7 @@ from starlette.types import ASGIApp
 
 from cortex.base import tracing
 from cortex.base.version import __version__
+from cortex.errors import advise_extra
 
 TRACES_STOP_SECONDS = 5
 
@@ -66,7 +67,7 @@ def _create_exporter(environ: Mapping[str, str]) -> Any:
             return importlib.import_module("opentelemetry.sdk.trace.export").ConsoleSpanExporter(out=sys.stderr)
         return importlib.import_module("opentelemetry.exporter.otlp.proto.http.trace_exporter").OTLPSpanExporter()
     except ImportError:
-        logger.warning("tracing is disabled: it needs `pip install 'cortex-memory[otel]'`")
+        logger.warning("tracing is disabled, because OpenTelemetry is not installed; %s", advise_extra("otel"))
         return None
 
 
