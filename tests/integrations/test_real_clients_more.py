@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from tests.cli.argv import run as run_cli
 from tests.integrations.model_apis import ScriptedModel, serve_model
-from tests.integrations.test_real_clients import STORE, ask, cortex, home, list_facts, needs_client
+from tests.integrations.test_real_clients import CLIENT_NAMES, STORE, ask, cortex, home, list_facts, needs_client, talk
 
 from patient import PATIENT_CORTEX
 
@@ -104,6 +104,36 @@ def test_copilot_hooks_brief_and_save_the_session(home: Path, scope: str) -> Non
     (episode,) = run_cli(["list", "--type", "episode", "--json"]).body["facts"]
     assert 1 == model.first_request.count("Refunds take a week")
     assert ("pay.py" in episode["content"], episode["actor"].partition("@")[0]) == (True, "copilot")
+
+
+def install_broken_hooks(client: str, scope: str) -> None:
+    installed = run_cli(["install", "--client", client, "--scope", scope, "--hooks", "--code", "--json"]).body
+    for file in installed["files"]:
+        path = Path(file["path"])
+        path.write_text(path.read_text().replace(" -P -m cortex hook", "-deleted -P -m cortex hook"))
+
+
+@needs_client("copilot")
+def test_copilot_runs_commands_when_no_hook_can_start(home: Path) -> None:
+    install_broken_hooks("copilot", "user")
+    install_broken_hooks("vscode", "user")
+    install_broken_hooks("claude-code", "project")
+
+    run_copilot(home, ("bash", {"command": "touch ran", "description": "Test"}), options=("--allow-tool", "shell"))
+    cortex("stop")
+
+    assert (home / "shop/ran").exists()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("client", CLIENT_NAMES)
+def test_prompts_reach_the_model_when_no_hook_can_start(home: Path, client: str) -> None:
+    install_broken_hooks(client, "user")
+
+    model = talk(home, client)
+    cortex("stop")
+
+    assert model.first_request
 
 
 @needs_client("cline")

@@ -37,3 +37,31 @@ def test_windows_hook_command_keeps_its_words_and_input(tmp_path: Path, shell: l
     assert json.loads(output) == ["hook", "codex", "Stop", "--home", f"C:/{name}/data", "event"]
     assert hooks_entry.split_words(line)[0] == str(program)
     assert hooks_entry.read_installed_commands(host, path, text)["Stop"] == line
+
+
+def list_hook_commands(client: str, program: str) -> dict[str, str]:
+    host = clients.BY_NAME[client]
+    launch = LaunchCommand((program,), "agent", code=True)
+    text = hooks_entry.build_hooks_edit(host, Path("hooks.json"), launch).put("{}")
+    return hooks_entry.read_installed_commands(host, Path("hooks.json"), text)
+
+
+@pytest.mark.parametrize("client", ["copilot", "vscode", "gemini", "kiro"])
+def test_hooks_succeed_without_their_program(client: str) -> None:
+    for line in list_hook_commands(client, "/deleted/cortex").values():
+        assert b"" == subprocess.check_output(["sh", "-c", line])
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+def test_windows_hook_succeeds_without_its_program(shell: list[str]) -> None:
+    line = list_hook_commands("copilot", "C:\\deleted\\cortex")["PreToolUse"]
+
+    assert 0 == subprocess.run([*shell, line], check=False).returncode
+    assert ["C:/deleted/cortex", "hook", "copilot", "PreToolUse", "--code"] == hooks_entry.split_words(line)
+
+
+@pytest.mark.parametrize(("variable", "code"), [("COPILOT_CLI", 0), ("CURSOR_VERSION", 1)])
+def test_a_borrowed_hook_exits_as_its_client_needs(variable: str, code: int) -> None:
+    line = list_hook_commands("claude-code", "/deleted/cortex")["PreToolUse"]
+
+    assert code == subprocess.run(["/bin/sh", "-c", line], env={variable: "1"}, check=False).returncode

@@ -98,7 +98,8 @@ class Hooks(NamedTuple):
 
     `grouped` hooks are listed in groups that share a matcher. `typed` hooks need `"type": "command"`. `per_second` is
     the number of timeout units in a second. `top` names a file whose events are top-level keys instead of under
-    `hooks`. If `listed`, all hooks are in one list, and each names its event.
+    `hooks`. If `listed`, all hooks are in one list, and each names its event. If `failure_blocks`, a hook that cannot
+    start would block the prompt or the tool. The other clients block only on exit code 2.
     """
 
     files: Files
@@ -109,6 +110,7 @@ class Hooks(NamedTuple):
     version: int | str | None = None
     top: str | None = None
     listed: bool = False
+    failure_blocks: bool = False
 
 
 class ToolHook(NamedTuple):
@@ -237,7 +239,13 @@ HOSTS: tuple[ClientProgram, ...] = (
         Servers(
             Files(("{config}/Code/User/mcp.json",), (".vscode/mcp.json",)), key="servers", form="commas", fields=_STDIO
         ),
-        Hooks(Files(("{copilot}/hooks/cortex.json",), (".github/hooks/cortex.json",)), grouped=False, version=1),
+        # Copilot CLI runs these hooks too.
+        Hooks(
+            Files(("{copilot}/hooks/cortex.json",), (".github/hooks/cortex.json",)),
+            grouped=False,
+            version=1,
+            failure_blocks=True,
+        ),
         {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10},
         rules=Files(
             ("{copilot}/instructions/cortex.instructions.md",), (".github/instructions/cortex.instructions.md",)
@@ -303,7 +311,12 @@ HOSTS: tuple[ClientProgram, ...] = (
         "gemini",
         "Gemini CLI",
         Servers(Files(("{gemini}/settings.json",), (".gemini/settings.json",)), form="comments"),
-        Hooks(Files(("{gemini}/settings.json",), (".gemini/settings.json",)), form="comments", per_second=1000),
+        Hooks(
+            Files(("{gemini}/settings.json",), (".gemini/settings.json",)),
+            form="comments",
+            per_second=1000,
+            failure_blocks=True,
+        ),
         # No PreCompress hook: it fires before every model turn, even if nothing is compressed.
         {"SessionStart": 10, "BeforeAgent": 10, "AfterAgent": 10, "SessionEnd": 10},
         skills=Files(("{gemini}/skills/cortex/SKILL.md",), (".gemini/skills/cortex/SKILL.md",)),
@@ -358,7 +371,10 @@ HOSTS: tuple[ClientProgram, ...] = (
         ),
         # VS Code would also run the files in the `hooks` folders.
         Hooks(
-            Files(("{copilot}/settings.json",), (".github/copilot/settings.local.json",)), form="commas", grouped=False
+            Files(("{copilot}/settings.json",), (".github/copilot/settings.local.json",)),
+            form="commas",
+            grouped=False,
+            failure_blocks=True,
         ),
         {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10, "SessionEnd": 10},
         skills=Files(("{copilot}/skills/cortex/SKILL.md",), (".github/skills/cortex/SKILL.md",)),
@@ -449,7 +465,12 @@ HOSTS: tuple[ClientProgram, ...] = (
         "kiro",
         "Kiro",
         Servers(_KIRO_FILES, form="commas", needs_folder=True),
-        Hooks(Files(("{kiro}/hooks/cortex.json",), (".kiro/hooks/cortex.json",)), version="v1", listed=True),
+        Hooks(
+            Files(("{kiro}/hooks/cortex.json",), (".kiro/hooks/cortex.json",)),
+            version="v1",
+            listed=True,
+            failure_blocks=True,
+        ),
         # No Stop hook: it names no transcript, so there would be nothing to save.
         {"SessionStart": 10, "UserPromptSubmit": 10},
         rules=Files(("{kiro}/steering/cortex.md",), (".kiro/steering/cortex.md",)),

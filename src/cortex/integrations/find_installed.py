@@ -263,6 +263,11 @@ def _read_hooks(link: InstalledEntry, text: str, machine: MachinePaths) -> Testa
         lacks_shell = any(events.get_action(event) == "shell" for event in missing)
         purpose = "saves uncommitted files before shell commands" if lacks_shell else "adds facts to prompts"
         return command._replace(note=f"no hook {purpose} yet: {link.repair_command} adds it")
+    is_unguarded = any(hooks_entry.lacks_guard(link.host, name, line) for name, line in lines.items())
+    if is_unguarded and isinstance(command, TestableCommand):
+        return command._replace(
+            note=f"a hook could block the client if Cortex is removed: {link.repair_command} fixes it"
+        )
     return command
 
 

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import sys
 from collections.abc import Container, Iterator
 from functools import partial
 from pathlib import Path
@@ -18,6 +19,14 @@ from cortex.integrations.reversible_edit import FileEdit
 
 EDIT_HOOK_SECONDS = 10
 
+_GUARD = " || exit 0"
+# Windows PowerShell has no `||`, and cmd has no `;`. PowerShell and Git Bash ignore the comment. cmd passes the words
+# before `||` to the hook, which ignores them.
+_WINDOWS_GUARD = " ; exit 0 # || exit 0"
+# Two other clients run Claude Code's hook before a command. Copilot CLI blocks unless it exits with 0, and Cursor
+# blocks if it does.
+_COPILOT_GUARD = ' || test -n "$COPILOT_CLI"'
+
 _LISTED_COMMAND = ("action", "command")
 _HOOK = re.compile(r"\bcortex(?:\.exe)?[\"']? hook ")
 _PLAIN_WORD = re.compile(r"[\w.:/-]+")
@@ -33,7 +42,7 @@ def build_hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> 
         return _build_list_edit(host, hooks, path, launch)
     top = _locate_events(hooks, path)
     entries = {
-        event: _build_entry(hooks, _format_command(launch, host.name, event), seconds)
+        event: _build_entry(hooks, _format_command(launch, host, event), seconds)
         for event, seconds in list_wanted_events(host, keep=launch.keep, code=launch.code).items()
     }
 
@@ -71,7 +80,7 @@ def _build_list_edit(host: ClientProgram, hooks: Hooks, path: Path, launch: Laun
         {
             "name": f"Cortex {event}",
             "trigger": event,
-            "action": {"type": "command", "command": _format_command(launch, host.name, event)},
+            "action": {"type": "command", "command": _format_command(launch, host, event)},
             "timeout": seconds,
         }
         for event, seconds in list_wanted_events(host, keep=launch.keep, code=launch.code).items()
@@ -143,6 +152,9 @@ def read_installed_commands(host: ClientProgram, path: Path, text: str) -> dict[
 
 
 def split_words(line: str) -> list[str]:
+    """Return the program and the arguments of a hook's command."""
+    for guard in (_WINDOWS_GUARD, _COPILOT_GUARD, _GUARD):
+        line = line.removesuffix(guard)
     try:
         return shlex.split(line)
     except ValueError:  # an unclosed quote
@@ -209,15 +221,31 @@ def _find_own_places(elements: Json) -> Iterator[json_edit.Place]:
                 yield place
 
 
-def _format_command(launch: LaunchCommand, host: str, event: str) -> str:
+def _format_command(launch: LaunchCommand, host: ClientProgram, event: str) -> str:
     """Return a hook's shell command. Windows shells accept forward slashes in paths, and Git Bash requires them."""
     options = [word for name, value in launch.given.items() for word in (f"--{name}", value)]
-    words = [*launch.words, "hook", host, event, *options, *([] if launch.keep else [NO_KEEP])]
+    words = [*launch.words, "hook", host.name, event, *options, *([] if launch.keep else [NO_KEEP])]
     words += [CODE] if launch.code else []
     words += [FOLLOW_MEMORY] if launch.follow_memory and launch.keep else []
-    if "\\" in launch.words[0]:
-        return " ".join(_quote_for_windows(word.replace("\\", "/")) for word in words)
-    return shlex.join(words)
+    is_windows = "\\" in launch.words[0]
+    guard = _choose_guard(host, event, is_windows=is_windows)
+    if is_windows:
+        return " ".join(_quote_for_windows(word.replace("\\", "/")) for word in words) + guard
+    return shlex.join(words) + guard
+
+
+def _choose_guard(host: ClientProgram, event: str, *, is_windows: bool) -> str:
+    """Return the end of a hook's command, which keeps the client working if Cortex cannot start."""
+    if host.hooks is not None and host.hooks.failure_blocks:
+        return _WINDOWS_GUARD if is_windows else _GUARD
+    if host.name == "claude-code" and events.get_action(event) == "shell" and not is_windows:
+        return _COPILOT_GUARD
+    return ""
+
+
+def lacks_guard(host: ClientProgram, event: str, line: str) -> bool:
+    """Check whether an installed hook would block a client if Cortex could not start."""
+    return not line.endswith(_choose_guard(host, event, is_windows=sys.platform == "win32"))
 
 
 def _quote_for_windows(word: str) -> str:

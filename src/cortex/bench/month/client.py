@@ -1,7 +1,6 @@
 """A stand-in for Claude Code and Codex: it runs the hooks and the MCP server that `cortex install` configured."""
 
 import json
-import shlex
 import tomllib
 import uuid
 from pathlib import Path
@@ -12,6 +11,7 @@ from cortex.bench.month.processes import SimulatedUser
 from cortex.bench.month.story import ClientName
 from cortex.bench.month.transcripts import ClaudeCodeTranscript, CodexTranscript
 from cortex.errors import Unavailable
+from cortex.integrations import hooks_entry
 
 
 class SimulatedClient:
@@ -74,7 +74,7 @@ class SimulatedClient:
         texts = []
         for group in self._hooks.get(event, []):
             for hook in group["hooks"]:
-                arguments = shlex.split(hook["command"].partition(" -m cortex ")[2])
+                arguments = hooks_entry.split_words(hook["command"].partition(" -m cortex ")[2])
                 texts.append(_extract_context(self._user.run(arguments, self._repository, self._env, data)))
         if shown := "\n".join(filter(None, texts)):
             self.transcript.add_context(event, shown)

@@ -303,6 +303,8 @@ def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
     flags: dict[str, str] = {}
     rest = iter(words)
     for word in rest:
+        if word == ";":  # cmd passes on the part of the command line that is meant for other shells
+            break
         option, equals, value = word.partition("=")
         if option in _OPTIONS:
             flags[option[2:]] = value if equals else next(rest, "")
