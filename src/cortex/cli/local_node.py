@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, cast
 from msgspec import structs
 
 from cortex.app import get_default_actor
-from cortex.db.connect import connect
+from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.integrations.hooks.recall_from_file import keeps_user
 from cortex.memory.background import backlog
@@ -79,5 +79,5 @@ def has_foreign_vectors(settings: Settings) -> bool:
 
     `embed` would replace such vectors, and an import must not trigger that.
     """
-    with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+    with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         return backlog.find_stored_embedder(tx) not in (None, choose.get_embedder_name(settings))

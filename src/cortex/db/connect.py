@@ -14,7 +14,7 @@ import apsw
 from cortex.base import limits
 from cortex.base.system.files import stat_or_none
 from cortex.db.idle_file import open_if_idle
-from cortex.db.sqlite_errors import translate
+from cortex.db.sqlite_errors import is_out_of_space, translate
 from cortex.errors import Invalid, Unavailable
 
 # The write-ahead log is checkpointed after this many 4 KiB pages. A checkpoint writes each changed page only once, so a
@@ -76,9 +76,31 @@ def connect(
     return _connect_once(path, busy_timeout_ms, vfs, pages_kib)
 
 
+def connect_reader(
+    path: Path, *, busy_timeout_ms: int, vfs: str | None = None, pages_kib: int = limits.PAGES_KIB
+) -> apsw.Connection:
+    """Like `connect`, but return a read-only connection if the disk has no room for SQLite's -wal and -shm files."""
+    try:
+        return connect(path, busy_timeout_ms=busy_timeout_ms, vfs=vfs, pages_kib=pages_kib)
+    except Unavailable as error:
+        if not is_out_of_space(error):
+            raise
+        connection = open_if_idle(path)
+        if connection is None:
+            raise
+    return _configure(connection, path, busy_timeout_ms, pages_kib)
+
+
 def _connect_once(path: Path, busy_timeout_ms: int, vfs: str | None, pages_kib: int) -> apsw.Connection:
     try:
         connection = _open(path, vfs)
+    except apsw.Error as error:
+        raise translate(error, str(path)) from error
+    return _configure(connection, path, busy_timeout_ms, pages_kib)
+
+
+def _configure(connection: apsw.Connection, path: Path, busy_timeout_ms: int, pages_kib: int) -> apsw.Connection:
+    try:
         set_lock_wait(connection, busy_timeout_ms)
         # Without this, SQLite plans some queries by their bound values and prepares the statement again for each value.
         # That includes the statements that FTS5 runs internally for each word.
@@ -87,6 +109,7 @@ def _connect_once(path: Path, busy_timeout_ms: int, vfs: str | None, pages_kib: 
             f"{_PRAGMAS} PRAGMA cache_size = -{pages_kib}; PRAGMA wal_autocheckpoint = {LOG_PAGES}"
         ).fetchall()  # if a pragma returns a row, the later pragmas run only after that row is read
     except apsw.Error as error:
+        connection.close()
         raise translate(error, str(path)) from error
     return connection
 

@@ -14,7 +14,16 @@ from cortex.base import limits, tracing
 from cortex.base.system.files import stat_or_none
 from cortex.db import migrate
 from cortex.db.backup import check_integrity, copy_to
-from cortex.db.connect import Tx, connect, create_file, enable_wal, is_writable, query_integer, set_lock_wait
+from cortex.db.connect import (
+    Tx,
+    connect,
+    connect_reader,
+    create_file,
+    enable_wal,
+    is_writable,
+    query_integer,
+    set_lock_wait,
+)
 from cortex.db.idle_file import is_outdated
 from cortex.db.readers import Readers
 from cortex.db.sqlite_errors import translate
@@ -35,6 +44,7 @@ class Database:
         self,
         path: Path,
         open_connection: Callable[[], apsw.Connection],
+        watch: apsw.Connection,
         writer: Writer,
         readers: Readers,
         schema_backup: Path | None,
@@ -46,7 +56,7 @@ class Database:
         self._writer = writer
         self._readers = readers
         # This connection never writes, so its `data_version` changes with every commit.
-        self._watch: apsw.Connection | None = open_connection()
+        self._watch: apsw.Connection | None = watch
         self._watch.set_busy_timeout(0)
         self._watch_lock = threading.Lock()
         # The event loop and the version cached for its current iteration.
@@ -77,13 +87,18 @@ class Database:
         def open_connection() -> apsw.Connection:
             return connect(path, busy_timeout_ms=busy_timeout_ms, vfs=vfs, pages_kib=pages_kib)
 
+        def open_reader() -> apsw.Connection:
+            return connect_reader(path, busy_timeout_ms=busy_timeout_ms, vfs=vfs, pages_kib=pages_kib)
+
         try:
-            schema_backup = _prepare_schema(open_connection, path, known, busy_timeout_ms)
+            schema_backup = _prepare_schema(open_connection, open_reader, path, known, busy_timeout_ms)
         except apsw.Error as error:
             raise translate(error, str(path)) from error
         writer = Writer(str(path), open_connection, len(known), batch_ops)
         writer.start()
-        return cls(path, open_connection, writer, Readers(str(path), open_connection, readers), schema_backup)
+        return cls(
+            path, open_connection, open_reader(), writer, Readers(str(path), open_reader, readers), schema_backup
+        )
 
     async def write(self, run: Callable[[Tx], T]) -> T:
         """Run `run` in the writer's next transaction, and return its result after COMMIT.
@@ -231,6 +246,7 @@ def _read_data_version(tx: Tx) -> int:
 
 def _prepare_schema(
     open_connection: Callable[[], apsw.Connection],
+    open_reader: Callable[[], apsw.Connection],
     path: Path,
     known: tuple[migrate.Migration, ...],
     busy_timeout_ms: int,
@@ -239,14 +255,18 @@ def _prepare_schema(
 
     Several processes may call this at once.
     """
-    connection = open_connection()
+    connection = open_reader()
     backup = None
     try:
         connection.execute("BEGIN")  # one snapshot, as another process may be creating the database
         pending = migrate.list_pending_migrations(connection, str(path), known)
         connection.execute("COMMIT")
-        if not pending and connection.readonly("main"):
-            return None
+        if connection.readonly("main"):
+            if not pending:
+                return None
+            # A full disk must be reported as such, and not as a read-only file.
+            connection.close()
+            connection = open_connection()
         enable_wal(connection, busy_timeout_ms)
         if not pending:
             return None

@@ -26,6 +26,11 @@ def translate(error: apsw.Error, path: str) -> CortexError:
     return Internal(f"unexpected SQLite error in {path}: {error}", "run `cortex doctor`")
 
 
+def is_out_of_space(error: CortexError) -> bool:
+    """Check whether SQLite failed because it could not grow a file."""
+    return getattr(error.__cause__, "extendedresult", None) in (apsw.SQLITE_FULL, apsw.SQLITE_IOERR_SHMSIZE)
+
+
 def _make_busy_error(_: apsw.Error, path: str) -> CortexError:
     return Unavailable(
         f"{path} is locked by another process",

@@ -8,7 +8,7 @@ from pathlib import Path
 import apsw
 from msgspec import Struct
 
-from cortex.db.connect import Tx, connect, query_value
+from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.errors import CortexError
 from cortex.memory import projects
 from cortex.settings import Settings, get_default_project, known_folders
@@ -52,7 +52,7 @@ def locate_project(settings: Settings, folder: Path, tx: Tx | None = None) -> Pr
     if tx is not None:
         return _locate(tx, settings, name, checkout)
     try:
-        with closing(connect(settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as connection:
+        with closing(connect_reader(settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as connection:
             connection.execute("BEGIN")
             return _locate(connection, settings, name, checkout)
     except (CortexError, apsw.Error):
@@ -84,7 +84,7 @@ class RenameWatcher:
         if (stamp := self._read_stamp()) == self._seen:
             return name
         try:
-            with closing(connect(self._settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as tx:
+            with closing(connect_reader(self._settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as tx:
                 present = projects.follow_renames(tx, name)
         except (CortexError, apsw.Error):
             return name  # the next call tries again
@@ -123,7 +123,7 @@ def _spell_project(tx: Tx, settings: Settings, name: str) -> str:
     private: list[str] = []
     with (
         suppress(CortexError, apsw.Error),
-        closing(connect(settings.private_db, busy_timeout_ms=LOCATION_BUSY_MS)) as other,
+        closing(connect_reader(settings.private_db, busy_timeout_ms=LOCATION_BUSY_MS)) as other,
     ):
         private = spellings.list_projects(other, name)  # there may be no private database
     return spellings.choose_project(tx, name, private)

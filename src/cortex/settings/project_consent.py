@@ -126,9 +126,9 @@ def _query(settings: Settings, sql: str, *values: str) -> bool:
     if not settings.db.is_file():
         return False
     from cortex.base.letter_case import build_glob
-    from cortex.db.connect import connect  # imported lazily, since most commands do not need SQLite here
+    from cortex.db.connect import connect_reader  # imported lazily, since most commands do not need SQLite here
 
-    with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+    with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         return tx.table_exists("main", "fact") and bool(
             tx.execute(sql, (build_glob(settings.project or ""), *values)).fetchall()
         )

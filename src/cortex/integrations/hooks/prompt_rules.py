@@ -9,9 +9,10 @@ from typing import NamedTuple
 from cortex import settings
 from cortex.base import ids, times
 from cortex.base.quoting import quote
+from cortex.errors import CortexError
 from cortex.importers.transcripts import rules
 from cortex.importers.transcripts.private_text import PrivateWords, split_private, strip_client_text
-from cortex.integrations.hooks import activity, save_queue, sessions
+from cortex.integrations.hooks import activity, error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedRule
 from cortex.settings import Settings
@@ -39,7 +40,7 @@ class RuleReply(NamedTuple):
 
 
 def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
-    """Queue and announce a prompt's explicit rules, and queue its candidates silently. Raises if queueing fails."""
+    """Queue and announce a prompt's explicit rules, and queue its candidates silently."""
     if event.subagent or len(event.prompt) > PROMPT_CHARS_MAX:
         return RuleReply()
     public, private = split_private(event.prompt, rules.GAP)
@@ -60,11 +61,16 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
         # A reminder to store would make the model save the secret or private text that was just filtered out.
         nudges = not accepted and not private.strip() and allowed == stated and state.nudges < SESSION_NUDGES_MAX
         state.nudges += nudges
-    # Candidates come first, so that a failure here cannot leave a rule stored but not announced.
-    if candidates:
-        _enqueue_candidates(config, event, flags, candidates)
-    if accepted:
-        return _describe(_enqueue(config, event, flags, accepted), len(stated) - len(accepted))
+    try:
+        # Candidates come first, so that a failure here cannot leave a rule stored but not announced.
+        if candidates:
+            _enqueue_candidates(config, event, flags, candidates)
+        if accepted:
+            return _describe(_enqueue(config, event, flags, accepted), len(stated) - len(accepted))
+    except (OSError, CortexError) as error:
+        if not accepted:
+            raise
+        return _report_failure(accepted, error)
     return RuleReply(NUDGE if nudges else "", has_candidates=bool(candidates))
 
 
@@ -107,7 +113,7 @@ def _enqueue_candidates(config: Settings, event: Event, flags: dict[str, str], t
 
 def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> list[QueuedRule]:
     # Imported here, because few prompts state a rule.
-    from cortex.db.connect import connect
+    from cortex.db.connect import connect_reader
     from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
     from cortex.memory import captured
 
@@ -116,7 +122,7 @@ def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[
     for text in texts:
         kind, project = _classify(config, text, resolved_flags["project"])
         if config.private_db.exists():
-            with closing(connect(config.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx:
+            with closing(connect_reader(config.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx:
                 # Another process may still be creating the database.
                 fact_id = captured.choose_rule_id(tx if tx.table_exists("main", "fact") else None, project, text)
         else:
@@ -144,3 +150,12 @@ def _describe(queued: list[QueuedRule], left_out: int) -> RuleReply:
     return RuleReply(
         f"{notice}\nDo not store the listed text again. Tell the user in one line that it is saved.", notice
     )
+
+
+def _report_failure(texts: list[str], error: OSError | CortexError) -> RuleReply:
+    """Tell the user directly that their rules are not stored. On a full disk, the error log cannot be written either."""
+    cause = error.message if isinstance(error, CortexError) else str(error)
+    error_log.write_line(settings.home(), f"cannot queue a rule: {cause}")
+    listed = "\n".join(f"- {quote(text)}" for text in texts)
+    notice = f"Cortex could not store this for future sessions ({cause}):\n{listed}"
+    return RuleReply(f"{notice}\nTell the user in one line that it is not saved, and why.", notice)

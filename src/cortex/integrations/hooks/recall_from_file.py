@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from cortex.base import limits, times
 from cortex.base.system.files import stat_or_none
-from cortex.db.connect import Tx, connect, query_value
+from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
 from cortex.memory import private_facts
@@ -141,7 +141,7 @@ class HookFiles:
     def _read(self, path: Path) -> Iterator[Tx]:
         try:
             if path not in self._opened:
-                tx = self._opened[path] = connect(path, busy_timeout_ms=HOOK_BUSY_MS)
+                tx = self._opened[path] = connect_reader(path, busy_timeout_ms=HOOK_BUSY_MS)
                 tx.execute("BEGIN")
                 if query_value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'hub_verdict'") is None:
                     tx.execute(_TABLES_OF_SYNC)

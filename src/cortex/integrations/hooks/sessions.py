@@ -62,9 +62,10 @@ def open_session_state(home: Path, session: str) -> Iterator[Session]:
             yield state
             invocation.require_client()
             if (changed := msgspec.json.encode(state)) != stored:
-                os.lseek(handle, 0, os.SEEK_SET)
-                os.ftruncate(handle, 0)
-                os.write(handle, changed)
+                with suppress(OSError):  # on a full disk, the hook must still reply
+                    os.lseek(handle, 0, os.SEEK_SET)
+                    os.ftruncate(handle, 0)
+                    os.write(handle, changed)
     finally:
         os.close(handle)
 

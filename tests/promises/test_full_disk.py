@@ -1,0 +1,58 @@
+"""On a full disk, facts can still be read, and whatever cannot be stored is reported."""
+
+import json
+import subprocess
+from contextlib import suppress
+
+import pytest
+from tests.db.test_db_faults import small_disk
+
+import cortex
+from patient import PATIENT_CORTEX
+
+__all__ = ["small_disk"]
+
+SHARED = "Orders ship on Friday"
+PRIVATE = "My orders are tests"
+
+
+@pytest.fixture
+def ballast(small_disk, monkeypatch):
+    """Store two facts, and return a file that fills the rest of their disk."""
+    subprocess.run(["mount", "-o", "remount,size=8m", small_disk], check=True)
+    monkeypatch.setenv("CORTEX_HOME", str(small_disk))
+    monkeypatch.setenv("CORTEX_PROJECT", "shop")
+    with cortex.open() as memory:
+        memory.store(SHARED)
+        memory.store(PRIVATE, private=True)
+    with suppress(OSError):
+        (small_disk / "ballast").write_bytes(bytes(8 << 20))
+    return small_disk / "ballast"
+
+
+def run_hook(event, **fields):
+    payload = json.dumps({"session_id": "one", "transcript_path": "one.jsonl", **fields})
+    return subprocess.check_output([*PATIENT_CORTEX, "hook", "claude-code", event], input=payload, text=True)
+
+
+def test_searches_work_and_writes_resume(ballast):
+    with cortex.open() as memory:
+        assert {SHARED, PRIVATE} == {hit.fact.content for hit in memory.search("orders")}
+        with pytest.raises(cortex.CortexError, match="no space left"):
+            memory.store("Orders need an address")
+
+        ballast.unlink()
+        memory.store("Orders need an address")
+
+        assert 3 == len(memory.search("orders"))
+
+
+@pytest.mark.usefixtures("ballast")
+def test_hooks_brief_and_report_an_unsaved_rule():
+    briefing = run_hook("SessionStart", source="startup")
+    reply = json.loads(run_hook("UserPromptSubmit", prompt="From now on, always use pnpm for installs."))
+
+    assert SHARED in briefing
+    assert PRIVATE in briefing
+    assert "could not store" in reply["systemMessage"]
+    assert "No space left" in reply["systemMessage"]
