@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cortex.importers.items import ReadOptions
+from cortex.importers.markup.expansion import ExpansionBudget
 from cortex.importers.notes.outline import NoteOutline, read_lines
 
 # A longer value is not substituted, so that attributes that refer to each other cannot multiply the text.
@@ -45,6 +46,7 @@ class _Parser:
     def __init__(self, lines: list[str]) -> None:
         self._lines = lines
         self._outline = NoteOutline()
+        self._budget = ExpansionBudget()
         self._attributes = dict(_BUILT_IN)
         # The `[name,…]` line that applies to the next block.
         self._style = ""
@@ -188,7 +190,10 @@ class _Parser:
             self._outline.add_property(_PROPERTIES[name], value)
 
     def _substitute(self, text: str) -> str:
-        return _REFERENCE.sub(lambda reference: self._attributes.get(reference[1].lower(), reference[0]), text)
+        return _REFERENCE.sub(self._expand_reference, text)
+
+    def _expand_reference(self, reference: re.Match[str]) -> str:
+        return self._budget.charge(self._attributes.get(reference[1].lower(), reference[0]))
 
     def _convert_inline(self, text: str) -> str:
         return _INLINE.sub(_convert_span, self._substitute(text))

@@ -7,6 +7,7 @@ from urllib.parse import unquote
 
 from cortex.importers.items import Notice, ReadOptions
 from cortex.importers.markup import org
+from cortex.importers.markup.expansion import ExpansionBudget
 from cortex.importers.notes import front_matter, hidden_text, sections
 from cortex.importers.notes.outline import NoteOutline, read_lines
 
@@ -66,6 +67,7 @@ def find_blocks(lines: Sequence[str]) -> dict[str, str]:
 
 def resolve_references(lines: Sequence[str], blocks: Mapping[str, str], *, fallback: str | None = None) -> list[str]:
     """Replace each `((id))` with the text of its block. An unknown id becomes `fallback`, or stays if that is None."""
+    budget = ExpansionBudget()
 
     def resolve(reference: re.Match[str], depth: int = 0) -> str:
         block_id = reference[2] or reference[3]
@@ -73,7 +75,9 @@ def resolve_references(lines: Sequence[str], blocks: Mapping[str, str], *, fallb
             return reference[1] or ""
         if block_id not in blocks or depth == _REFERENCE_DEPTH_MAX:
             return fallback or reference[0]
-        text = _REFERENCE.sub(lambda inner: resolve(inner, depth + 1), blocks[block_id][:_REFERENCE_CHARS_MAX])
+        text = _REFERENCE.sub(
+            lambda inner: resolve(inner, depth + 1), budget.charge(blocks[block_id][:_REFERENCE_CHARS_MAX])
+        )
         return text if len(text) < _REFERENCE_CHARS_MAX else f"{text[:_REFERENCE_CHARS_MAX]}…"
 
     return [_REFERENCE.sub(resolve, line) if "((" in line else line for line in lines]

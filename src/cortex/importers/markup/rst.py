@@ -5,6 +5,7 @@ import textwrap
 from pathlib import Path
 
 from cortex.importers.items import ReadOptions
+from cortex.importers.markup.expansion import ExpansionBudget
 from cortex.importers.notes.outline import NoteOutline, read_lines
 
 # Directives nested deeper than this are kept as text.
@@ -45,6 +46,7 @@ class _Parser:
     def __init__(self, lines: list[str]) -> None:
         self._lines = lines
         self._outline = NoteOutline()
+        self._budget = ExpansionBudget()
         # A heading's level is the order in which its style of adornment first appears.
         self._styles: list[tuple[str, bool]] = []
         self._urls = {match[1].lower(): match[2] for match in filter(None, map(_TARGET.fullmatch, lines))}
@@ -157,7 +159,7 @@ class _Parser:
         if span["literal"]:
             return f"`{span['literal']}`"
         if span["substitution"]:
-            return self._substitutions.get(span["substitution"], span[0])
+            return self._budget.charge(self._substitutions.get(span["substitution"], span[0]))
         if span["text"] is None:
             return span["note"] or span["escaped"].strip()
         if not (span["role"] or span["link"]):
@@ -171,6 +173,7 @@ class _Parser:
         if target.endswith("_"):  # the name of a target that is defined elsewhere
             target = self._urls.get(target[:-1].lower(), target)
         target = target or self._urls.get(" ".join(label.lower().split()), "")
+        self._budget.charge(target)
         return f"[{label}]({target})" if target and target != label else label
 
 
