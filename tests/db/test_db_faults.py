@@ -280,7 +280,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     except (OSError, subprocess.CalledProcessError):
         skip_for_privilege("cannot mount a file system")
     yield folder
-    subprocess.run(["umount", str(folder)], check=True)
+    subprocess.run(["umount", "--lazy", str(folder)], check=True)
 
 
 def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:

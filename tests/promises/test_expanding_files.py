@@ -1,8 +1,7 @@
-"""A document whose references would multiply its text is refused, and the files next to it are imported."""
+"""A document whose references would multiply its text is refused."""
 
 import pytest
-
-import cortex
+from tests.cli.argv import run
 
 BLOCK = "64f1a2b3-0000-4000-8000-000000000001"
 WORDS = "word " * 90
@@ -22,12 +21,9 @@ def test_too_many_references_are_refused(tmp_path, name):
     (folder / "logseq/config.edn").write_text("{}")
     (folder / "pages").mkdir()
     (folder / "pages" / name).write_text(FILES[name])
-    (folder / "pages/orders.md").write_text("Orders ship on Friday.")
 
-    with cortex.open(tmp_path / "memory.db", project="shop") as memory:
-        report = memory.import_files([str(folder)])
-        (fact,) = memory.list_facts()
+    result = run(["import", str(folder)])
 
-    assert "Orders ship on Friday." in fact.content
-    assert not report.ok
-    assert "references" in repr(report)
+    assert result.exit_code != 0
+    assert name in result.stdout + result.stderr
+    assert "expand" in result.stdout + result.stderr

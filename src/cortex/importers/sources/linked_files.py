@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from cortex.errors import TooLarge
 from cortex.errors import CortexError
 from cortex.importers import decoding, files
 from cortex.importers.items import ReadOptions
@@ -84,7 +85,11 @@ class LinkedFiles:
             referring += [source] if any("((" in line for line in lines) else []
         for source in referring:
             lines = self._read(source)
-            if (resolved := logseq.resolve_references(lines, blocks)) != lines:
+            try:
+                resolved = logseq.resolve_references(lines, blocks)
+            except TooLarge as error:
+                raise TooLarge(f"cannot import {Path(source.path).name}: {error.message}", error.hint) from None
+            if resolved != lines:
                 self._write(source, resolved)
 
     def _remove_html_rows(self, pages: Sequence[SourceFile]) -> None:

@@ -293,7 +293,7 @@ def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str],
     texts += filter(None, [reply.context])
     if reply.notice:
         notices.append(reply.notice)
-    if reply.notice or reply.has_candidates:
+    if reply.has_queued:
         save_queue.start_saving(settings.home())
 
 

@@ -36,7 +36,7 @@ class RuleReply(NamedTuple):
 
     context: str = ""
     notice: str = ""
-    has_candidates: bool = False
+    has_queued: bool = False
 
 
 def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
@@ -71,7 +71,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
         if not accepted:
             raise
         return _report_failure(accepted, error)
-    return RuleReply(NUDGE if nudges else "", has_candidates=bool(candidates))
+    return RuleReply(NUDGE if nudges else "", has_queued=bool(candidates))
 
 
 def _is_repeated(state: sessions.Session, typed: str) -> bool:
@@ -148,12 +148,12 @@ def _describe(queued: list[QueuedRule], left_out: int) -> RuleReply:
     if left_out:
         notice += "\nThe other rules in this prompt were not stored."
     return RuleReply(
-        f"{notice}\nDo not store the listed text again. Tell the user in one line that it is saved.", notice
+        f"{notice}\nDo not store the listed text again. Tell the user in one line that it is saved.", notice, has_queued=True
     )
 
 
 def _report_failure(texts: list[str], error: OSError | CortexError) -> RuleReply:
-    """Tell the user directly that their rules are not stored. On a full disk, the error log cannot be written either."""
+    """Tell the user that their rules are not stored. On a full disk, the error log cannot be written either."""
     cause = error.message if isinstance(error, CortexError) else str(error)
     error_log.write_line(settings.home(), f"cannot queue a rule: {cause}")
     listed = "\n".join(f"- {quote(text)}" for text in texts)
