@@ -11,7 +11,7 @@ import binascii
 import re
 from collections.abc import Iterator
 
-from cortex.base.sensitive import connection_strings, password_sentences, secret_values
+from cortex.base.sensitive import connection_strings, password_sentences, password_syntax, secret_values
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sensitive.match import Match, remove_overlaps
 from cortex.base.sensitive.password_words import TOPIC_WORDS
@@ -51,16 +51,8 @@ _LABEL_CHARS_MAX = 20
 _PRIVATE = compile_lazily(r"-----BEGIN (?:[A-Z0-9]{1,12} ){0,3}PRIVATE KEY(?: BLOCK)?-----")
 _BODY = compile_lazily(r"[A-Za-z0-9+/]{24}")
 
-# Commands and files that take a password without a name such as `password`, or without `=` or `:` after the name.
-_COMMAND_WORDS = ("curl ", "mysql", "mariadb ", "sshpass ", "machine ", "redis-cli ", "@tcp(", "@unix(")
-_COMMANDS = compile_lazily(r"\b(?:curl|mysql(?:dump|admin)?|mariadb|sshpass|machine|redis-cli)(?= )|@(?:tcp|unix)\(")
-_COMMAND_PASSWORD = compile_lazily(
-    r"curl [^\n|;]{0,200}?(?<= )(?:-u|--user)[ =]?[\"']?[^\s:\"']{1,64}+:(?P<login>[^\s\"'`;]{6,256}+)"
-    r"|(?:mysql\w*|mariadb) (?:[^\n|;]{0,200}? )?-p[\"']?(?P<joined>[^\s\"'`;]{6,256}+)"
-    r"|redis-cli (?:[^\n|;]{0,200}? )?-a [\"']?(?P<redis>[^\s\"'`;]{6,256}+)"
-    r"|sshpass -p ?[\"']?(?P<option>[^\s\"'`;]{6,256}+)"
-    r"|machine \S{1,256}+\s{1,8}login \S{1,128}+\s{1,8}password (?P<netrc>\S{6,256}+)"
-)
+# The connection strings of Go's MySQL driver.
+_ADDRESS = compile_lazily(r"@(?:tcp|unix)\(")
 _BEFORE_ADDRESS = compile_lazily(r":(?P<password>[^\s:/\"'`]{6,256})\Z")
 
 # Every name in `_NAME` contains one of these substrings. Checking them first is three times as fast.
@@ -132,8 +124,10 @@ def find(text: str) -> tuple[Match, ...]:
         matches += _find_named_values(text, lowered)
     if password_sentences.mentions_password(lowered):
         matches += password_sentences.find_passwords(text, lowered)
-    if _contains_any(text, _COMMAND_WORDS):
-        matches += _find_in_commands(text)
+    if _contains_any(lowered, password_syntax.STEMS):
+        matches += password_syntax.find_passwords(text, lowered)
+    if "@" in text:
+        matches += _find_before_addresses(text)
     return remove_overlaps(matches) if matches else ()
 
 
@@ -181,18 +175,11 @@ def _find_private_keys(text: str) -> Iterator[Match]:
             yield Match("private key", header.start(), at)
 
 
-def _find_in_commands(text: str) -> Iterator[Match]:
-    for command in _COMMANDS().finditer(text):
-        if command[0].startswith("@"):
-            password = _BEFORE_ADDRESS().search(text, max(0, command.start() - 257), command.start())
-        else:
-            password = _COMMAND_PASSWORD().match(text, command.start())
-        if (
-            password is not None
-            and password.lastgroup is not None
-            and secret_values.is_password(password[password.lastgroup])
-        ):
-            yield Match("password", *password.span(password.lastgroup))
+def _find_before_addresses(text: str) -> Iterator[Match]:
+    for address in _ADDRESS().finditer(text):
+        login = _BEFORE_ADDRESS().search(text, max(0, address.start() - 257), address.start())
+        if login is not None and password_syntax.is_literal(login["password"]):
+            yield Match("password", *login.span("password"))
 
 
 def _find_named_values(text: str, lowered: str) -> Iterator[Match]:

@@ -91,3 +91,9 @@ ORDINARY_WORDS = frozenset(
     fails works support input check checks admin test short long unavailable
     """)
 )
+
+# The public defaults of development containers. A project's notes often name them.
+DEFAULT_PASSWORDS = frozenset(_split_words("postgres mysql root guest minioadmin neo4j redis testing dummy"))
+
+# Words that describe a password field in a schema or a type annotation.
+TYPE_NAMES = frozenset(_split_words("text bytes boolean number varchar undefined required hashed encrypted bcrypt"))

@@ -15,8 +15,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from cortex.errors import TooLarge
-from cortex.errors import CortexError
+from cortex.errors import CortexError, TooLarge
 from cortex.importers import decoding, files
 from cortex.importers.items import ReadOptions
 from cortex.importers.markup import logseq, notion

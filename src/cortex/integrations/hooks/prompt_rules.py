@@ -148,7 +148,9 @@ def _describe(queued: list[QueuedRule], left_out: int) -> RuleReply:
     if left_out:
         notice += "\nThe other rules in this prompt were not stored."
     return RuleReply(
-        f"{notice}\nDo not store the listed text again. Tell the user in one line that it is saved.", notice, has_queued=True
+        f"{notice}\nDo not store the listed text again. Tell the user in one line that it is saved.",
+        notice,
+        has_queued=True,
     )
 
 
