@@ -1,0 +1,61 @@
+"""What agents do: their hooks capture rules and sessions, and they read briefings and search results."""
+
+import json
+from typing import Any
+
+from tests.model.actions.registry import action, current
+from tests.model.expected import Statement, write_text
+from tests.model.invariants import check_shown
+from tests.model.world import World
+
+
+def _write_private_aside(world: World) -> str:
+    """Return a part of a prompt that no file may ever contain."""
+    marker = world.expected.create_marker(is_private=True)
+    world.expected.forgotten.add(marker)
+    return f"<private>My locker is {marker}.</private>"
+
+
+def _write_turn(prompt: str, answer: str) -> list[dict[str, Any]]:
+    edit = {"type": "tool_use", "name": "Edit", "input": {"file_path": "stock.py"}}
+    return [
+        {"type": "user", "message": {"content": prompt}},
+        {"type": "assistant", "message": {"content": [edit, {"type": "text", "text": answer}]}},
+    ]
+
+
+@action()
+def capture_rule(world: World) -> None:
+    (marker,) = world.expected.add("rule", is_private=True).state.markers
+    prompt = f"From now on, label every crate with {marker}. {_write_private_aside(world)}"
+    check_shown(world, world.run_hook("UserPromptSubmit", prompt=prompt), "a prompt's facts")
+
+
+@action(has_lesson=(False, True))
+def end_session(world: World, *, has_lesson: bool) -> None:
+    (marker,) = world.expected.add("episode", is_private=True).state.markers
+    lines = _write_turn(f"Rename the flag. {_write_private_aside(world)}", f"The flag is now called {marker}.")
+    if has_lesson:
+        (marker,) = world.expected.add("lesson", is_private=True).state.markers
+        lines += _write_turn("Why does the build hang?", f"The root cause was a stale lock file in the {marker} cache.")
+    transcript = world.name_file(".jsonl")
+    transcript.write_text("".join(json.dumps(line) + "\n" for line in lines))
+    world.run_hook("SessionEnd", transcript_path=str(transcript))
+
+
+@action(weight=2)
+def start_session(world: World) -> None:
+    briefing = world.run_hook("SessionStart", source="startup")
+    check_shown(world, briefing, "the briefing")
+    for statement in world.expected.list_current():
+        # The client reads its own rule files, so the briefing omits them.
+        if statement.state.is_pinned and statement.origin in {"hand", "notes", "table", "diary", "team"}:
+            assert statement.state.markers[0] in briefing, f"LOST in the briefing: {statement.state.markers}"
+
+
+@action(current())
+def search(world: World, statement: Statement) -> None:
+    hits = world.memory.search(" ".join(sorted(statement.state.history)))
+    assert statement.id in [hit.fact.id for hit in hits], f"LOST in a search: {statement.state.markers}"
+    check_shown(world, " ".join(hit.fact.content for hit in hits), "a search")
+    check_shown(world, world.memory.recall(write_text(statement.state.markers)).text, "a recall")

@@ -1,0 +1,184 @@
+"""What a user does to facts by hand: storing, correcting, removing, reviewing and renaming."""
+
+from typing import Any
+
+import pytest
+from tests.model.actions.registry import NothingToDoError, action, current, statements
+from tests.model.expected import Statement, write_sentence, write_text
+from tests.model.invariants import check_laptop
+from tests.model.world import World
+
+import cortex
+
+
+@action(weight=2, is_private=(False, True), has_key=(False, True))
+def store(world: World, *, is_private: bool, has_key: bool) -> None:
+    statement = world.expected.add("hand", is_private=is_private)
+    statement.key = f"key{statement.number}" if has_key else None
+    text = write_text(statement.state.markers)
+    world.memory.store(text, key=statement.key, private=is_private or None)
+
+
+@action()
+def store_batch(world: World) -> None:
+    added = [world.expected.add("hand") for _ in range(2)]
+    world.memory.store_batch([{"content": write_text(each.state.markers)} for each in added])
+
+
+@action()
+def store_personal(world: World) -> None:
+    if not world.is_user_private:
+        world.memory.enable_private()
+        world.is_user_private = True
+    statement = world.expected.add("hand", is_private=True)
+    statement.is_personal = True
+    world.memory.store(write_text(statement.state.markers), project="user")
+
+
+@action()
+def relate(world: World) -> None:
+    statement = world.expected.add("relation")
+    world.memory.relate(statement.state.markers[0], "depends on", "Apollo")
+
+
+@action(current(lambda each: each.origin != "relation"), weight=2)
+def revise(world: World, statement: Statement) -> None:
+    world.memory.revise(statement.id, content=world.expected.correct(statement))
+
+
+@action(current(lambda each: not each.is_personal), weight=2, is_private=(False, False, True))
+def replace(world: World, old: Statement, *, is_private: bool) -> None:
+    new = world.expected.add("hand", is_private=is_private or old.state.is_private)
+    world.memory.store(write_text(new.state.markers), replaces=[old.id], private=is_private or None)
+    new.change(is_pinned=old.state.is_pinned)
+    old.change(status="replaced")
+
+
+@action(current(lambda each: not each.state.is_pinned), weight=3)
+def pin(world: World, statement: Statement) -> None:
+    world.memory.pin(statement.id)
+    statement.change(is_pinned=True)
+
+
+@action(current(lambda each: each.state.is_pinned))
+def unpin(world: World, statement: Statement) -> None:
+    world.memory.unpin(statement.id)
+    statement.change(is_pinned=False)
+
+
+@action(current(), weight=2)
+def retract(world: World, statement: Statement) -> None:
+    world.memory.retract(statement.id)
+    statement.change(status="retracted")
+    world.removals += 1
+
+
+@action(statements(lambda each: each.state.ids), weight=3, version=("newest", "newest", "oldest"))
+def forget(world: World, statement: Statement, version: str) -> None:
+    """Forget a statement, current or not, by any id that it has had."""
+    world.memory.forget(statement.id if version == "newest" else statement.state.ids[0])
+    world.expected.forget(statement)
+    world.removals += 1
+
+
+@action(when=current(), method=("forget_many", "retract_many"))
+def remove_several(world: World, method: str) -> None:
+    chosen = world.expected.list_current()[:2]
+    getattr(world.memory, method)(ids=[statement.id for statement in chosen], yes=True)
+    for statement in chosen:
+        if method == "forget_many":
+            world.expected.forget(statement)
+        else:
+            statement.change(status="retracted")
+    world.removals += 1
+
+
+@action(current())
+def forget_by_tag(world: World, statement: Statement) -> None:
+    world.memory.revise(statement.id, tags=["scratch"])
+    world.memory.forget_tagged(["scratch"], all_projects=True, yes=True)
+    world.expected.forget(statement)
+    world.removals += 1
+
+
+@action(is_private=(False, True))
+def delete_other_project(world: World, *, is_private: bool) -> None:
+    statement = world.expected.add("hand", is_private=is_private)
+    world.memory.store(write_text(statement.state.markers), project="scratch", private=is_private or None)
+    world.memory.delete_project("scratch", yes=True)
+    world.expected.forget(statement)
+
+
+@action(current(lambda each: each.state.is_private and not each.is_personal and each.origin != "episode"), weight=2)
+def share_private(world: World, statement: Statement) -> None:
+    world.memory.share_private([statement.id])
+    statement.change(is_private=False, ids=())
+    world.expected.private -= set(statement.state.markers)  # its earlier versions stay private
+
+
+def _find_review_item(world: World, statement: Statement, decision: str) -> Any:
+    for item in world.memory.review(limit=200).items:
+        if [statement.id] == [each.fact.id for each in item.facts] and decision in [each.name for each in item.actions]:
+            return item
+    raise NothingToDoError
+
+
+@action(
+    current(lambda each: each.origin in {"hand", "rule", "lesson", "memory"} or each.state.is_adopted),
+    weight=3,
+    decision=("retract", "retract", "edit"),
+    undo=(True, True, False),
+)
+def review(world: World, statement: Statement, decision: str, *, undo: bool) -> None:
+    item = _find_review_item(world, statement, decision)
+    before = statement.state
+    text = None
+    if decision == "edit":
+        text = world.expected.correct(statement)
+    else:
+        statement.change(status="retracted")
+    result = world.memory.review_decide([item.id], decision, text=text)
+    assert result.ok, f"REFUSED: {result}"
+    if not undo:
+        world.removals += decision == "retract"
+        return
+    check_laptop(world)
+    result = world.memory.review_undo()
+    assert result.ok, f"REFUSED: {result}"
+    statement.change(status="current", markers=before.markers, is_adopted=before.is_adopted)
+
+
+@action(when=current(lambda each: not each.is_personal))
+def rename_project(world: World) -> None:
+    name = f"shop{world.expected.take_number()}"
+    world.memory.rename_project(world.project, name)
+    world.use_project(name)
+
+
+@action(when=current(), weight=2, history=(False, True))
+def export(world: World, *, history: bool) -> None:
+    world.export = world.name_file(".jsonl")
+    world.memory.export_facts(str(world.export), all_projects=True, history=history)
+
+
+@action(when=lambda world: world.export, weight=2)
+def import_own_export(world: World) -> None:
+    """Import an earlier export of the same memory, which must change nothing."""
+    world.memory.import_files([str(world.export)], all_projects=True)
+
+
+@action(current(), fault=("stale revision", "unknown id", "secret", "secret in a batch"))
+def send_bad_request(world: World, statement: Statement, fault: str) -> None:
+    """Send a request that Cortex must refuse. It must change nothing and leave no trace."""
+    marker = world.expected.create_marker()
+    world.expected.forgotten.add(marker)
+    text = write_sentence(marker)
+    secret = f"{text} Connect to postgres://shop:Xk29fjq8Lm3v@db.example.org/shop"
+    requests = {
+        "stale revision": lambda: world.memory.revise(statement.id, content=text, if_revision=999),
+        "unknown id": lambda: world.memory.store(text, replaces=[statement.id, "00000000"]),
+        "secret": lambda: world.memory.store(secret, replaces=[statement.id]),
+        "secret in a batch": lambda: world.memory.store_batch([{"content": text}, {"content": secret}]),
+    }
+    with pytest.raises(cortex.CortexError):
+        requests[fault]()

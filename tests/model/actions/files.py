@@ -1,0 +1,146 @@
+"""What happens to the files that Cortex reads: edits, moves, deletions and damage."""
+
+import json
+from collections.abc import Callable
+
+from tests.model.actions.registry import Targets, action, current, statements
+from tests.model.expected import Statement, write_sentence
+from tests.model.invariants import check_laptop, list_facts
+from tests.model.sources import SOURCES, Source, Table
+from tests.model.world import World
+
+
+def sources(condition: Callable[[Source], object] = bool) -> Targets:
+    """Select among the sources that are not empty."""
+    return lambda world: [each for each in world.sources.values() if each.list_statements() and condition(each)]
+
+
+def _add_entry(world: World, source: Source, sentences: int) -> None:
+    statement = world.expected.add_absent(source.name, is_private=source.is_private)
+    statement.in_file = tuple(world.expected.create_marker(is_private=source.is_private) for _ in range(sentences))
+    world.expected.follow_file(statement)
+
+
+def _save(source: Source) -> None:
+    source.write()
+    source.publish()
+
+
+def start_source(world: World, name: str) -> None:
+    source = SOURCES[name](world)
+    world.sources[name] = source
+    _add_entry(world, source, sentences=1)
+    _add_entry(world, source, sentences=2)
+    source.write()
+    source.start()
+
+
+@action(lambda world: list(world.sources.values()), weight=3, sentences=(2, 1))
+def add_entry(world: World, source: Source, sentences: int) -> None:
+    _add_entry(world, source, sentences)
+    _save(source)
+
+
+@action(statements(lambda each: each.in_file), weight=5)
+def edit_entry(world: World, statement: Statement) -> None:
+    """Rewrite the last sentence of a section, row or note, whatever the user has done to its fact."""
+    source = world.sources[statement.origin]
+    statement.in_file = (*statement.in_file[:-1], world.expected.create_marker(is_private=source.is_private))
+    world.expected.follow_file(statement)
+    statement.change(is_private=source.is_private)
+    _save(source)
+
+
+@action(statements(lambda each: each.in_file), weight=2)
+def delete_entry(world: World, statement: Statement) -> None:
+    statement.in_file = ()
+    world.expected.follow_file(statement)
+    _save(world.sources[statement.origin])
+
+
+@action(sources(lambda source: source.can_move), weight=3)
+def move_file(world: World, source: Source) -> None:
+    source.move()
+    source.publish()
+
+
+@action(sources(lambda source: source.name != "imported"), weight=2)
+def remove_file_briefly(world: World, source: Source) -> None:
+    """Take a file away and put it back, as `git stash -u` and `git stash pop` do."""
+    source.remove()
+    source.publish()
+    list_facts(world.memory)
+    _save(source)
+
+
+@action(sources(lambda source: isinstance(source, Table)), weight=2)
+def add_column(world: World, table: Table) -> None:
+    table.added_columns += 1
+    _save(table)
+
+
+@action(sources(lambda source: isinstance(source, Table)), weight=2)
+def truncate_table(world: World, table: Table) -> None:
+    """Cut the file off inside its last sentence, as an interrupted copy does. Then complete it."""
+    before = {fact.content for fact in list_facts(world.memory).values()}
+    table.path.write_text(table.format_file().rpartition(" on the ")[0])
+    after = {fact.content for fact in list_facts(world.memory).values()}
+    assert before == after, f"TRUNCATED: {before ^ after}"
+    _save(table)
+
+
+@action(sources(lambda source: source.is_synced_folder), damage=("zeros", "conflict markers"))
+def damage_file_briefly(world: World, source: Source, damage: str) -> None:
+    text = source.format_file()
+    other = write_sentence(world.expected.create_marker(is_private=source.is_private))
+    conflict = f"<<<<<<< HEAD\n{text}=======\n{other}\n>>>>>>> theirs\n"
+    source.path.write_text("\0" * len(text) if damage == "zeros" else conflict)
+    check_laptop(world)
+    _save(source)
+
+
+@action(
+    sources(lambda source: source.is_synced_folder),
+    suffix=(".sync-conflict-20260102-030405-ABCDEFG", " (Bo's conflicted copy 2026-01-02)"),
+)
+def add_conflict_copy(world: World, source: Source, suffix: str) -> None:
+    marker = source.list_statements()[0].in_file[-1]
+    text = source.format_file().replace(marker, world.expected.create_marker(is_private=source.is_private))
+    source.path.with_stem(source.path.stem + suffix).write_text(text)
+    source.publish()
+
+
+@action(sources(lambda source: source.name not in {"team", "memory"}))
+def import_again(world: World, source: Source) -> None:
+    source.start()
+
+
+@action()
+def import_and_end_document(world: World) -> None:
+    statement = world.expected.add("document")
+    path = world.name_file(".md")
+    path.write_text(write_sentence(statement.state.markers[0]) + "\n")
+    world.memory.import_files([str(path)])
+    check_laptop(world)
+    world.memory.end_documents([str(path)])
+    statement.change(status="dropped")
+
+
+@action(
+    current(lambda each: each.origin == "hand" and not each.state.is_private and not each.key),
+    when=lambda world: "team" in world.sources,
+    weight=2,
+)
+def share_with_team(world: World, statement: Statement) -> None:
+    team = world.sources["team"]
+    _, output = world.run_command("share", statement.id, "--json")
+    path = world.work / json.JSONDecoder().raw_decode(output)[0]["files"][0]["path"]
+    for other in team.list_statements():
+        if team.names[other] == path.name:  # a replacement takes over the file of the fact that it replaced
+            other.in_file = ()
+    statement.origin = team.name
+    statement.in_file = statement.state.markers
+    statement.change(imported=statement.in_file, is_adopted=False)
+    team.names[statement] = path.name
+    team.front_matter[statement] = path.read_text().partition(team.format_body(statement))[0]
+    team.publish()

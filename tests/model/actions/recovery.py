@@ -1,0 +1,145 @@
+"""Backups, damaged and missing databases, and restores."""
+
+from contextlib import closing, suppress
+from pathlib import Path
+
+import apsw
+from tests.model.actions.registry import action
+from tests.model.expected import State, write_sentence
+from tests.model.invariants import list_facts, require_none, sync_and_check, sync_hub
+from tests.model.world import Backup, World
+
+import cortex
+
+# More than either database has. A number beyond the last table counts on from the first.
+TABLES_MAX = 100
+
+
+def list_saved_databases(world: World) -> list[Path]:
+    if world.backup is None:
+        return []
+    return [world.shared_db, world.private_db] if world.backup.has_private else [world.shared_db]
+
+
+# Deriving the key of an encrypted backup is slow by design, so most backups are plain.
+@action(weight=3, is_encrypted=(*[False] * 9, True))
+def back_up(world: World, *, is_encrypted: bool) -> None:
+    path = world.name_file(".backup")
+    if is_encrypted:
+        world.run_command("backup", "--all", path)
+    else:
+        world.memory.backup(str(path))
+    world.backup = Backup(
+        path=path,
+        states={statement: statement.state for statement in world.expected.statements},
+        project=world.project,
+        export=world.export,
+        removals=world.removals,
+        has_private=world.private_db.exists(),
+        is_user_private=world.is_user_private,
+    )
+
+
+def _stop_work(world: World) -> None:
+    if world.hub is not None:
+        sync_hub(world)
+    world.close_memory()
+
+
+def _expect_backup(world: World, backup: Backup) -> None:
+    """Roll the expectations back. The hub returns what it has, and files are read again."""
+    for statement in world.expected.statements:
+        is_private = statement.state.is_private
+        is_kept = not backup.has_private if is_private else world.hub is not None
+        if not is_kept:
+            source = world.sources.get(statement.origin)
+            absent = State(is_private=source.is_private if source else is_private)
+            world.expected.roll_back(statement, backup.states.get(statement, absent))
+            world.expected.follow_file(statement)
+    world.export = backup.export
+    if backup.has_private:
+        world.is_user_private = backup.is_user_private
+
+
+def _resume_work(world: World, *, may_lack_removals: bool = False) -> None:
+    backup = world.backup
+    assert backup is not None
+    if may_lack_removals and backup.removals != world.removals:
+        unchanged = [each for each in world.expected.list_current() if each.state == backup.states.get(each)]
+        require_none("LOST", {each.state.markers for each in unchanged} - list_facts(world.memory).keys())
+        world.is_over = True
+        return
+    _expect_backup(world, backup)
+    if world.hub is None:
+        world.use_project(backup.project)
+    else:
+        sync_hub(world)
+    for name in ("imported", "memory"):  # a read alone does not refresh these
+        if name in world.sources:
+            world.sources[name].publish()
+    if world.hub is not None:
+        sync_and_check(world)
+
+
+@action(when=lambda world: world.backup, weight=3)
+def restore(world: World) -> None:
+    _stop_work(world)
+    world.run_command("restore", world.backup.path)
+    _resume_work(world)
+
+
+def _destroy_root_page(database: Path, table: int) -> None:
+    with closing(apsw.Connection(str(database))) as connection:
+        connection.pragma("wal_checkpoint", "TRUNCATE")
+        size = connection.pragma("page_size")
+        query = "SELECT rootpage FROM sqlite_schema WHERE type = 'table' AND rootpage ORDER BY name"
+        pages = [page for (page,) in connection.execute(query)]
+    assert len(pages) <= TABLES_MAX
+    with database.open("r+b") as file:
+        file.seek((pages[table % len(pages)] - 1) * size)
+        file.write(bytes(size))
+
+
+@action(list_saved_databases, table=range(TABLES_MAX))
+def restore_damaged_database(world: World, database: Path, table: int) -> None:
+    """Restore over a destroyed table. Later removals may be lost only if the exit code says so."""
+    _stop_work(world)
+    _destroy_root_page(database, table)
+    code, _ = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
+    _resume_work(world, may_lack_removals=code == 1)
+
+
+@action(list_saved_databases)
+def restore_deleted_database(world: World, database: Path) -> None:
+    _stop_work(world)
+    for suffix in ("", "-wal", "-shm"):
+        Path(f"{database}{suffix}").unlink(missing_ok=True)
+    world.run_command("restore", world.backup.path, exit_codes=(0, 1))
+    _resume_work(world, may_lack_removals=True)
+
+
+@action(when=lambda world: world.backup)
+def restore_truncated_backup(world: World) -> None:
+    """Try to restore half of a backup, which must fail and change nothing."""
+    content = world.backup.path.read_bytes()
+    path = world.name_file(".backup")
+    path.write_bytes(content[: len(content) // 2])
+    world.run_command("restore", path, exit_codes=(1, 2, 3))
+
+
+@action(when=lambda world: world.is_user_private)
+def mislay_private_database(world: World) -> None:
+    """Work without the private database, then put it back. Nothing personal may be shared meanwhile."""
+    world.close_memory()
+    aside = world.private_db.rename(world.name_file(".private"))
+    with suppress(cortex.CortexError):
+        world.memory.store(write_sentence(world.expected.create_marker(is_private=True)), project="user")
+        raise AssertionError("UNNOTICED: a personal fact was stored although the private database is missing")
+    with suppress(cortex.CortexError):
+        list_facts(world.memory)
+    if world.hub is not None:
+        with suppress(cortex.CortexError):
+            world.memory.sync_hub()
+    world.close_memory()
+    assert not world.private_db.exists(), "UNNOTICED: an empty private database replaced the missing one"
+    aside.rename(world.private_db)

@@ -1,0 +1,152 @@
+"""The reference model: what a user expects the memory to hold. It knows nothing of how Cortex works.
+
+Every sentence contains a unique marker such as `zq0007x`, by which it is traced through new ids, copies and raw files.
+"""
+
+import re
+from dataclasses import dataclass, field, replace
+from typing import Literal
+
+Markers = tuple[str, ...]
+# A `dropped` statement was deleted from its file. An `absent` one is not in the database at all.
+Status = Literal["absent", "current", "dropped", "replaced", "retracted", "forgotten"]
+
+MARKER = re.compile(r"zq\d{4}x")
+
+_THINGS = ("crate", "ladder", "pallet", "scanner", "trolley", "barrel", "toolbox")
+_PLACES = ("upper shelf", "loading ramp", "north balcony", "second floor", "packing table")
+
+
+def write_sentence(marker: str) -> str:
+    number = int(marker[2:6])
+    return f"The {_THINGS[number % len(_THINGS)]} {marker} is kept on the {_PLACES[number % len(_PLACES)]}."
+
+
+def write_text(markers: Markers, separator: str = " ") -> str:
+    return separator.join(map(write_sentence, markers))
+
+
+def find_markers(text: str) -> Markers:
+    return tuple(dict.fromkeys(MARKER.findall(text)))
+
+
+@dataclass(frozen=True)
+class State:
+    """What the database knows about a statement. A restore rolls this back."""
+
+    status: Status = "absent"
+    markers: Markers = ()
+    # The markers of all its versions, which `forget` must erase.
+    history: frozenset[str] = frozenset()
+    # The ids under which it was listed, oldest first.
+    ids: tuple[str, ...] = ()
+    # The text that its file had when Cortex last read it.
+    imported: Markers = ()
+    is_private: bool = False
+    is_pinned: bool = False
+    # True if the user rewrote the file's text, or also stored it by hand.
+    is_adopted: bool = False
+
+    def rewrite(self, markers: Markers) -> "State":
+        return replace(self, status="current", markers=markers, history=self.history | set(markers))
+
+
+@dataclass(eq=False)
+class Statement:
+    """One statement, through all its edits, moves, undone retractions and shares."""
+
+    number: int
+    # `hand`, `rule`, `episode`, `lesson`, `relation`, or the name of a source of files.
+    origin: str
+    state: State = field(default_factory=State)
+    # Its text in its file now. Empty if it has no file, or was deleted there.
+    in_file: Markers = ()
+    is_personal: bool = False
+    key: str | None = None
+    # Other acceptable results of the last action. The next check adopts the one that it finds.
+    alternatives: list[State] = field(default_factory=list)
+
+    @property
+    def is_current(self) -> bool:
+        return self.state.status == "current"
+
+    @property
+    def id(self) -> str:
+        return self.state.ids[-1]
+
+    def change(self, **fields: object) -> None:
+        self.state = replace(self.state, **fields)
+
+
+@dataclass
+class Expected:
+    """All statements, the most recently used first, and the markers that must not appear in certain places."""
+
+    statements: list[Statement] = field(default_factory=list)
+    private: set[str] = field(default_factory=set)
+    forgotten: set[str] = field(default_factory=set)
+    counter: int = 0
+
+    def take_number(self) -> int:
+        self.counter += 1
+        return self.counter
+
+    def create_marker(self, *, is_private: bool = False) -> str:
+        marker = f"zq{self.take_number():04}x"
+        if is_private:
+            self.private.add(marker)
+        return marker
+
+    def add_absent(self, origin: str, *, is_private: bool = False) -> Statement:
+        statement = Statement(self.take_number(), origin, State(is_private=is_private))
+        self.statements.insert(0, statement)
+        return statement
+
+    def add(self, origin: str, *, is_private: bool = False) -> Statement:
+        statement = self.add_absent(origin, is_private=is_private)
+        statement.state = statement.state.rewrite((self.create_marker(is_private=is_private),))
+        return statement
+
+    def touch(self, statement: Statement) -> None:
+        self.statements.remove(statement)
+        self.statements.insert(0, statement)
+
+    def list_current(self) -> list[Statement]:
+        return [statement for statement in self.statements if statement.is_current]
+
+    def correct(self, statement: Statement) -> str:
+        """Give a statement a new text, and return that text."""
+        marker = self.create_marker(is_private=statement.state.is_private)
+        statement.state = statement.state.rewrite((marker,))
+        statement.change(is_adopted=True)
+        return write_sentence(marker)
+
+    def forget(self, statement: Statement) -> None:
+        state = statement.state
+        self.forgotten |= state.history
+        statement.state = State("forgotten", imported=state.imported, is_private=state.is_private)
+
+    def follow_file(self, statement: Statement) -> None:
+        """Apply whatever changed in a statement's file since Cortex last read it."""
+        if statement.in_file == statement.state.imported:
+            return
+        statement.change(imported=statement.in_file)
+        before = statement.state
+        markers = tuple(marker for marker in statement.in_file if marker not in self.forgotten)
+        if not markers:
+            if statement.is_current and not before.is_adopted:
+                statement.change(status="dropped")
+            return
+        statement.state = replace(before.rewrite(markers), is_adopted=False)
+        if before.status in {"retracted", "replaced"}:
+            # The user's decision was about the old text. Nothing is promised about the pin of a withdrawn fact.
+            statement.alternatives.append(replace(statement.state, is_pinned=not before.is_pinned))
+
+    def roll_back(self, statement: Statement, saved: State) -> None:
+        """Return a statement to its state in a backup. What the user removed since then stays removed."""
+        now = statement.state
+        statement.state = saved
+        if saved.history & self.forgotten or now.status == "forgotten":
+            self.forget(statement)
+        elif now.status == "retracted" and saved.status != "absent":
+            statement.change(status="retracted")

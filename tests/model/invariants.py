@@ -1,0 +1,140 @@
+"""The promises that must hold after every action. A failure's message starts with the kind of fault."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from tests.model.expected import MARKER, Markers, State, Statement, find_markers
+from tests.model.world import World
+
+import cortex
+from cortex.memory.model import Fact
+
+FACTS_MAX = 500
+
+_RAW_MARKER = re.compile(MARKER.pattern.encode())
+
+
+def require_none(kind: str, faults: Iterable[object]) -> None:
+    if listed := sorted(map(str, faults)):
+        raise AssertionError(f"{kind}: {', '.join(listed)}")
+
+
+def identify_fact(fact: Fact) -> Markers:
+    markers = find_markers(fact.content)
+    return markers[:1] if fact.type == "episode" else markers  # an episode may go on to quote a lesson
+
+
+def list_facts(memory: Any) -> dict[Markers, Fact]:
+    """Return the current facts, except patterns, which only quote episodes."""
+    facts = [fact for fact in memory.list_facts(all_projects=True, limit=FACTS_MAX) if fact.type != "pattern"]
+    counts = Counter(marker for fact in facts for marker in identify_fact(fact))
+    require_none("DOUBLED", (marker for marker, count in counts.items() if count > 1))
+    require_none("FRAGMENT", (fact.content for fact in facts if not identify_fact(fact)))
+    return {identify_fact(fact): fact for fact in facts}
+
+
+def compare_facts(world: World, facts: dict[Markers, Fact], statements: list[Statement], place: str = "") -> None:
+    wanted = {statement.state.markers: statement for statement in statements}
+    extra = [facts[markers].content for markers in facts.keys() - wanted.keys()]
+    lost = wanted.keys() - facts.keys()
+    require_none(f"LOST{place}", (f"{markers} from {wanted[markers].origin} (unexpected: {extra})" for markers in lost))
+    require_none(f"REVIVED{place}", extra)
+    for markers, statement in wanted.items():
+        fact = facts[markers]
+        project = "user" if statement.is_personal else world.project
+        assert fact.pinned == statement.state.is_pinned, f"PIN{place}: {markers} has pinned={fact.pinned}"
+        assert fact.project == project, f"STRANDED{place}: {markers} is in {fact.project}, not in {project}"
+
+
+def scan_folder(folder: Path) -> dict[Path, set[str]]:
+    """Return the markers in the raw bytes of every file. It does not ask Cortex which files it has."""
+    markers = {}
+    for path in folder.rglob("*"):
+        try:
+            content = path.read_bytes() if path.is_file() else b""
+        except FileNotFoundError:  # a temporary file of a background thread
+            continue
+        markers[path] = {marker.decode() for marker in set(_RAW_MARKER.findall(content))}
+    return markers
+
+
+def require_absent(kind: str, markers: set[str], files: dict[Path, set[str]]) -> None:
+    require_none(kind, (f"{marker} in {path.name}" for path, present in files.items() for marker in markers & present))
+
+
+def check_files(world: World, database: Path, place: str = "") -> None:
+    files = scan_folder(database.parent)
+    shared = {path: markers for path, markers in files.items() if path.name in {database.name, f"{database.name}-wal"}}
+    require_absent(f"LEAK{place}", world.expected.private, shared)
+    # `forget` must not change a `.bak` copy, which may be the only copy of something else.
+    live = {path: markers for path, markers in files.items() if ".bak" not in str(path.relative_to(database.parent))}
+    require_absent(f"SURVIVES{place}", world.expected.forgotten, live)
+
+
+def _matches(state: State, statement: Statement, facts: dict[Markers, Fact]) -> bool:
+    if state.status != "current":
+        return statement.state.markers not in facts
+    return state.markers in facts and facts[state.markers].pinned == state.is_pinned
+
+
+def check_laptop(world: World) -> None:
+    facts = list_facts(world.memory)
+    for statement in world.expected.statements:
+        matching = (state for state in statement.alternatives if _matches(state, statement, facts))
+        statement.state = next(matching, statement.state)
+        statement.alternatives.clear()
+    compare_facts(world, facts, world.expected.list_current())
+    check_files(world, world.shared_db)
+    for statement in world.expected.list_current():
+        fact_id = facts[statement.state.markers].id
+        statement.change(ids=(*(each for each in statement.state.ids if each != fact_id), fact_id))
+
+
+def sync_hub(world: World) -> None:
+    result = world.memory.sync_hub()
+    assert result.ok, f"SYNC: {result}"
+
+
+def sync_and_check(world: World) -> None:
+    """Sync, and check that the hub has exactly the shared facts."""
+    assert world.hub is not None
+    sync_hub(world)
+    check_laptop(world)
+    if world.memory.hub_status(offline=True).to_send:  # the read imported changed files
+        sync_hub(world)
+    shared = [statement for statement in world.expected.list_current() if not statement.state.is_private]
+    files = scan_folder(world.hub.folder)
+    require_absent("LEAK to the hub", world.expected.private, files)
+    compare_facts(world, list_facts(world.colleague), shared, " on the hub")
+    require_absent("SURVIVES on the hub", world.expected.forgotten, files)
+
+
+def check_shown(world: World, text: str, place: str) -> None:
+    """Check that a text for an agent quotes only current statements."""
+    allowed = {marker for statement in world.expected.list_current() for marker in statement.state.markers}
+    for statement in world.expected.statements:
+        if statement.origin in {"lesson", "episode"}:  # episodes and patterns quote them until they are forgotten
+            allowed |= statement.state.history
+    require_none(f"REVIVED in {place}", set(find_markers(text)) - allowed)
+
+
+def check_at_end(world: World) -> None:
+    """Run the checks that are too slow for every step."""
+    if world.hub is not None:
+        sync_and_check(world)
+        require_none("LEDGER on the hub", world.colleague.verify().findings)
+    report = world.memory.verify()
+    assert report.ok, f"LEDGER: {report.findings}"
+    export = world.name_file(".jsonl")
+    if not world.memory.export_facts(str(export), all_projects=True).facts:
+        require_none("LOST in the export", world.expected.list_current())
+        return
+    require_none("SURVIVES in the export", world.expected.forgotten & set(find_markers(export.read_text())))
+    database = world.root / "copy" / "copy.db"
+    with cortex.open(database, home=database.parent) as copy:
+        copy.import_files([str(export)], all_projects=True)
+        compare_facts(world, list_facts(copy), world.expected.list_current(), " in the export")
+        check_files(world, database, " in the export")

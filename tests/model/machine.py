@@ -1,0 +1,103 @@
+"""The Hypothesis state machine, which chooses a set-up and a sequence of actions."""
+
+import sys
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+import hypothesis
+from hypothesis import strategies as st
+from hypothesis.internal.conjecture.providers import HypothesisProvider
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    invariant,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
+from tests.model import invariants
+from tests.model.actions.registry import ACTIONS, Action
+from tests.model.sequences import Sequence
+from tests.model.sources import SOURCES
+
+STEPS = 50
+# Most faults need several actions on one statement, so the most recently used ones are preferred.
+PICKS = (0, 0, 0, 0, 0, 1, 1, 2, 3, 5, 8)
+
+_SOURCE = st.sampled_from([None, *SOURCES])
+_ONE_SEQUENCE = hypothesis.settings(
+    max_examples=1,
+    stateful_step_count=STEPS,
+    phases=[hypothesis.Phase.generate],
+    database=None,
+    deadline=None,
+    derandomize=False,
+    suppress_health_check=list(hypothesis.HealthCheck),
+    verbosity=hypothesis.Verbosity.quiet,
+)
+
+
+class MemoryMachine(RuleBasedStateMachine):
+    """Every action is a rule. Hypothesis enables a random subset for each sequence."""
+
+    def __init__(self, sequence: Sequence) -> None:
+        super().__init__()
+        self.sequence = sequence
+
+    @initialize(first=_SOURCE, second=_SOURCE, has_hub=st.sampled_from([False, False, True]))
+    def start(self, first: str | None, second: str | None, *, has_hub: bool) -> None:
+        # This rejects the simplest example, with which Hypothesis begins whatever the seed.
+        hypothesis.assume(first != second)
+        self.sequence.start(sources=tuple(filter(None, (first, second))), has_hub=has_hub)
+
+    @invariant()
+    def promises_hold(self) -> None:
+        invariants.check_laptop(self.sequence.world)
+
+    def teardown(self) -> None:
+        try:
+            if sys.exception() is None:
+                invariants.check_at_end(self.sequence.world)
+        finally:
+            self.sequence.close()
+
+
+def _build_rule(name: str, action: Action, rule_name: str) -> Callable[..., None]:
+    def perform(machine: MemoryMachine, arguments: dict[str, Any]) -> None:
+        machine.sequence.perform(name, **arguments)
+
+    def is_possible(machine: MemoryMachine) -> bool:
+        return action.is_possible(machine.sequence.world)
+
+    perform.__name__ = rule_name
+    choices = {"pick": PICKS, **action.choices} if action.on else action.choices
+    arguments = st.fixed_dictionaries({key: st.sampled_from(values) for key, values in choices.items()})
+    return precondition(is_possible)(rule(arguments=arguments)(perform))
+
+
+def _add_rules() -> None:
+    for name, action in ACTIONS.items():
+        for copy in range(action.weight):  # Hypothesis has no weights
+            setattr(MemoryMachine, f"{name}_{copy}", _build_rule(name, action, f"{name}_{copy}"))
+
+
+_add_rules()
+
+
+def run_seed(seed: int) -> tuple[list[str], Exception | None]:
+    """Run the sequence of one seed. Return the steps that were performed, and the fault if there was one."""
+    sequences: list[Sequence] = []
+
+    @hypothesis.seed(seed)
+    def create_machine() -> MemoryMachine:
+        sequences.append(Sequence())
+        return MemoryMachine(sequences[-1])
+
+    # Hypothesis mixes constants from all loaded modules into its draws. A seed would then depend on other tests.
+    with mock.patch.object(HypothesisProvider, "_maybe_draw_constant", return_value=None):
+        try:
+            run_state_machine_as_test(create_machine, settings=_ONE_SEQUENCE)
+        except Exception as error:  # noqa: BLE001 - a crash is a fault too
+            return sequences[-1].steps, error
+    return sequences[-1].steps, None
