@@ -53,12 +53,13 @@ class Worker:
         self._woken.set()
         if self._thread is None and not self.stopped:
             with self._starting:
-                if self._thread is None:
+                if self._thread is None and not self.stopped:
                     self._thread = threading.Thread(target=self._work, name="cortex-deriving", daemon=True)
                     self._thread.start()
 
     def stop(self) -> None:
-        self.stopped = True
+        with self._starting:  # a thread cannot be joined while another one is still starting it
+            self.stopped = True
         self._ending.set()
         self._woken.set()
         if self._thread is not None:
