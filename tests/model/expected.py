@@ -115,11 +115,11 @@ class Expected:
         return [statement for statement in self.statements if statement.is_current]
 
     def correct(self, statement: Statement) -> str:
-        """Give a statement a new text, and return that text."""
+        """Rewrite the first sentence of a statement, and return its new text."""
         marker = self.create_marker(is_private=statement.state.is_private)
-        statement.state = statement.state.rewrite((marker,))
+        statement.state = statement.state.rewrite((marker, *statement.state.markers[1:]))
         statement.change(is_adopted=True)
-        return write_sentence(marker)
+        return write_text(statement.state.markers)
 
     def forget(self, statement: Statement) -> None:
         state = statement.state
@@ -137,9 +137,14 @@ class Expected:
             if statement.is_current and not before.is_adopted:
                 statement.change(status="dropped")
             return
-        statement.state = replace(before.rewrite(markers), is_adopted=False)
-        if before.status in {"retracted", "replaced"}:
-            # The user's decision was about the old text. Nothing is promised about the pin of a withdrawn fact.
+        # An edit changes only the last sentence. The first stays as the user left it: corrected, or withdrawn.
+        is_withdrawn = before.status in {"retracted", "replaced"}
+        if is_withdrawn:
+            markers = markers[-1:]
+        elif statement.is_current:
+            markers = (*before.markers[:-1], markers[-1])
+        statement.state = replace(before.rewrite(markers), is_adopted=markers[0] not in statement.in_file)
+        if is_withdrawn:  # nothing is promised about the pin of a withdrawn fact
             statement.alternatives.append(replace(statement.state, is_pinned=not before.is_pinned))
 
     def roll_back(self, statement: Statement, saved: State) -> None:

@@ -98,7 +98,9 @@ class Table(Source):
     def format_file(self) -> str:
         names = [f"aisle{number}" for number in range(self.added_columns)]
         rows = [["id", *names, "text"]]
-        rows += [[str(each.number), *["west"] * len(names), write_text(each.in_file)] for each in self.list_statements()]
+        rows += [
+            [str(each.number), *["west"] * len(names), write_text(each.in_file)] for each in self.list_statements()
+        ]
         return "".join(",".join(row) + "\n" for row in rows)
 
 

@@ -43,6 +43,15 @@ def end_session(world: World, *, has_lesson: bool) -> None:
     world.run_hook("SessionEnd", transcript_path=str(transcript))
 
 
+@action()
+def record_episodes(world: World) -> None:
+    """Record two similar episodes, from which Cortex derives a pattern that quotes them."""
+    for _ in range(2):
+        lesson = write_text(world.expected.add("episode").state.markers)
+        world.memory.record_episode("Count the stock", outcome="success", lessons=[lesson], at=[])
+    world.memory.draw_patterns()
+
+
 @action(weight=2)
 def start_session(world: World) -> None:
     briefing = world.run_hook("SessionStart", source="startup")

@@ -45,10 +45,17 @@ def add_entry(world: World, source: Source, sentences: int) -> None:
 def edit_entry(world: World, statement: Statement) -> None:
     """Rewrite the last sentence of a section, row or note, whatever the user has done to its fact."""
     source = world.sources[statement.origin]
+    is_overruled = statement.is_current and statement.state.markers[-1] != statement.in_file[-1]
     statement.in_file = (*statement.in_file[:-1], world.expected.create_marker(is_private=source.is_private))
     world.expected.follow_file(statement)
     statement.change(is_private=source.is_private)
     _save(source)
+    if is_overruled:
+        check_laptop(world)
+        asked = [
+            each.fact.id for item in world.memory.review(kinds=["changed"], limit=200).items for each in item.facts
+        ]
+        assert statement.id in asked, "CORRECTION: the file overruled the user, and the review does not ask"
 
 
 @action(statements(lambda each: each.in_file), weight=2)
@@ -56,6 +63,15 @@ def delete_entry(world: World, statement: Statement) -> None:
     statement.in_file = ()
     world.expected.follow_file(statement)
     _save(world.sources[statement.origin])
+
+
+@action(current(lambda each: each.in_file))
+def restate_and_delete_entry(world: World, statement: Statement) -> None:
+    """Store a file's text by hand, then delete it from the file. The fact must stay."""
+    fact = list_facts(world.memory)[statement.state.markers]
+    world.memory.store(fact.content, type=fact.type, private=statement.state.is_private or None)
+    statement.change(is_adopted=True)
+    delete_entry(world, statement)
 
 
 @action(sources(lambda source: source.can_move), weight=3)
@@ -122,7 +138,7 @@ def import_and_end_document(world: World) -> None:
     path.write_text(write_sentence(statement.state.markers[0]) + "\n")
     world.memory.import_files([str(path)])
     check_laptop(world)
-    world.memory.end_documents([str(path)])
+    world.memory.end_documents(names=[str(path)])
     statement.change(status="dropped")
 
 

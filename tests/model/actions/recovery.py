@@ -143,3 +143,8 @@ def mislay_private_database(world: World) -> None:
     world.close_memory()
     assert not world.private_db.exists(), "UNNOTICED: an empty private database replaced the missing one"
     aside.rename(world.private_db)
+
+
+@action()
+def rebuild_indexes(world: World) -> None:
+    world.memory.reindex()
