@@ -3,6 +3,7 @@
 import gc
 import os
 import signal
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,7 +18,7 @@ from nodes import Node, running
 from opened import Clock, Memory
 from repositories import CodeHome, Repository
 from sampling import PROFILE
-from suites import Suites
+from suites import Suites, skip_for_privilege
 
 # A loaded machine is slow at times; that is no fault of the code under test. What fails is printed with what repeats it.
 # The quick run is seeded, so that it says the same each time; the full one looks for new examples.
@@ -93,3 +94,17 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
 def libsodium(monkeypatch: pytest.MonkeyPatch) -> None:
     """Has the offline verifier ask libsodium whether a signature is good: its own plain Python takes most of a test."""
     monkeypatch.setattr(verify, "verify_ed25519", events.is_valid_signature)
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    """A file system of 1,300 KiB, where the system lets us have one."""
+    folder = tmp_path / "small"
+    folder.mkdir()
+    mount = ["mount", "-t", "tmpfs", "-o", "size=1300k", "tmpfs", str(folder)]
+    try:
+        subprocess.run(mount, check=True, capture_output=True)
+    except (OSError, subprocess.CalledProcessError):
+        skip_for_privilege("cannot mount a file system")
+    yield folder
+    subprocess.run(["umount", "--lazy", str(folder)], check=True)

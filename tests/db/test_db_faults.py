@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -31,7 +30,6 @@ from cortex.db import writer
 from cortex.errors import Unavailable
 from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
 from sampling import mark_cases
-from suites import skip_for_privilege
 
 # Enough for every write of the batch below.
 WRITES = 72
@@ -267,20 +265,6 @@ def test_os_file_size_limit_is_handled(path: Path) -> None:
     assert (0, 19) == (process.returncode, len(refused))
     assert ["the first", *stored] == contents(path)
     assert verified(path).ok
-
-
-@pytest.fixture
-def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 1,300 KiB, where the system lets us have one."""
-    folder = tmp_path / "small"
-    folder.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", "size=1300k", "tmpfs", str(folder)]
-    try:
-        subprocess.run(mount, check=True, capture_output=True)
-    except (OSError, subprocess.CalledProcessError):
-        skip_for_privilege("cannot mount a file system")
-    yield folder
-    subprocess.run(["umount", "--lazy", str(folder)], check=True)
 
 
 def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:

@@ -5,12 +5,9 @@ import subprocess
 from contextlib import suppress
 
 import pytest
-from tests.db.test_db_faults import small_disk
 
 import cortex
 from patient import PATIENT_CORTEX
-
-__all__ = ["small_disk"]
 
 SHARED = "Orders ship on Friday"
 PRIVATE = "My orders are tests"
