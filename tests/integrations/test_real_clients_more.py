@@ -9,7 +9,17 @@ from typing import Any
 import pytest
 from tests.cli.argv import run as run_cli
 from tests.integrations.model_apis import ScriptedModel, serve_model
-from tests.integrations.test_real_clients import CLIENT_NAMES, STORE, ask, cortex, home, list_facts, needs_client, talk
+from tests.integrations.test_real_clients import (
+    CLIENT_NAMES,
+    STORE,
+    ask,
+    cortex,
+    home,
+    install,
+    list_facts,
+    needs_client,
+    talk,
+)
 
 from patient import PATIENT_CORTEX
 
@@ -128,6 +138,7 @@ def test_copilot_runs_commands_when_no_hook_can_start(home: Path) -> None:
 @pytest.mark.soak
 @pytest.mark.parametrize("client", CLIENT_NAMES)
 def test_prompts_reach_the_model_when_no_hook_can_start(home: Path, client: str) -> None:
+    install(home, client)
     install_broken_hooks(client, "user")
 
     model = talk(home, client)

@@ -22,8 +22,8 @@ def test_too_many_references_are_refused(tmp_path, name):
     (folder / "pages").mkdir()
     (folder / "pages" / name).write_text(FILES[name])
 
-    result = run(["import", str(folder)])
+    result = run(["import", str(folder), "--json"])
 
     assert result.exit_code != 0
-    assert name in result.stdout + result.stderr
-    assert "expand" in result.stdout + result.stderr
+    assert name in repr(result)
+    assert "expand" in repr(result)
