@@ -30,6 +30,7 @@ from cortex.dispatch.invoke import invoke, validate
 from cortex.dispatch.routing import route_request
 from cortex.errors import CortexError, Invalid, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports.documents import EndDocuments
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ops import file_fields
 from cortex.ops.agents.agents import AddAgent
@@ -190,6 +191,8 @@ class Client:
     async def _call_node(self, checked: Request[R], *, progress: Progress, emit: Emit | None) -> R:
         if isinstance(checked, ImportFiles):
             return cast("R", await import_into_node(self._send_request, checked, self._project, progress))
+        if isinstance(checked, EndDocuments) and checked.private is False:
+            checked = structs.replace(checked, private=None)  # an older server does not know this field
         if (sign := _SIGNED_LOCALLY.get(type(checked))) is not None:
             local_signer = LocalSigner(self._settings.home, self._settings.agent, self._send_request)
             if (signed := await sign(local_signer, checked)) is not None:

@@ -26,6 +26,8 @@ Ask = Callable[..., Awaitable[Any]]
 
 async def import_into_node(ask: Ask, request: ImportFiles, project: str, progress: Progress) -> ImportReport:
     """Run an import with `ask`, which sends one request. `project` is the client's current project."""
+    if request.private:
+        raise Invalid("cannot upload private files to a server", "import them with `cortex import --private`")
     naming = await asyncio.to_thread(
         document_naming.build_naming_context, get_current_folder(), request.project or project, shared=True
     )
@@ -46,7 +48,7 @@ class _NodeTarget:
             if await asyncio.to_thread(private_marks.has_mark, Path(source.path)):
                 raise Invalid(
                     f"cannot import into a server: {source.shown} contains private facts",
-                    "export and import one shared project at a time",
+                    "pass --private, or export and import one shared project at a time",
                 )
         reports: list[FileImported] = []
         byte_progress, file_progress = (

@@ -74,6 +74,8 @@ async def _route_by_project(both: BothFiles, request: Any) -> Any:
 
 
 async def _import(both: BothFiles, request: Any) -> Any:
+    if request.private:
+        return await both.private(request)
     if request.all_projects and both.is_remote and both.keeps_user:
         # The server reads the files, so `user` facts in them could not be kept private.
         raise Invalid(
@@ -153,11 +155,11 @@ async def _review(both: BothFiles, request: Any) -> Any:
     return await reviewing.route_review(both, request)
 
 
-def _defer(module: str, function: str) -> Route:
+def _defer(module: str, function: str, package: str = "ops.private") -> Route:
     """Return a route that imports its module on first use, to keep start-up fast."""
 
     def route(both: BothFiles, request: Any) -> Awaitable[Any]:
-        declared: Route = getattr(importlib.import_module(f"cortex.ops.private.{module}"), function)
+        declared: Route = getattr(importlib.import_module(f"cortex.{package}.{module}"), function)
         return declared(both, request)
 
     return route
@@ -203,7 +205,8 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
     ),
-    **dict.fromkeys(("transfer.documents", "transfer.end_documents"), _route_by_project),
+    "transfer.documents": _defer("private_documents", "list_documents", "ingest.imports"),
+    "transfer.end_documents": _defer("private_documents", "end_documents", "ingest.imports"),
     **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),
     **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _route_by_project),
     **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _route_by_project),

@@ -4,7 +4,7 @@ import glob
 import hashlib
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -72,7 +72,8 @@ _USER_FILES = (
     ("Augment", "home", ".augment/rules/**/*.md"),
 )
 # Claude Code's automatic memory. There is one per main checkout, or per folder that it was started in.
-_NOTES = ("Claude Code's memory", "claude", "projects/*/memory/*.md")
+NOTES_KIND = "Claude Code's memory"
+_NOTES = (NOTES_KIND, "claude", "projects/*/memory/*.md")
 _LEFT_OUT = PROGRAM_FOLDERS | {"vendor", "target", "dist", "build"}
 
 # Matches a line that only refers to a file: `@AGENTS.md` or `- [Tests](tests.md)`. An index may add a summary.
@@ -88,9 +89,14 @@ class Discovered(Struct, frozen=True, kw_only=True):
     format: str
     project: str
     imported_by: Path | None = None
+    # `ingest/privacy` decides these. A doubtful file is private only because git could not be asked.
+    is_private: bool = True
+    is_doubtful: bool = False
 
 
-def discover(here: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
+def discover(
+    here: NamingContext, mark_shared: Callable[[list[Discovered]], list[Discovered]] = list
+) -> tuple[list[Discovered], list[SkippedFile]]:
     """Return the files to import for this user and folder, in a stable order. Also return the skipped files."""
     candidates, skipped = (
         [each for own in _USER_FILES for each in _find_user_files(here.home, *own, project_detection.USER)],
@@ -103,7 +109,10 @@ def discover(here: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
             slug = re.sub(r"[^A-Za-z0-9]", "-", str(folder))
             candidates += _find_user_files(here.home, kind, client, pattern.replace("*", slug, 1), here.project)
         candidates += _find_project_files(here.root, here.project, skipped)
-    return _filter_importable(_add_imported_files(candidates, here, skipped), skipped), skipped
+    candidates = mark_shared(_add_imported_files(candidates, here, skipped))
+    # Of two files with the same content, the first is imported. A personal copy must not displace the team's file.
+    candidates.sort(key=lambda each: each.is_private)
+    return _filter_importable(candidates, skipped), skipped
 
 
 def preview_facts(file: Discovered, skipped_places: Collection[str] = ()) -> list[str]:

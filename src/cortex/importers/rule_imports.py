@@ -62,20 +62,6 @@ def find_problem(target: Path, importer: Path, root: Path | None) -> str | None:
     if target.suffix == ".txt" and any(part.startswith(".") and part not in AGENT_FOLDERS for part in parts):
         return "it is hidden"
     # An ignored rule file, such as CLAUDE.local.md, is the user's own.
-    if _is_ignored(target, root) and not _is_ignored(importer, root):
+    if ignore_rules.is_ignored_in(root, target) and not ignore_rules.is_ignored_in(root, importer):
         return "git ignores it"
     return None
-
-
-def _is_ignored(path: Path, root: Path) -> bool:
-    rules: list[ignore_rules.IgnoreFile] = []
-    folder = root
-    for part in path.relative_to(root).parts:
-        try:
-            rules += ignore_rules.read_ignore_files(folder)
-        except (CortexError, OSError):
-            return True
-        folder /= part
-        if ignore_rules.is_ignored(folder, rules, is_folder=folder != path):
-            return True
-    return False

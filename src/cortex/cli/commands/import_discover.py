@@ -2,7 +2,7 @@
 
 import itertools
 import tempfile
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -24,6 +24,7 @@ from cortex.errors import Forbidden
 from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
 from cortex.importers.sources.folders import SkippedFile
+from cortex.ingest import privacy
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, report_unread
 from cortex.ops.consistency import suspend_following
@@ -44,6 +45,7 @@ class DiscoveredImport(Struct, frozen=True, kw_only=True):
     project: str
     file: FileImported
     facts: list[str] = []
+    private: bool = False
 
 
 class Discovery(Struct, frozen=True, kw_only=True):
@@ -75,7 +77,7 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
         get_current_folder(), follow_project(settings), shared=settings.url is not None
     )
     terminal.note([] if options.json else note_team_memory(settings))
-    discovered, skipped = discovery.discover(naming)
+    discovered, skipped = privacy.discover_files(naming)
     stamps = watch_files.read_stamps(each.path for each in discovered)
     followed = DiscoveredSources(settings, naming, allow_secret=allow_secret)
     run = partial(_import_discovered, settings, naming=naming, followed=followed, allow_secret=allow_secret)
@@ -100,7 +102,7 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
         return result.exit_code
 
     def import_changed(paths: Collection[Path]) -> None:
-        discovered, skipped = discovery.discover(naming)
+        discovered, skipped = privacy.discover_files(naming)
         # A decision record can supersede the others in its folder.
         folders = {each.path.parent for each in discovered if each.path in paths and each.kind == "decision"}
         changed = [each for each in discovered if each.path in paths or each.path.parent in folders]
@@ -139,13 +141,13 @@ def _import_discovered(
         has_memory = settings.url is not None or settings.db.exists()
         for project in dict.fromkeys((naming.project, project_detection.USER)) if has_memory else ():
             in_project = structs.replace(naming, project=project)
-            files += _end_missing_documents(target, skipped, in_project, followed.may_end, dry_run=dry_run)
-    files.sort(key=lambda each: (each.project == project_detection.USER, each.project))
+            files += _end_missing_documents(target, skipped, in_project, followed, dry_run=dry_run)
+    files.sort(key=lambda each: (each.project == project_detection.USER, each.project, each.private))
     return Discovery(imported=not dry_run, files=files, passed_over=all_skipped)
 
 
-def _get_batch_key(file: Discovered) -> tuple[bool, str, str]:
-    return file.project == project_detection.USER, file.project, file.format
+def _get_batch_key(file: Discovered) -> tuple[bool, str, bool, str]:
+    return file.project == project_detection.USER, file.project, file.is_private, file.format
 
 
 @contextmanager
@@ -165,6 +167,7 @@ def _import_batch(
         paths=[str(each.path) for each in batch],
         format=batch[0].format,
         project=batch[0].project,
+        private=batch[0].is_private,
         end_missing=True,
         dry_run=dry_run,
         allow_secret=allow_secret,
@@ -179,7 +182,9 @@ def _import_batch(
         if file.stored or file.revised or file.duplicates or file.lost or file.ended or file.error:
             is_shown = dry_run and (file.stored or file.revised)
             facts = discovery.preview_facts(each, {skip.where for skip in file.skips}) if is_shown else []
-            yield DiscoveredImport(kind=each.kind, project=each.project, file=file, facts=facts)
+            yield DiscoveredImport(
+                kind=each.kind, project=each.project, file=file, facts=facts, private=each.is_private
+            )
         else:
             default_reason = (
                 "it has no heading about decisions" if each.format == "decisions" else "it contains no facts"
@@ -192,7 +197,7 @@ def _end_missing_documents(
     settings: Settings,
     skipped: Sequence[SkippedFile],
     naming: NamingContext,
-    may_end: Callable[[Path], bool],
+    followed: DiscoveredSources,
     *,
     dry_run: bool,
 ) -> Iterator[DiscoveredImport]:
@@ -202,14 +207,20 @@ def _end_missing_documents(
         try:
             with suspend_following():  # a preview changes nothing
                 page = call_operation(settings, ListDocuments(project=naming.project, cursor=cursor))
-            paths = discovery.find_vanished_documents([each.name for each in page.documents], skipped, naming)
-            paths = {name: path for name, path in paths.items() if may_end(path)}
-            request = EndDocuments(names=list(paths), project=naming.project, dry_run=dry_run, missing=True)
-            ended = call_operation(settings, request).documents if paths else []
+            for is_private in (False, True):
+                names = [each.name for each in page.documents if each.private == is_private]
+                here = structs.replace(naming, whose="") if is_private else naming
+                paths = discovery.find_vanished_documents(names, skipped, here)
+                gone = [name for name, path in paths.items() if followed.may_end(path, is_private=is_private)]
+                if not gone:
+                    continue
+                request = EndDocuments(
+                    names=gone, project=naming.project, dry_run=dry_run, missing=True, private=is_private
+                )
+                for each in call_operation(settings, request).documents:
+                    yield _report_ended(each, paths[each.name], naming.project)
         except Forbidden:
             return  # this API key cannot have imported anything into the project
-        for each in ended:
-            yield _report_ended(each, paths[each.name], naming.project)
         if page.next is None:
             return
         cursor = page.next
@@ -217,7 +228,9 @@ def _end_missing_documents(
 
 def _report_ended(ended: ImportedDocument, path: Path, project: str) -> DiscoveredImport:
     file = report_unread(str(path), "markdown", ended=ended.facts)
-    return DiscoveredImport(kind="passed over now" if path.exists() else "gone", project=project, file=file)
+    return DiscoveredImport(
+        kind="passed over now" if path.exists() else "gone", project=project, file=file, private=ended.private
+    )
 
 
 def _print_discovery(result: Discovery, *, as_json: bool) -> None:
@@ -229,8 +242,8 @@ def _print_discovery(result: Discovery, *, as_json: bool) -> None:
 
 def _format_discovery(result: Discovery) -> Iterator[str]:
     dry_run = not result.imported
-    for project, group in itertools.groupby(result.files, key=lambda each: each.project):
-        yield f"into {one_line(project)}:"
+    for (project, is_private), group in itertools.groupby(result.files, key=lambda each: (each.project, each.private)):
+        yield f"into {one_line(project)}:{' (private, stays on this machine)' if is_private else ''}"
         for each in group:
             kind = "now skipped" if each.kind == "passed over now" else each.kind
             counts = imports.format_counts(each.file, dry_run=dry_run)

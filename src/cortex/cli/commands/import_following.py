@@ -15,7 +15,7 @@ from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import SkippedFile
-from cortex.ingest.following import shared_versions, starting
+from cortex.ingest.following import destinations, shared_versions, starting
 from cortex.ingest.following.files import EXPORT_REFUSAL, is_export
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ops.consistency import suspend_following
@@ -34,6 +34,12 @@ class DiscoveredSources:
         self._followed = self._own and sources.find_source(settings, starting.locate_in_main(self._own))
 
     def hold_back(self, discovered: Sequence[Discovered]) -> list[SkippedFile]:
+        """Return the files that must not be imported."""
+        held = destinations.hold_back(self._settings, discovered)
+        paths = {each.path for each in held}
+        return held + self._hold_back_own([each for each in discovered if str(each.path) not in paths])
+
+    def _hold_back_own(self, discovered: Sequence[Discovered]) -> list[SkippedFile]:
         """Return the repository's files that must not be imported, such as those of a branch that does not count."""
         own = [each for each in discovered if self._is_in_repository(each.path)]
         if self._wrong_checkout and self._followed:
@@ -43,9 +49,10 @@ class DiscoveredSources:
             for each in own
             if is_export(SourceFile(path=str(each.path), shown="", name="", format=each.format), ImportFiles(paths=[]))
         ]
-        return exports + (asyncio.run(self._find_outdated(own)) if own and self._is_shared else [])
+        shared = [each for each in own if not each.is_private]
+        return exports + (asyncio.run(self._find_outdated(shared)) if shared and self._is_shared else [])
 
-    def may_end(self, path: Path) -> bool:
+    def may_end(self, path: Path, *, is_private: bool) -> bool:
         """Check whether the facts of a missing or skipped file may end. It may exist in the checkout that counts."""
         if not self._is_in_repository(path):
             return True
@@ -53,7 +60,12 @@ class DiscoveredSources:
             return False
         assert self._own is not None
         history = ("--literal-pathspecs", "rev-list", "-1", "HEAD", "--", str(path))
-        return not self._is_shared or path.exists() or bool(checkouts.run_git(Path(self._own.path), *history))
+        return (
+            is_private
+            or not self._is_shared
+            or path.exists()
+            or bool(checkouts.run_git(Path(self._own.path), *history))
+        )
 
     def follow(self, imported: Sequence[Discovered]) -> list[str]:
         """Follow the project's rules, and the other places from which files were imported. Return notes to print."""

@@ -54,6 +54,8 @@ class FollowedSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     inode: int = 0
     # The documents that the user stopped following.
     excluded: tuple[str, ...] = ()
+    # The personal documents that an earlier release imported as shared. `doctor` reports them until they are erased.
+    exposed: tuple[str, ...] = ()
 
 
 class FollowedFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -65,6 +67,8 @@ class FollowedFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
     version: str = ""
     # True if discovery found it only through another file's `@path` line.
     is_included: bool = False
+    # None if a release without the privacy rule imported it.
+    is_private: bool | None = None
 
 
 class SourceState(Struct):
@@ -104,6 +108,7 @@ def add_source(settings: Settings, source: FollowedSource) -> FollowedSource:
         before = next((each for each in listed if _is_same(each, source)), None)
         if before is not None:
             listed.remove(before)
+            source = structs.replace(source, exposed=before.exposed)
         if len(listed) >= FOLLOWED_SOURCES_MAX:
             raise TooLarge(f"{len(listed)} paths are followed already", "follow their folders instead")
         listed.append(structs.replace(source, id=before.id if before else os.urandom(8).hex()))

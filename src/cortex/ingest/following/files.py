@@ -9,6 +9,7 @@ import time
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack, suppress
 from functools import cache
+from operator import attrgetter
 from pathlib import Path
 
 import msgspec
@@ -29,9 +30,9 @@ from cortex.importers.notes.decisions import is_record_name
 from cortex.importers.sources import folders
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import FolderListing, SkippedFile
-from cortex.ingest.following import shared_versions
+from cortex.ingest import privacy
+from cortex.ingest.following import destinations, shared_versions
 from cortex.ingest.following.source_run import SourceRun
-from cortex.ingest.imports.documents import EndDocuments
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.ingest.imports.import_sources import ImportTarget, sum_reports
 from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
@@ -74,13 +75,17 @@ async def import_path(run: SourceRun) -> ImportReport:
 async def import_rules(run: SourceRun) -> ImportReport:
     """Import what changed among the files that discovery finds, including new ones."""
     discovered, skipped = await asyncio.to_thread(_discover_rules, run)
+    discovered = destinations.select_importable(run, discovered, skipped)
     target, reports = _ChangedFiles(run), []
     target.included = {str(each.path) for each in discovered if each.imported_by}
-    for form, group in itertools.groupby(sorted(discovered, key=lambda each: each.format), lambda each: each.format):
+    get_batch_key = attrgetter("format", "is_private")
+    for (form, is_private), group in itertools.groupby(sorted(discovered, key=get_batch_key), get_batch_key):
         paths = [str(each.path) for each in group]
         for start in range(0, len(paths), limits.IMPORT_FILES_MAX):
             batch = paths[start : start + limits.IMPORT_FILES_MAX]
-            request = ImportFiles(paths=batch, format=form, allow_secret="allow_secret" in run.source.options)
+            request = ImportFiles(
+                paths=batch, format=form, private=is_private, allow_secret="allow_secret" in run.source.options
+            )
             reports += (await target.import_changes(request)).files
     return await target.finish(reports, skipped)
 
@@ -176,8 +181,7 @@ class _ChangedFiles:
         for start in range(0, len(gone), _STEP_FILES):
             if not self._run.may_continue():
                 break
-            request = EndDocuments(names=gone[start : start + _STEP_FILES], project=source.project, missing=True)
-            for ended in (await self._run.access.call(request)).documents:
+            for ended in await destinations.end_documents(self._run, gone[start : start + _STEP_FILES]):
                 path = state.files.pop(ended.name).path
                 reports += [report_unread(path, "markdown", ended=ended.facts)] if ended.facts else []
         for name, file in state.files.items():
@@ -214,7 +218,9 @@ class _ChangedFiles:
 
     def _has_changed(self, file: SourceFile) -> bool:
         before, stamp = self._run.state.files.get(file.name), self._stamp(file)
-        return before is None or stamp == UNSETTLED or (before.stamp, before.format) != (stamp, file.format)
+        if before is None or bool(before.is_private) != self._request.private:
+            return True
+        return stamp == UNSETTLED or (before.stamp, before.format) != (stamp, file.format)
 
     def _stamp(self, file: SourceFile) -> int:
         # A member of an archive is a temporary copy. The archive itself is stamped.
@@ -237,12 +243,15 @@ class _ChangedFiles:
             if file.name in refused:
                 reports[file.name] = report_unread(file.path, file.format or "", error=refused[file.name])
                 continue
+            if not await destinations.leave_other_database(run, file, reports[file.name], self._request):
+                continue
             known[file.name] = FollowedFile(
                 path=file.shown,
                 stamp=UNSETTLED if reports[file.name].failed else stamps[file.name],
                 format=file.format,
                 version=shared_versions.format_version(documents.get(file.name)),
                 is_included=file.path in self.included,
+                is_private=self._request.private,
             )
         return reports
 
@@ -259,7 +268,11 @@ class _ChangedFiles:
                 copies = await asyncio.to_thread(_copy_documents, allowed, folder)
                 if not run.may_continue():
                     return None
-            if new := {file.name: FollowedFile(path=file.shown) for file in allowed if file.name not in known}:
+            if new := {
+                file.name: FollowedFile(path=file.shown, is_private=self._request.private)
+                for file in allowed
+                if file.name not in known
+            }:
                 known.update(new)
                 run.save_state()  # even if this process is killed, a later deletion must end the file's facts
             reports = await self._target.import_files(copies)
@@ -269,6 +282,8 @@ class _ChangedFiles:
         }
 
     async def _check_shared(self) -> bool:
+        if self._request.private:
+            return False
         if self._is_shared is None:
             self._is_shared = await shared_versions.has_other_checkouts(self._run.access, self._source)
         return self._is_shared
@@ -357,7 +372,7 @@ def _discover_rules(run: SourceRun) -> tuple[list[Discovered], list[SkippedFile]
     else:
         _stamp_rule_folders(stamps, [root])
     stamps.expire_after(REDISCOVER_SECONDS)
-    everything, skipped = discovery.discover(naming)
+    everything, skipped = privacy.discover_files(naming)
     if source.project != USER:
         skipped = [each for each in skipped if Path(each.path).is_relative_to(root)]
     discovered = [

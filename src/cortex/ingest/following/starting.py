@@ -21,7 +21,18 @@ from cortex.settings.document_naming import NamingContext, escape_name
 from cortex.settings.project_detection import USER, find_repository_root, resolve_path
 
 # The fields of a request that apply to every later import.
-_OPTIONS = ("format", "allow_secret", "name", "encoding", "separator", "columns", "sheets", "date_order", "timezone")
+_OPTIONS = (
+    "format",
+    "allow_secret",
+    "name",
+    "encoding",
+    "separator",
+    "columns",
+    "sheets",
+    "date_order",
+    "timezone",
+    "private",
+)
 
 
 async def follow_paths(access: MemoryAccess, request: ImportFiles, project: str, actor: str) -> ImportReport:

@@ -22,6 +22,7 @@ class ImportedDocument(Struct, frozen=True, kw_only=True):
     facts: int
     changed_at: str
     followed: Annotated[bool, Meta(description="True if its file is imported again whenever it changes.")] = False
+    private: Annotated[bool, Meta(description="True if its facts stay on this machine.")] = False
 
 
 class FollowedPath(Struct, frozen=True, kw_only=True):
@@ -74,7 +75,12 @@ async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocume
         counts = document_facts.count_documents(tx, project, compute_effective_now(tx, ctx.now()))
         names = [name for name in counts if name > (request.cursor or "")]
         page = names[: request.limit]
-        documents = [ImportedDocument(name=name, facts=counts[name][0], changed_at=counts[name][1]) for name in page]
+        documents = [
+            ImportedDocument(
+                name=name, facts=counts[name][0], changed_at=counts[name][1], private=ctx.settings.is_private_file
+            )
+            for name in page
+        ]
         return ImportedDocuments(project=project, documents=documents, next=page[-1] if page != names else None)
 
     return await ctx.database.read(read)
@@ -106,6 +112,10 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
         bool, Meta(description="Treat the files as deleted, so that their facts return if they are imported again.")
     ] = False
     keep_facts: Annotated[bool, Meta(description="Only stop following the files.")] = False
+    private: (
+        Annotated[bool, Meta(description="End the private or the shared document. Default: the private one, if any.")]
+        | None
+    ) = None
 
     def check(self) -> None:
         if self.keep_facts and self.missing:
@@ -133,6 +143,8 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
     Reports the number of facts for each document. Their history is kept, so `as_of` still finds them.
     """
     project = fields.project_name(ctx, request.project)
+    if request.private and not ctx.settings.is_private_file:  # The owner's request was routed there.
+        raise Invalid("an API key cannot end a private document", "end it with Cortex on your own machine")
     if request.keep_facts:  # `ingest/following` handles the request if anything is followed
         raise make_unfollowed_error(request.names[0])
     now = ctx.now()
@@ -143,6 +155,7 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
                 ctx, name, project, dry_run=request.dry_run, missing=request.missing
             ),
             changed_at=now,
+            private=ctx.settings.is_private_file,
         )
         for name in dict.fromkeys(request.names)
     ]

@@ -9,7 +9,7 @@ from msgspec import structs
 
 from cortex.base.system.invocation import get_current_folder
 from cortex.db.connect import Tx, query_value
-from cortex.errors import CortexError
+from cortex.errors import CortexError, Invalid
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports import document_updates, documents
 from cortex.ingest.imports.import_private import FileRouter
@@ -48,6 +48,9 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     says whether any was lost. Duplicates are counted but not stored again. An interrupted import resumes where it
     stopped.
     """
+    if request.private and not ctx.settings.is_private_file:  # The owner's request was routed there.
+        raise Invalid("an API key cannot import private facts", "import the files with Cortex on your own machine")
+    request = structs.replace(request, private=ctx.settings.is_private_file)
     project = fields.project_name(ctx, request.project)
     naming = await asyncio.to_thread(document_naming.build_naming_context, get_current_folder(), project, shared=False)
     report = await run_import(request, _LocalTarget(ctx, project, request), naming, ctx.called)

@@ -1,13 +1,17 @@
 """The interface through which followed files are imported, into a local database or a server."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Protocol, TypeVar
 
 from msgspec import Struct
 
+from cortex.ingest import privacy
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+from cortex.ingest.imports.import_screening import ScreenedTarget
 from cortex.ingest.imports.import_sources import ImportTarget, import_sources
 from cortex.ops.context import Context
 from cortex.ops.operation import Request
@@ -43,6 +47,9 @@ IMPORT_ADAPTER: ContextVar[ImportAdapter | None] = ContextVar("import_adapter", 
 async def run_import(
     request: ImportFiles, target: ImportTarget, naming: NamingContext, names: Mapping[str, str]
 ) -> ImportReport:
+    # Uploaded files have `names`. Their client has checked them where they are.
+    named = [Path(path) for path in request.paths if not request.private and path not in names]
+    target = ScreenedTarget(target, request, await asyncio.to_thread(privacy.find_ignored, named, naming.home))
     if (adapt := IMPORT_ADAPTER.get()) is not None:
         target, naming = adapt(target, naming)
     return await import_sources(request, target, naming, names)

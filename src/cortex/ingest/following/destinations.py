@@ -1,0 +1,119 @@
+"""Keeps each followed document in one database, also when git begins or ceases to track its file."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.importers.discovery import NOTES_KIND, Discovered
+from cortex.importers.following import checkouts, sources
+from cortex.importers.following.sources import FollowedSource
+from cortex.importers.sources import ignore_rules
+from cortex.importers.sources.collect import SourceFile
+from cortex.importers.sources.folders import SkippedFile
+from cortex.ingest import privacy
+from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, list_all
+from cortex.ingest.imports.import_request import FileImported, ImportFiles
+from cortex.settings import Settings
+from cortex.settings.document_naming import escape_name
+from cortex.settings.project_detection import USER
+
+_FOLLOWED_BY_NAME = "you follow it with `cortex import --follow`"
+
+
+def hold_back(settings: Settings, discovered: Sequence[Discovered]) -> list[SkippedFile]:
+    """Return the discovered files whose facts would be doubled, or published against the user's choice."""
+    listed = sources.list_sources(settings)
+    projects = {each.project for each in discovered}
+    listed = [source for source in listed if source.project in projects]
+    hooked = {Path(source.path).resolve() for source in listed if source.kind == "notes" and not source.excluded}
+    known = {
+        (source.kind == "rules", source.project, file.path): bool(file.is_private)
+        for source in listed
+        for file in sources.read_state(settings, source).files.values()
+    }
+    held = []
+    for each in discovered:
+        path = str(each.path)
+        if each.kind == NOTES_KIND and each.path.parent in hooked:
+            held.append(SkippedFile(path=path, reason="the hooks follow it"))
+        elif known.get((False, each.project, escape_name(path)), each.is_private) != each.is_private:
+            held.append(SkippedFile(path=path, reason=_FOLLOWED_BY_NAME))
+        elif each.is_doubtful and known.get((True, each.project, escape_name(path))) is False:
+            held.append(SkippedFile(path=path, reason=privacy.GIT_FAILED, unread=True))
+    return held
+
+
+def select_importable(run: SourceRun, discovered: list[Discovered], skipped: list[SkippedFile]) -> list[Discovered]:
+    """Return the discovered files to import, and add the others to `skipped`."""
+    _record_exposed(run, discovered)
+    _stamp_index(run, discovered)
+    held = hold_back(run.access.settings, discovered)
+    skipped += held
+    paths = {each.path for each in held if each.reason != _FOLLOWED_BY_NAME}  # the import hands these over
+    return [each for each in discovered if str(each.path) not in paths]
+
+
+def _record_exposed(run: SourceRun, discovered: Sequence[Discovered]) -> None:
+    """Judge the files that a release without the privacy rule imported, and record those that are personal."""
+    by_path = {escape_name(str(each.path)): each for each in discovered}
+    exposed = []
+    for name, file in run.state.files.items():
+        found = by_path.get(file.path)
+        if file.is_private is not None or (found and found.is_doubtful):
+            continue
+        run.state.files[name] = structs.replace(file, is_private=False)
+        if found.is_private if found else not _was_committed(run.source, file.path):
+            exposed.append(name)
+
+    def add_names(source: FollowedSource) -> FollowedSource:
+        if source.id != run.source.id:
+            return source
+        return structs.replace(source, exposed=tuple(sorted({*source.exposed, *exposed})))
+
+    if exposed:
+        sources.change_sources(run.access.settings, add_names)
+
+
+def _was_committed(source: FollowedSource, path: str) -> bool:
+    history = ("--literal-pathspecs", "rev-list", "-1", "HEAD", "--", path)
+    return bool(source.repository) and checkouts.run_git(Path(source.repository), *history) != b""
+
+
+def _stamp_index(run: SourceRun, discovered: Sequence[Discovered]) -> None:
+    """Notice `git add` at once if a rule file waits for it. The index changes too often to watch it otherwise."""
+    if not run.source.repository:
+        return
+    root = Path(run.source.repository)
+    private = (each.path for each in discovered if each.is_private and each.path.is_relative_to(root))
+    if not all(ignore_rules.is_ignored_in(root, path) for path in private):
+        run.stamps.add_file(checkouts.locate_git_folders(root)[0] / "index")
+
+
+async def leave_other_database(run: SourceRun, file: SourceFile, report: FileImported, request: ImportFiles) -> bool:
+    """End the facts that an imported file has in the database that it no longer belongs to.
+
+    Return False if they must stay, because the import failed.
+    """
+    if bool(run.state.files[file.name].is_private) == request.private:
+        return True
+    if report.error:
+        return False
+    if run.source.project == USER:
+        # If all of `user` is private, both imports went to the same database.
+        listed = await list_all(run.access.call, USER)
+        if not any(each.name == file.name and not each.private for each in listed):
+            return True
+    await end_documents(run, [file.name])
+    return True
+
+
+async def end_documents(run: SourceRun, names: Sequence[str]) -> list[ImportedDocument]:
+    """End a source's documents, each in the database that it was imported into."""
+    ended: list[ImportedDocument] = []
+    for is_private in (False, True):
+        if some := [name for name in names if bool(run.state.files[name].is_private) == is_private]:
+            request = EndDocuments(names=some, project=run.source.project, missing=True, private=is_private)
+            ended += (await run.access.call(request)).documents
+    return ended

@@ -1,0 +1,41 @@
+"""The routes that list and end the documents of both the shared and the private database."""
+
+from msgspec import structs
+
+from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, ListDocuments, list_all
+from cortex.ops.private.files import BothFiles
+
+
+async def list_documents(both: BothFiles, request: ListDocuments) -> ImportedDocuments:
+    """List a page of shared documents, with the private ones that sort into it.
+
+    The cursor is always a shared name, so that a server never learns a private one.
+    """
+    if both.is_only_private(request):
+        own: ImportedDocuments = await both.private(request)
+        return own
+    page: ImportedDocuments = await both.shared(request)
+    private = [
+        each
+        for each in await list_all(both.private, request.project)
+        if each.name > (request.cursor or "") and (page.next is None or each.name <= page.next)
+    ]
+    return structs.replace(page, documents=sorted([*page.documents, *private], key=lambda each: each.name))
+
+
+async def end_documents(both: BothFiles, request: EndDocuments) -> ImportedDocuments:
+    """End each document where it is. If both databases have a name, it means the private document."""
+    result: ImportedDocuments
+    if request.private or both.is_only_private(request):
+        result = await both.private(request)
+        return result
+    if request.private is None:
+        private = {each.name for each in await list_all(both.private, request.project)}
+    else:
+        private = set()
+    ended = {}
+    for run, is_private in ((both.shared, False), (both.private, True)):
+        if names := [name for name in request.names if (name in private) == is_private]:
+            result = await run(structs.replace(request, names=names))
+            ended |= {each.name: each for each in result.documents}
+    return structs.replace(result, documents=[ended[name] for name in dict.fromkeys(request.names)])

@@ -1,0 +1,81 @@
+"""The privacy rule for files, which applies to every way in.
+
+- A file that Cortex finds by itself is shared only if the project's repository tracks it. Any other is private.
+- A file that the user names goes where the user says, with a warning if it is shared although git ignores it.
+- Text between `<private>` and `</private>` is not imported.
+"""
+
+import os
+import re
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.importers import discovery
+from cortex.importers.discovery import Discovered
+from cortex.importers.following import checkouts
+from cortex.importers.sources import ignore_rules
+from cortex.importers.sources.folders import SkippedFile
+from cortex.importers.transcripts import private_text
+from cortex.settings.document_naming import NamingContext
+from cortex.settings.project_detection import USER, find_repository_root, resolve_path
+
+IGNORED_WARNING = "git ignores this file, but it is imported as shared; --private keeps a file on this machine"
+MARKED_NOTICE = "text marked with <private> is left out"
+GIT_FAILED = "git cannot say whether it is tracked, so it is not shared: check that `git status` works"
+
+# Windows limits the length of a command line.
+_PATHS_PER_CALL = 100
+# Documents also contain code, in which `Key<Private>` alone marks nothing.
+_MARK = re.compile(r"<\s*/\s*private\s*>|(?<![\w`])<private[\s>]", re.IGNORECASE)
+
+
+def discover_files(naming: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
+    """Return the files that discovery finds, each with its destination, and the skipped ones."""
+    return discovery.discover(naming, lambda candidates: _mark_tracked(candidates, naming.root))
+
+
+def _mark_tracked(candidates: list[Discovered], root: Path | None) -> list[Discovered]:
+    if root is None or not os.access(root / ".git", os.F_OK):
+        return candidates
+    # The user's rules and a client's notes are personal even in a repository of dotfiles.
+    own = {each.path for each in candidates if each.project != USER and each.kind != discovery.NOTES_KIND}
+    tracked = _find_tracked(root, {*own, *map(resolve_path, own)})
+    if tracked is None:
+        return [structs.replace(each, is_doubtful=each.path in own) for each in candidates]
+    shared = {path for path in own & tracked if resolve_path(path) in tracked}
+    return [structs.replace(each, is_private=each.path not in shared) for each in candidates]
+
+
+def _find_tracked(root: Path, paths: Collection[Path]) -> set[Path] | None:
+    """Return the tracked files at or below these paths, or None if git is missing or fails."""
+    names = sorted(path.relative_to(root).as_posix() for path in paths if path.is_relative_to(root))
+    tracked: set[Path] = set()
+    for start in range(0, len(names), _PATHS_PER_CALL):
+        listing = ("-c", "core.fsmonitor=false", "--literal-pathspecs", "ls-files", "-z", "--")
+        output = checkouts.run_git(root, *listing, *names[start : start + _PATHS_PER_CALL])
+        if output is None:
+            return None
+        tracked.update(root / os.fsdecode(name) for name in output.split(b"\0") if name)
+    return tracked
+
+
+def find_ignored(paths: Sequence[Path], home: Path) -> list[Path]:
+    """Return the files and folders that git ignores. A link counts as its target."""
+    ignored = []
+    for path in paths:
+        target = resolve_path(path)
+        root = find_repository_root(target.parent, home=home)
+        if root is None or not ignore_rules.is_ignored_in(root, target):
+            continue
+        if target not in (_find_tracked(root, [target]) or ()):
+            ignored.append(path)
+    return ignored
+
+
+def remove_marked_text(text: str) -> str:
+    """Return a document without its `<private>` parts. A tag without its partner hides everything on that side."""
+    if _MARK.search(text) is None:
+        return text
+    return private_text.split_private(text, gap="")[0]

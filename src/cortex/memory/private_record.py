@@ -1,0 +1,159 @@
+"""The record that a private database exists, and of what it keeps. It outlives the database, so a loss is noticed.
+
+All functions take the settings of the shared database.
+"""
+
+import os
+from contextlib import closing, suppress
+from pathlib import Path
+
+import apsw
+import msgspec
+from msgspec import Struct
+
+from cortex.base.system import files
+from cortex.db.connect import Tx, connect, query_value
+from cortex.db.sqlite_errors import translate
+from cortex.errors import CortexError, Unavailable
+from cortex.settings import Settings
+from cortex.settings.project_detection import USER
+
+_RECORD_BYTES_MAX = 4_096
+# The fields of the record that the private database has too, as rows of `hub_state`, so that backups include them.
+_SWITCHES = ("keeps_user", "keeps_episodes")
+_OWN_USER_FACT = (
+    "SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id JOIN log AS l ON l.id = r.log"
+    " WHERE p.name = ? AND r.content IS NOT NULL AND l.seen IS NULL LIMIT 1"
+)
+
+
+class PrivateRecord(Struct, frozen=True, omit_defaults=True):
+    """What this machine keeps private. `keeps_episodes` is None until a set-up or the user has decided."""
+
+    has_database: bool = False
+    keeps_user: bool = False
+    keeps_episodes: bool | None = None
+
+
+class PrivateLoss(Struct, frozen=True):
+    """A missing private database: what it kept, and the message and hint for the user."""
+
+    record: PrivateRecord
+    message: str
+    hint: str
+
+    def make_error(self) -> Unavailable:
+        return Unavailable(self.message, self.hint)
+
+
+def locate_record(settings: Settings) -> Path:
+    return Path(f"{settings.db}.privacy")
+
+
+def has_content(path: Path | str) -> bool:
+    """Check whether a database file exists. SQLite would take an emptied file for a new database."""
+    try:
+        return os.stat(path).st_size > 0  # noqa: PTH116 - every request calls this, with a string
+    except OSError:
+        return False
+
+
+def read_record(settings: Settings) -> PrivateRecord | None:
+    """Return the record, or None if it is missing or damaged."""
+    try:
+        return msgspec.json.decode(files.read_start(locate_record(settings), _RECORD_BYTES_MAX), type=PrivateRecord)
+    except (OSError, ValueError, msgspec.DecodeError):
+        return None
+
+
+def update_record(settings: Settings, **changes: bool) -> None:
+    before = read_record(settings)
+    record = msgspec.structs.replace(before or PrivateRecord(), **changes)
+    if record == before:
+        return
+    path = locate_record(settings)
+    try:
+        files.replace_atomically(path, msgspec.json.encode(record))
+    except OSError as error:
+        raise Unavailable(f"cannot write {path} ({error.strerror})", "check the disk and the permissions") from None
+
+
+def find_loss(settings: Settings) -> PrivateLoss | None:
+    """Return the loss if the private database is missing or empty although it existed."""
+    has_record = os.access(f"{settings.db}.privacy", os.F_OK)
+    if not (has_record or settings.url or os.access(f"{settings.db}.hub", os.F_OK)):
+        return None
+    # Read the record first: a process that creates the database writes the record last.
+    record = read_record(settings)
+    if (record is not None and not record.has_database) or has_content(settings.private_db):
+        return None
+    message = f"the private database {settings.private_db} is missing or empty"
+    hint = "put it back or run `cortex restore`; to go on without its facts, run `cortex private enable`"
+    if record is not None:
+        return PrivateLoss(record, message, hint)
+    if has_record:
+        return PrivateLoss(PrivateRecord(has_database=True, keeps_user=True, keeps_episodes=True), message, hint)
+    if not _had_database_before_records(settings):
+        return None
+    if settings.url is None:
+        hint += "; if this device never had one, run `cortex hub set URL --share-user` again"
+    return PrivateLoss(PrivateRecord(has_database=True, keeps_user=True), message, hint)
+
+
+def refuse_loss(settings: Settings) -> None:
+    """Raise Unavailable if opening the private database would replace a lost one with an empty one."""
+    if loss := find_loss(settings):
+        raise loss.make_error()
+
+
+def _had_database_before_records(settings: Settings) -> bool:
+    """Judge a set-up of a release that wrote no record."""
+    if settings.url is not None:
+        # Without a shared database, only the private ledger creates a signing key.
+        return settings.node_key is None and settings.node_key_path.exists() and not settings.db.exists()
+    if settings.hub_url is not None or not settings.hub_file.exists():
+        return False
+    if settings.private_db.exists():
+        return True
+    # `hub set` created the database unless `user` was to be shared. Only the device's own `user` facts show that.
+    with (
+        suppress(CortexError, apsw.Error),
+        closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx,
+    ):
+        if query_value(tx, _OWN_USER_FACT, (USER,)) is not None:
+            with suppress(Unavailable):  # a reader that cannot write looks again next time
+                update_record(settings)
+            return False
+    return True
+
+
+def read_switches(tx: Tx) -> set[str]:
+    """Return the switches that are on in the private database."""
+    return {str(name) for (name,) in tx.execute("SELECT name FROM hub_state WHERE name IN (?, ?)", _SWITCHES)}
+
+
+def write_switches(tx: Tx, **switches: bool) -> None:
+    for name, is_on in switches.items():
+        if is_on:
+            tx.execute("INSERT OR REPLACE INTO hub_state VALUES (?, '1')", (name,))
+        else:
+            tx.execute("DELETE FROM hub_state WHERE name = ?", (name,))
+
+
+def record_database(settings: Settings, switches: set[str] | None) -> None:
+    """Record the private database that was just opened. `switches` are its own, or None if it was busy.
+
+    A switch that is on in either place is turned on in both, so that an older copy of one cannot end privacy.
+    """
+    record = read_record(settings) or PrivateRecord()
+    recorded = {name for name in _SWITCHES if getattr(record, name)}
+    if record.has_database and recorded == switches:
+        return
+    try:
+        with closing(connect(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+            stored = read_switches(tx)
+            write_switches(tx, **dict.fromkeys(recorded - stored, True))
+    except apsw.Error as error:
+        raise translate(error, str(settings.private_db)) from error
+    with suppress(Unavailable):  # reading must work on a read-only or full disk, and the next process tries again
+        update_record(settings, has_database=True, **dict.fromkeys(stored, True))
