@@ -309,14 +309,15 @@ def test_user_rules_are_separate_per_user_on_a_server(
             monkeypatch.setenv("LOGNAME", name)
             write(home / name / ".claude", CLAUDE=f"# Answers\n\nFor {name}.\n\n# {name}\n\nHello {name}.\n")
             drive(["import", "--discover", "--yes"])
-        both = listed()["user"]
+        bobs = listed()["user"]
         (home / "bob/.claude/CLAUDE.md").unlink()
         drive(["import", "--discover", "--yes"])
-        rest = listed()["user"]
+        assert {} == listed()
+        monkeypatch.setenv("HOME", str(home / "ann"))
+        anns = listed()["user"]
 
-    assert ["Answers: For ann.", "Answers: For bob.", "ann: Hello ann.", "bob: Hello bob."] == sorted(both.values())
-    assert ["Answers: For ann.", "ann: Hello ann."] == sorted(rest.values())
-    assert {"ann"} == {key.partition("@")[0] for key in rest}
+    assert ["Answers: For bob.", "bob: Hello bob."] == sorted(bobs.values())
+    assert ["Answers: For ann.", "ann: Hello ann."] == sorted(anns.values())
 
 
 @pytest.mark.parametrize("line", [["import", "--discover", "x.md"], ["import", "-", "--watch"], ["import", "--watch"]])

@@ -208,6 +208,9 @@ ROUTES: dict[str, Route] = {
     "transfer.documents": _defer("private_documents", "list_documents", "ingest.imports"),
     "transfer.end_documents": _defer("private_documents", "end_documents", "ingest.imports"),
     **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),
-    **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _route_by_project),
-    **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _route_by_project),
+    "episode.record": _route_by_project,
+    "episode.list": _defer("listing", "list_episodes"),
+    **dict.fromkeys(("pattern.list", "pattern.draw"), _defer("listing", "list_patterns")),
+    "memory.audit": _defer("listing", "audit"),
+    **dict.fromkeys(("memory.days", "code.facts"), _route_by_project),
 }

@@ -22,8 +22,8 @@ _RECORD_BYTES_MAX = 4_096
 # The fields of the record that the private database has too, as rows of `hub_state`, so that backups include them.
 _SWITCHES = ("keeps_user", "keeps_episodes")
 _OWN_USER_FACT = (
-    "SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id JOIN log AS l ON l.id = r.log"
-    " WHERE p.name = ? AND r.content IS NOT NULL AND l.seen IS NULL LIMIT 1"
+    "SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id JOIN ledger_log AS l ON l.id = r.log"
+    " WHERE p.name = ? AND r.content IS NOT NULL AND l.active LIMIT 1"
 )
 
 

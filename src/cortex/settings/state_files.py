@@ -119,6 +119,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "Cortex asks again.",
     ),
     StateFile(
+        "privacy record",
+        ("<db>.privacy",),
+        "The record that the private database exists, and whether it keeps `user` facts and episodes.",
+        "It is written again from the private database.",
+    ),
+    StateFile(
         "followed list",
         ("<db>.followed/sources.json", "<home>/remote-*.followed/sources.json"),
         "The files and folders that this machine follows.",

@@ -59,3 +59,45 @@ async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
         facts = project.facts - candidates.get(project.name, 0) + other.facts
         by_name[project.name] = ProjectSummary(name=project.name, facts=facts, changed_at=changed_at)
     return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
+
+
+async def audit(both: BothFiles, request: Any) -> Any:
+    """Audit each database by itself. The private one follows the last page of the shared one."""
+    if both.is_only_private(request) or (request.before and await both.find_private(request.before)):
+        return await both.private(request)
+    shared = await both.shared(request)
+    if request.paths or shared.next is not None:
+        return shared
+    private = await both.private(structs.replace(request, before=None))
+    by_name = {project.name: project for project in shared.projects}
+    for project in private.projects:
+        by_name[project.name] = _add_counts(project, by_name.get(project.name))
+    return structs.replace(
+        _add_counts(private, shared),
+        projects=[by_name[name] for name in sorted(by_name)],
+        findings=sorted([*shared.findings, *private.findings], key=lambda finding: finding.project),
+    )
+
+
+def _add_counts(one: Any, other: Any) -> Any:
+    counts = {name: value for name, value in structs.asdict(one).items() if type(value) is int}
+    return structs.replace(one, **{name: count + getattr(other, name, 0) for name, count in counts.items()})
+
+
+async def list_episodes(both: BothFiles, request: Any) -> Any:
+    private = await both.private(request)
+    if both.is_only_private(request):
+        return private
+    by_id = {one.id: one for one in (*(await both.shared(request)).episodes, *private.episodes)}
+    episodes = sorted(by_id.values(), key=lambda one: one.happened_at, reverse=True)
+    return structs.replace(private, episodes=episodes[: request.limit])
+
+
+async def list_patterns(both: BothFiles, request: Any) -> Any:
+    """List or draw patterns. Each database draws its own, so a shared pattern never quotes a private episode."""
+    private = await both.private(request)
+    if both.is_only_private(request):
+        return private
+    by_id = {one.id: one for one in (*(await both.shared(request)).patterns, *private.patterns)}
+    patterns = sorted(by_id.values(), key=lambda one: -one.rank)
+    return structs.replace(private, patterns=patterns[: getattr(request, "limit", None)])
