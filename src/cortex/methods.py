@@ -239,6 +239,7 @@ class Methods:
         timezone: str | None = None,
         restore_forgotten: bool | None = None,
         follow: bool | None = None,
+        private: bool | None = None,
     ) -> ImportReport:
         """Import facts from files, folders and zip archives.
 
@@ -262,6 +263,7 @@ class Methods:
         dry_run: bool | None = None,
         missing: bool | None = None,
         keep_facts: bool | None = None,
+        private: bool | None = None,
     ) -> ImportedDocuments:
         """Mark the facts from imported documents as no longer true, and stop following them.
 
