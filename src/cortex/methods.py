@@ -12,7 +12,15 @@ from cortex.dispatch.catalog import BY_NAME
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, ListDocuments
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, TeamMemory, TeamUpdate, UpdateTeamMemory
+from cortex.ingest.team.model import (
+    LinkTeamFiles,
+    ReadTeamMemory,
+    TeamLink,
+    TeamMemory,
+    TeamUpdate,
+    TextOrigin,
+    UpdateTeamMemory,
+)
 from cortex.ledger.findings import Verification
 from cortex.memory.graph.traversal import EntitySummary
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
@@ -308,6 +316,7 @@ class Methods:
         unread: list[str] | None = None,
         deleted: list[str] | None = None,
         former_names: list[str] | None = None,
+        origins: dict[str, TextOrigin] | None = None,
         project: str | None = None,
     ) -> TeamUpdate:
         """Store, revise and end facts to match the team files of a commit. Cortex calls this for a followed clone."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from cortex.ingest.imports.documents import EndDocuments, ListDocuments
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, UpdateTeamMemory
+from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, TextOrigin, UpdateTeamMemory
 from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
@@ -345,6 +345,7 @@ __all__ = [
     "TakeLock",
     "TeamFile",
     "TeamLink",
+    "TextOrigin",
     "ToldRevision",
     "TrustAgent",
     "UndoReview",

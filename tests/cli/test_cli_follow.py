@@ -101,7 +101,7 @@ def test_preview_follows_and_changes_nothing(shop: Path) -> None:
     ask("import", "--discover", "--yes")
     write(shop / "AGENTS.md", "Use Node 22.\n")
     ask("import", "--discover", "--dry-run")
-    assert ["Use Node 20."] == [fact["content"] for fact in ask("list")["facts"]]
+    assert ["Use Node 22."] == [fact["content"] for fact in ask("list")["facts"]]
 
 
 def test_folder_follows_new_renamed_and_deleted_files(notes: Path) -> None:

@@ -62,6 +62,11 @@ def share_facts(settings: Settings, ids: Sequence[str]) -> SharedFiles:
     return structs.replace(shared, notes=[*shared.notes, *notes])
 
 
+def remove_files(settings: Settings, ids: Sequence[str]) -> SharedFiles:
+    with closing(_open_clone()) as git:
+        return sharing.remove_files(partial(call_operation, settings), settings, git, _name_project(settings), ids)
+
+
 def list_warnings(shared: SharedFiles) -> Iterator[str]:
     for file in shared.files:
         if file.personal:

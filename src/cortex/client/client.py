@@ -150,7 +150,7 @@ class Client:
         # Validate before sending, so that an invalid request is reported even if the server is down.
         checked = validate(operation, request)
         route: Callable[[Any], Awaitable[Any]] = partial(self._route, progress=progress, emit=emit, private=private)
-        if self._may_route and involves_following(self._settings, operation.name, checked):
+        if self._may_route and involves_following(self._settings, operation, checked):
             from cortex.ingest.following import steps  # most memories follow no files
 
             caller = Caller(get_default_actor(self._settings), self._face, self._project, folder=self._cwd or Path())

@@ -50,7 +50,7 @@ async def invoke_request(ctx: Context, request: Request[Any], *, decoded: bool =
 
 
 async def _follow_and_route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-    if not consistency.involves_following(ctx.settings, operation.name, request):
+    if not consistency.involves_following(ctx.settings, operation, request):
         return await _route(ctx, operation, request)
     from cortex.ingest.following import steps  # imported late: most memories follow no files
 

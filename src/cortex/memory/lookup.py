@@ -15,7 +15,7 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import change_order, fact_numbers, kept_sessions, pins
-from cortex.memory.model import Fact, NearbyFact, Objection
+from cortex.memory.model import TEAM_META_KEY, Fact, NearbyFact, Objection
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.staleness import Staleness
 from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
@@ -56,15 +56,21 @@ _AUTHOR = (
     f"iif(r.number = 1, r.actor, (SELECT same.actor FROM revision AS same WHERE {SAME_STATEMENT}"
     " ORDER BY same.number LIMIT 1))"
 )
-_BY_AGENT = f"instr(lower({_AUTHOR}) || '@', lower(:only_agent) || '@') = 1"
+_BY_AGENT = (
+    f"(instr(lower({_AUTHOR}) || '@', lower(:only_agent) || '@') = 1 OR :only_agent LIKE 'git:%'"
+    f""" AND lower('git:' || (r.meta ->> '$."{TEAM_META_KEY}".author')) = lower(:only_agent))"""
+)
 COLUMNS = (
     f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {_AUTHOR}, {pins.IS_PINNED}, {_VOTES}"
 )
 
 
 def build_columns(chars: int) -> str:
-    """Return COLUMNS with the content cut to `chars`. Text with a NUL is not cut, since substr stops at NUL."""
-    short = f"octet_length(r.content) <= {chars} OR instr(r.content, char(0))"
+    """Return COLUMNS with the content cut to `chars`. Text with a NUL is not cut, since substr stops at NUL.
+
+    A team fact is not cut either, because its text is compared with the checksum of its file.
+    """
+    short = f"octet_length(r.content) <= {chars} OR instr(r.content, char(0)) OR instr(r.meta, '{TEAM_META_KEY}')"
     return COLUMNS.replace("r.content", f"CASE WHEN {short} THEN r.content ELSE substr(r.content, 1, {chars}) END")
 
 
@@ -81,11 +87,18 @@ def decode_fact(row: tuple[Any, ...]) -> Fact:
     return Fact(**decode_row(row))
 
 
-def decode_row(row: tuple[Any, ...]) -> dict[str, Any]:
+def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, Any]:
+    """Decode COLUMNS. With `credits_git`, a team fact's `actor` is its author in git, which is only for display."""
     fields = dict(zip(_ROW, row))  # noqa: B905  # the last column, the vote tally, is handled below
     fields["tags"], fields["pinned"] = _decode_tags(fields["tags"]), bool(fields["pinned"])
     if fields["meta"] is not None:
         fields["meta"] = _decode_meta(fields["meta"])
+        if TEAM_META_KEY in fields["meta"]:
+            from cortex.memory import team  # most memories have no team facts
+
+            fields["caveats"] = team.list_caveats(fields["content"], fields["meta"])
+            if credits_git:
+                fields["actor"] = team.find_author(fields["content"], fields["meta"]) or fields["actor"]
     if row[-1] is not None:
         sums, _, objection = row[-1].partition("|")
         fields["verdict"], fields["resolved"], fields["consensus_score"] = tally.parse_tally(sums)
@@ -176,14 +189,14 @@ def get_current(tx: Tx, fact_id: str, known_at: str | None = None) -> Fact:
     ).fetchone()
     if row is None:
         raise NotFound(f"fact {fact_id} had no current revision at {known_at}", "`cortex history` lists its revisions")
-    return decode_fact(row)
+    return Fact(**decode_row(row, credits_git=False))  # ballots name the author that the ledger has
 
 
 def read_history(tx: Tx, fact_id: str) -> list[Fact]:
     """Return every revision of a fact, oldest first, each with the agent that recorded it."""
     recorded = COLUMNS.replace(_AUTHOR, "r.actor")
     rows = tx.execute(f"SELECT {recorded} {FROM} WHERE r.fact_id = ? ORDER BY r.number", (fact_id,))
-    return [decode_fact(row) for row in rows]
+    return [Fact(**decode_row(row, credits_git=False)) for row in rows]
 
 
 def list_by_key_prefix(tx: Tx, project: str, prefix: str, view: TimeView) -> list[Fact]:

@@ -12,6 +12,11 @@ from cortex.votes.tally import Verdict
 
 # The response to a store request lists up to this many similar facts.
 NEAREST_MAX = 3
+# The `meta` key under which a fact records the team file that it follows.
+TEAM_META_KEY = "cortex.team"
+# The `caveats` of a fact. They are determined when it is read, and never stored.
+POSSIBLY_OUTDATED = "possibly outdated"
+DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
 KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "episode", "pattern"})
 
 Confidence = Literal["stated", "inferred"]
@@ -75,6 +80,7 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
     objection: Objection | None = None
     anchors: list[Anchor] = []
     pinned: Annotated[bool, Meta(description="Whether it comes first in briefings.")] = False
+    caveats: list[str] = []
 
 
 def is_resolved_false(fact: Fact) -> bool:

@@ -1,30 +1,106 @@
 """The records that link facts to the files of a team memory (`ingest/team/DESIGN.md`)."""
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
+import msgspec
+
 from cortex.base import ids
+from cortex.base.quoting import quote
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import ENTRY_KIND, TEAM_LINK, TEAM_VERSION, is_of_kind_sql
 from cortex.memory import marks, projects
+from cortex.memory.model import DIFFERS_FROM_FILE, TEAM_META_KEY, Fact
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
 # The folder of the files, relative to the repository's root.
 TEAM_FOLDER = ".cortex/team"
-# The `meta` key under which a fact records the file that it follows.
-META_KEY = "cortex.team"
+META_KEY = TEAM_META_KEY
+# The fields of a fact that a file holds. The text comes first.
+FILE_FIELDS = ("content", "type", "tags", "key", "confidence", "valid_until")
 HAS_STATE = f"""instr(meta, '"{META_KEY}"')"""
 # The file id of a fact that has the same text as a file, but does not follow it.
 NO_FILE = "0" * 12
 HISTORY_NOTE = "`cortex forget` cannot reach git's history: once pushed, the text stays in every clone"
 
 _REVISION_MAX = 0xFFFF
+_FILE_COLUMNS = ", ".join(FILE_FIELDS)
 
 
 def normalize_text(text: str) -> str:
     """Return a text without the differences that git and editors introduce."""
     return "\n".join(line.rstrip() for line in text.replace("\r\n", "\n").replace("\r", "\n").split("\n")).strip()
+
+
+def compute_sum(value: object) -> str:
+    """Return the checksum of one field of a team file."""
+    import hashlib  # hooks import this module, and most show no team fact
+
+    return hashlib.sha256(msgspec.json.encode(value)).hexdigest()[:16]
+
+
+def list_caveats(content: str, meta: dict[str, Any] | None) -> list[str]:
+    state = _get_state(meta)
+    return [DIFFERS_FROM_FILE] if state and not state.get("deleted") and not _has_text(state, content) else []
+
+
+def find_author(content: str, meta: dict[str, Any] | None) -> str | None:
+    """Return who committed a text, as `git:NAME`. Anyone can choose that name, but no agent's name has a colon."""
+    state = _get_state(meta)
+    if "author" not in state or not _has_text(state, content):
+        return None
+    return f"git:{state['author'] or 'unknown'}"
+
+
+def describe_revision(tx: Tx, fact: Fact, now: str) -> list[str]:
+    """Return a note if a revision made a fact differ from its team file."""
+    if (file := _name_file(tx, fact.id)) is None:
+        return []
+    if fact.valid_until is not None and fact.valid_until <= now:
+        return describe_endings(tx, [fact.id])
+    if fact.caveats:
+        return [f"{file} still has the old text: {_advise_sharing(fact.id)}"]
+    texts = f"SELECT DISTINCT {_FILE_COLUMNS} FROM revision WHERE fact_id = ? AND number >= ?"
+    rows = tx.execute(texts, (fact.id, fact.revision - 1)).fetchall()
+    has_new_text = rows[0][0] != rows[-1][0]
+    if len(rows) == 1 or (has_new_text and _get_state(fact.meta)):  # the latter returns to the file's text
+        return []
+    return [f"{file} still has the old {'text' if has_new_text else 'properties'}: {_advise_sharing(fact.id)}"]
+
+
+def describe_endings(tx: Tx, fact_ids: Iterable[str], successor: str | None = None) -> list[str]:
+    """Return a note for each of these retracted or replaced facts that a team file still states."""
+    notes = []
+    for fact_id in dict.fromkeys(fact_ids):
+        if file := _name_file(tx, fact_id):
+            removal = f"run `cortex share --remove {ids.shorten_id(fact_id)}` to delete it, then commit and push"
+            notes.append(f"{file} still has the old text: {_advise_sharing(successor) if successor else removal}")
+    return notes
+
+
+def _advise_sharing(fact_id: str) -> str:
+    return f"run `cortex share {ids.shorten_id(fact_id)}` to update it, then commit and push"
+
+
+def _name_file(tx: Tx, fact_id: str) -> str | None:
+    if not is_team_fact(tx, fact_id):
+        return None
+    latest = f"SELECT meta FROM revision WHERE fact_id = ? AND {HAS_STATE} ORDER BY number DESC LIMIT 1"
+    state = _get_state(msgspec.json.decode(str(query_value(tx, latest, (fact_id,)) or "{}")))
+    if state.get("deleted"):
+        return None
+    return f"the team's file {quote(str(state['path']))}" if "path" in state else f"the team's file in {TEAM_FOLDER}"
+
+
+def _get_state(meta: dict[str, Any] | None) -> dict[str, Any]:
+    state = (meta or {}).get(META_KEY)
+    return state if isinstance(state, dict) and isinstance(state.get("sums"), list) else {}
+
+
+def _has_text(state: dict[str, Any], content: str) -> bool:
+    return compute_sum(normalize_text(content)) in state["sums"][:1]
 
 
 def write_link(tx: Tx, log: "LogAppender", fact_id: str, project: str, file_id: str, revision: int) -> None:

@@ -30,12 +30,17 @@ _VOTES = frozenset({"vote.cast", "vote.cast_batch"})
 
 # The operations that `ingest/following` adds steps to. The first also look at imported files that are not followed.
 _ABOUT_FILES = frozenset({"node.doctor", "memory.audit"})
-_IF_FOLLOWING = frozenset(
+_CHANGING_SOURCES = frozenset(
     {
-        "memory.search", "memory.recall", "memory.hook_facts", "transfer.import", "transfer.documents",
-        "transfer.end_documents", "project.rename", "project.delete", "fact.forget", "fact.forget_many",
-        "fact.forget_tagged",
+        "transfer.import", "transfer.end_documents", "project.rename", "project.delete", "fact.forget",
+        "fact.forget_many", "fact.forget_tagged",
     }
+)  # fmt: skip
+# Every read of the database imports changed files first, unless its name begins like this. These reads show no facts,
+# and must not wait for an import or change what they inspect.
+_WITHOUT_FACTS = (
+    "admin.", "agent.", "cluster.", "edge.", "hub.", "key.", "ledger.", "node.backup", "node.health", "team.",
+    "vote_ledger.",
 )  # fmt: skip
 _IS_FOLLOWING_SUSPENDED: ContextVar[bool] = ContextVar("is_following_suspended", default=False)
 
@@ -61,13 +66,19 @@ async def refresh_view(ctx: Context) -> bool:
     return False
 
 
-def involves_following(settings: Settings, operation: str, request: Struct) -> bool:
+def reads_facts(operation: Operation) -> bool:
+    return operation.effect == "read" and operation.file == "needed" and not operation.name.startswith(_WITHOUT_FACTS)
+
+
+def involves_following(settings: Settings, operation: Operation, request: Struct) -> bool:
     """Check whether a request needs `ingest/following`."""
     if _IS_FOLLOWING_SUSPENDED.get():
         return False
-    if operation in _IF_FOLLOWING:
+    if operation.name in _ABOUT_FILES:
+        return True
+    if operation.name in _CHANGING_SOURCES or reads_facts(operation):
         return getattr(request, "follow", False) or may_follow_files(settings)
-    return operation in _ABOUT_FILES
+    return False
 
 
 @contextmanager

@@ -12,8 +12,11 @@ from cortex.errors import Invalid
 @click.option("--follow", is_flag=True, help="Agree to read the team's facts from this clone, now and after each pull.")
 @click.option("--remote", metavar="NAME", help="The remote to --follow.  [default: upstream, else origin]")
 @click.option("--unfollow", is_flag=True, help="Stop reading the team's facts. Those that were read remain.")
+@click.option("--remove", is_flag=True, help="Take shared facts back: delete their files, for you to commit.")
 @click.pass_context
-def share(ctx: click.Context, /, ids: tuple[str, ...], remote: str | None, *, follow: bool, unfollow: bool) -> int:
+def share(
+    ctx: click.Context, /, ids: tuple[str, ...], remote: str | None, *, follow: bool, unfollow: bool, remove: bool
+) -> int:
     """Share facts with your team, as Markdown files in the git repository.
 
     Each fact becomes a file in .cortex/team, which you commit. It reaches the teammates who ran --follow once it is on
@@ -28,10 +31,13 @@ def share(ctx: click.Context, /, ids: tuple[str, ...], remote: str | None, *, fo
         raise Invalid("cannot combine --unfollow with other arguments", "run `cortex share --unfollow` alone")
     if ids and (follow or remote):
         raise Invalid("cannot combine ids with --follow or --remote", "run `cortex share --follow` first")
+    if remove and not ids:
+        raise Invalid("--remove needs the ids of facts", "run `cortex share --remove ID`")
     options = read_globals(ctx)
     settings = load(options).settings
     if ids:
-        return team.print_shared(team.share_facts(settings, ids), as_json=options.json)
+        change_files = team.remove_files if remove else team.share_facts
+        return team.print_shared(change_files(settings, ids), as_json=options.json)
     if unfollow:
         return team.unfollow_clone(settings, as_json=options.json)
     return (team.follow_clone if follow else team.preview_clone)(settings, remote, as_json=options.json)

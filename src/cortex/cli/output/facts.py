@@ -11,6 +11,7 @@ from cortex.base.plurals import format_count
 from cortex.cli.output.later_facts import format_later_facts
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, Spans, count_cells, format_block, one_line, printable, wrap
+from cortex.memory import team
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.captured import is_candidate
@@ -90,6 +91,7 @@ def _format_tail(fact: Fact, screen: Screen) -> str:
         labels += ", candidate"
     if fact.pinned:
         labels += ", pinned"
+    labels += "".join(f", {one_line(caveat)}" for caveat in fact.caveats)
     if fact.verdict != "none":
         labels += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:
@@ -311,6 +313,7 @@ def _list_details(fact: "FactView") -> list[tuple[str, str]]:
         *((("tags", ", ".join(fact.tags)),) if fact.tags else ()),
         *((("meta", json.dumps(meta, ensure_ascii=False)),) if meta is not None else ()),
         ("valid from", validity),
+        *((("author", author),) if (author := team.find_author(fact.content, fact.meta)) else ()),
         ("recorded", f"{fact.recorded_at} by {fact.actor}"),
         *((("retracted", fact.retired_at),) if fact.retired_at is not None else ()),
         *(

@@ -13,7 +13,7 @@ from cortex.base.system import files
 from cortex.errors import Unavailable
 from cortex.importers.following import sources
 from cortex.importers.following.sources import FollowedSource
-from cortex.importers.following.stamps import Stamps
+from cortex.importers.following.stamps import STAMPS_VERSION, Stamps
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -55,7 +55,7 @@ def select_sources(listed: list[FollowedSource], projects: Collection[str] | Non
 def is_current(settings: Settings, source: FollowedSource, *, may_be_expired: bool = False) -> bool:
     """Check whether a source is unchanged since `mark_current`, and not due for a retry."""
     stamps = sources.read_record(sources.locate_record(settings, source, "stamps"), Stamps)
-    if stamps is None or (stamps.are_expired() and not may_be_expired):
+    if stamps is None or stamps.version != STAMPS_VERSION or (stamps.are_expired() and not may_be_expired):
         return False
     folders = dict(stamps.folders)
     if not stamps.are_current():
@@ -67,6 +67,7 @@ def is_current(settings: Settings, source: FollowedSource, *, may_be_expired: bo
 
 
 def mark_current(settings: Settings, source: FollowedSource, stamps: Stamps) -> None:
+    stamps.version = STAMPS_VERSION
     files.replace_atomically(sources.locate_record(settings, source, "stamps"), msgspec.msgpack.encode(stamps))
 
 

@@ -12,6 +12,8 @@ from msgspec import Struct
 
 # The stamp of a file that was written while it was being read. It never equals a real stamp.
 UNSETTLED = 0
+# Raise this if sources that an earlier Cortex imported must be looked at again.
+STAMPS_VERSION = 1
 _MISSING = 1
 _SECOND_NS = 10**9
 # Two writes within one tick of a file system's clock get the same time. FAT and HFS+ store whole seconds.
@@ -39,6 +41,8 @@ class Stamps(Struct):
     # When the source must be read again even if nothing changed, in seconds since 1970.
     expires_at: float | None = None
     started_ns: int = 0
+    # The STAMPS_VERSION of the import that took the stamps.
+    version: int = 0
 
     def __post_init__(self) -> None:
         self.started_ns = self.started_ns or time.time_ns()

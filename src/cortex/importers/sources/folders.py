@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.errors import CortexError, TooLarge
-from cortex.importers import file_kinds
+from cortex.importers import conflict_copies, file_kinds
 from cortex.importers.notes.decisions import FOLDER_NAMES
 from cortex.importers.sources import ignore_rules
 from cortex.importers.sources.ignore_rules import IgnoreFile
@@ -74,6 +74,8 @@ def may_hold_notes(name: str) -> bool:
 
 def find_boilerplate_reason(path: Path) -> str | None:
     """Return the reason why a Markdown file is not a note, judging by its name, or None."""
+    if conflict_copies.is_conflict_copy(path.name):
+        return conflict_copies.REASON
     if _CORTEX_RULE.fullmatch(path.name) and path.parent.name in {"rules", "instructions"}:
         return "Cortex generated it"
     if _RECORD_TEMPLATE.fullmatch(path.name) and re.fullmatch(FOLDER_NAMES, path.parent.name):
@@ -124,6 +126,8 @@ class FolderListing:
             is_folder = entry.is_dir(follow_symlinks=False)
             if ignore_rules.is_ignored(path, rules, is_folder=is_folder):
                 reason: str | None = "ignored by .gitignore"
+            elif conflict_copies.is_conflict_copy(name):
+                reason = conflict_copies.REASON
             elif entry.is_symlink():
                 reason = "a symbolic link: pass its path to import it"
             else:

@@ -58,9 +58,15 @@ class FollowedCall:
     def name_project(self, request: Any) -> str:
         return self.caller.project if request.project is None else check_name(request.project)
 
+    def list_projects(self, request: Any) -> tuple[str, str] | None:
+        """Return the projects that a request reads, or None if it may read any."""
+        if getattr(request, "all_projects", False) or not hasattr(request, "project"):
+            return None
+        return self.name_project(request), USER
+
 
 async def run_steps(call: FollowedCall, operation: str, request: Any) -> Any:
-    return await _STEPS[operation](call, request)
+    return await _STEPS.get(operation, _read_facts)(call, request)
 
 
 async def _refresh(call: FollowedCall, projects: Collection[str] | None) -> bool:
@@ -79,11 +85,12 @@ async def _refresh(call: FollowedCall, projects: Collection[str] | None) -> bool
 async def _read_facts(call: FollowedCall, request: Any) -> Any:
     if getattr(request, "prompt", None) is not None:  # the prompt hook has no time to wait
         return await call.proceed(request)
-    projects = None if getattr(request, "all_projects", False) else (call.name_project(request), USER)
+    projects = call.list_projects(request)
     notes = [] if await _refresh(call, projects) else [UNFINISHED_NOTE]
     if call.caller.grant.key is None:
         notes += await asyncio.to_thread(check.list_stalled_notes, call.settings, projects)
-    result = await call.proceed(request)
+    with suspend_following():  # an operation may consist of many reads
+        result = await call.proceed(request)
     if not (notes and hasattr(result, "notes")):
         return result
     return structs.replace(result, notes=list(dict.fromkeys((*result.notes, *notes))))
@@ -119,7 +126,7 @@ async def _diagnose(call: FollowedCall, request: Any) -> Any:
 
 
 async def _audit(call: FollowedCall, request: Any) -> Any:
-    result = await call.proceed(request)
+    result = await _read_facts(call, request)
     if request.paths or (request.kinds and "stale" not in request.kinds):
         return result
     return structs.replace(result, changed_files=await _find_changed_files(call, call.name_project(request)))
@@ -184,10 +191,8 @@ async def _delete_project(call: FollowedCall, request: Any) -> Any:
     return result
 
 
+# Any other operation that arrives here reads facts.
 _STEPS: dict[str, Callable[[FollowedCall, Any], Awaitable[Any]]] = {
-    "memory.search": _read_facts,
-    "memory.recall": _read_facts,
-    "memory.hook_facts": _read_facts,
     "fact.forget": _forget,
     "fact.forget_many": _forget,
     "fact.forget_tagged": _forget,

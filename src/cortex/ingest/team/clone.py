@@ -7,6 +7,7 @@ from typing import NamedTuple
 from cortex.code.trees import git_layout
 from cortex.code.trees.git import Git
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge, Unavailable
+from cortex.importers import conflict_copies
 from cortex.importers.items import sanitize_label
 from cortex.ingest.team import files
 from cortex.ingest.team.files import TEAM_BYTES_MAX, TEAM_FILES_MAX, TeamFile
@@ -19,7 +20,7 @@ _REGULAR_FILES = ("100644", "100755")
 # A forced update is looked for in this many earlier positions of the branch.
 _REFLOG_ENTRIES_MAX = 10
 # These override the user's configuration, which could add lines to the output or hide commits.
-_LOG = ("-c", "log.showSignature=false", "-c", "log.follow=false", "--no-replace-objects", "log")
+LOG = ("-c", "log.showSignature=false", "-c", "log.follow=false", "--no-replace-objects", "log")
 
 
 class TeamRemote(NamedTuple):
@@ -94,6 +95,7 @@ def find_default_branch(git: Git, remote: TeamRemote) -> ReviewedBranch | None:
     rows = (line.split(" ") for line in listing.split("\n")[:-1])
     branches = {name.removeprefix(prefix): ReviewedBranch(alias or name, commit) for name, commit, alias in rows}
     if not branches:
+        _require_refspec(git, remote)
         return None
     if "HEAD" in branches and branches["HEAD"].reference.startswith(prefix):
         return branches["HEAD"]
@@ -131,6 +133,9 @@ def read_tree(git: Git, commit: str) -> TeamTree:
         if mode not in _REGULAR_FILES:
             tree.problems[label] = "symbolic links and submodules are not read"
             continue
+        if any(map(conflict_copies.is_conflict_copy, path.split("/"))):
+            tree.problems[label] = conflict_copies.REASON
+            continue
         try:
             file, ignored = files.parse_file(label, _read_blob(git, blob, sizes.get(blob)))
         except CortexError as error:
@@ -147,8 +152,8 @@ def find_last_change(git: Git, commit: str) -> tuple[str, int]:
     """Return the id and Unix time of the commit that brought the last change of the team files to the branch."""
     line = ""
     with suppress(Unavailable):  # a partial clone may lack the trees of earlier commits
-        line = git.run(*_LOG, "-1", "--first-parent", "-s", "--format=%H %ct", commit, "--", TEAM_FOLDER)
-    found, seconds = (line or git.run(*_LOG, "-1", "-s", "--format=%H %ct", commit, "--")).split()
+        line = git.run(*LOG, "-1", "--first-parent", "-s", "--format=%H %ct", commit, "--", TEAM_FOLDER)
+    found, seconds = (line or git.run(*LOG, "-1", "-s", "--format=%H %ct", commit, "--")).split()
     return found[:40], max(0, int(seconds))
 
 
@@ -156,7 +161,7 @@ def list_deleted_ids(git: Git, commit: str) -> set[str]:
     """Return the ids of the files that were deleted or renamed in the branch's history, as far as the clone has it."""
     options = ("--full-history", "--no-renames", "--diff-filter=D", "--name-only", "--format=", "-z")
     try:
-        paths = git.run(*_LOG, *options, commit, "--", TEAM_FOLDER).split("\0")
+        paths = git.run(*LOG, *options, commit, "--", TEAM_FOLDER).split("\0")
     except Unavailable:  # a partial clone may lack the trees of earlier commits
         return set()
     return {file_id for path in paths for file_id in files.list_path_ids(path.strip("\n"))}
@@ -181,8 +186,19 @@ def is_up_to_date(git: Git, branch: ReviewedBranch, version: TeamVersion) -> boo
                 return True  # the branch was rewritten after this clone had the version
     # The clone is behind, or it is shallow, or the branch was rewritten before it was cloned.
     header = git.run("cat-file", "commit", branch.commit).partition("\n\n")[0]
-    seconds = int(git.run(*_LOG, "-1", "-s", "--format=%ct", branch.commit, "--"))
+    seconds = int(git.run(*LOG, "-1", "-s", "--format=%ct", branch.commit, "--"))
     return f"\nparent {version.commit}" in header or seconds > version.seconds
+
+
+def _require_refspec(git: Git, remote: TeamRemote) -> None:
+    """Raise NotFound if fetching would never create the remote's branches, as in a bare clone."""
+    setting = f"remote.{remote.name}.fetch"
+    prefix = f"refs/remotes/{remote.name}/"
+    if f":{prefix}" not in git.run("config", "--get-all", setting):
+        raise NotFound(
+            f"the remote {remote.name!r} has no fetch refspec for {prefix}, so its branches are unknown",
+            f'run `git config --add {setting} "+refs/heads/*:{prefix}*"`, then `git fetch {remote.name}`',
+        )
 
 
 def _name_repository(git: Git, url: str) -> str:

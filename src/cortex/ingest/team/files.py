@@ -6,7 +6,6 @@ import re
 import unicodedata
 from typing import Annotated, Any
 
-import msgspec
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
@@ -16,14 +15,12 @@ from cortex.importers.items import Item, Skip, check_text_item, sanitize_label
 from cortex.importers.notes import front_matter
 from cortex.memory import captured, kept_sessions
 from cortex.memory.model import Confidence, Fact
-from cortex.memory.team import TEAM_FOLDER, normalize_text
+from cortex.memory.team import FILE_FIELDS, TEAM_FOLDER, compute_sum, normalize_text
 
 TEAM_FILE_BYTES_MAX = 64 << 10
 TEAM_FILES_MAX = 2_000
 TEAM_BYTES_MAX = 8 << 20
 TEAM_PATH_CHARS_MAX = 300
-# The fields of a fact that a file holds. The text comes first.
-FILE_FIELDS = ("content", "type", "tags", "key", "confidence", "valid_until")
 
 FileId = Annotated[str, Meta(description="The id of a team file.", pattern=r"\A[0-9a-f]{12}\Z")]
 FilePath = Annotated[str, Meta(description="A path in the repository.", max_length=limits.SOURCE_CHARS_MAX)]
@@ -100,7 +97,7 @@ def describe_fact(fact: Fact) -> TeamFile:
 def compute_sums(file: TeamFile) -> list[str]:
     """Return a checksum for each of the FILE_FIELDS."""
     values = (sorted(file.tags) if name == "tags" else getattr(file, name) for name in FILE_FIELDS)
-    return [hashlib.sha256(msgspec.json.encode(value)).hexdigest()[:16] for value in values]
+    return list(map(compute_sum, values))
 
 
 def format_file(file: TeamFile) -> bytes:

@@ -39,6 +39,15 @@ class LinkedFact:
         return set(filter(None, (self.shared_as, self.state.file if self.state else None)))
 
     @property
+    def is_from_git(self) -> bool:
+        """Whether the current text arrived through the file, rather than being written here."""
+        start = len(self.history) - 1
+        while start and self.history[start - 1].content == self.fact.content:
+            start -= 1
+        state = read_state([self.history[start]])[0]
+        return state is not None and state.sums[0] == team.compute_sum(self.fact.content)
+
+    @property
     def text_sums(self) -> set[str]:
         if self.state is not None:
             return {self.state.sums[0]}

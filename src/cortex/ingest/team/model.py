@@ -6,9 +6,9 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import limits
-from cortex.ingest.team.files import FILE_FIELDS, TEAM_FILES_MAX, FileId, FilePath, TeamFile
+from cortex.ingest.team.files import TEAM_FILES_MAX, FileId, FilePath, TeamFile
 from cortex.memory.model import Fact
-from cortex.memory.team import META_KEY
+from cortex.memory.team import FILE_FIELDS, META_KEY
 from cortex.ops import fields
 from cortex.ops.operation import Request
 
@@ -29,6 +29,15 @@ class TeamFileState(Struct, frozen=True, kw_only=True, omit_defaults=True):
     path: str
     sums: Annotated[list[str], Meta(min_length=len(FILE_FIELDS), max_length=len(FILE_FIELDS))]
     deleted: bool = False
+    # Who committed the text. It is empty if the clone could not tell, and None if the text was first stored here.
+    author: str | None = None
+
+
+class TextOrigin(Struct, frozen=True, kw_only=True):
+    """When a file's text was committed, and by whom. Without an author, it was committed then or earlier."""
+
+    micros: Annotated[int, Meta(description="The Unix time in microseconds.", ge=0)]
+    author: Annotated[str, Meta(description="The author's name in git.", max_length=limits.AGENT_CHARS_MAX)] = ""
 
 
 class TeamVersion(Struct, frozen=True, kw_only=True):
@@ -54,6 +63,7 @@ class TeamMemory(Struct, frozen=True, kw_only=True):
     versions: list[TeamVersion]
     links: list[TeamLink]
     awaited: list[str]
+    accepts_origins: Annotated[bool, Meta(description="Whether an update may have `origins`.")] = False
 
 
 class ReadTeamMemory(Request[TeamMemory], frozen=True, kw_only=True):
@@ -78,6 +88,7 @@ class TeamUpdate(Struct, frozen=True, kw_only=True):
     ended: int = 0
     problems: dict[str, str] = {}
     forgotten: list[str] = []
+    outdated: Annotated[list[str], Meta(description="Unusable files whose facts keep an earlier text.")] = []
 
 
 class UpdateTeamMemory(Request[TeamUpdate], frozen=True, kw_only=True):
@@ -97,6 +108,9 @@ class UpdateTeamMemory(Request[TeamUpdate], frozen=True, kw_only=True):
     former_names: Annotated[
         list[Repository], Meta(description="Other names of the repository.", max_length=TEAM_REPOSITORIES_MAX)
     ] = []
+    origins: Annotated[
+        dict[str, TextOrigin], Meta(description="The dates and authors, by path.", max_length=TEAM_FILES_MAX)
+    ] = {}
     project: fields.Project | None = None
 
 

@@ -83,6 +83,7 @@ async def read_team_memory(ctx: Context, request: ReadTeamMemory) -> TeamMemory:
                 if file_id != team.NO_FILE
             ],
             awaited=[one.shared_as for one in linked if one.shared_as and one.standing == "awaited"],
+            accepts_origins=True,
         )
 
     return await ctx.database.read(read)
@@ -145,7 +146,12 @@ async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpd
         await ctx.journal.commit(command)
     stored = sum(change.if_revision is None for change in plan.changes)
     return TeamUpdate(
-        stored=stored, revised=plan.revised, ended=plan.ended, problems=plan.problems, forgotten=plan.forgotten
+        stored=stored,
+        revised=plan.revised,
+        ended=plan.ended,
+        problems=plan.problems,
+        forgotten=plan.forgotten,
+        outdated=plan.outdated,
     )
 
 

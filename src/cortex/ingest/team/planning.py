@@ -9,14 +9,16 @@ from msgspec import structs
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
+from cortex.importers.items import sanitize_label
 from cortex.ingest.imports.import_changes import ImportedChange
 from cortex.ingest.team import files, matching
-from cortex.ingest.team.files import FILE_FIELDS, TeamFile
+from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.matching import LinkedFact, Statement, StatementMatcher
-from cortex.ingest.team.model import TeamFileState, UpdateTeamMemory
+from cortex.ingest.team.model import TeamFileState, TextOrigin, UpdateTeamMemory
 from cortex.memory import captured, import_marks, replacements, slots, team
 from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.team import FILE_FIELDS
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts import replacing
@@ -25,6 +27,10 @@ from cortex.ops.facts.write import NewFact, decide
 _ERASED_UNSEEN = (
     "SELECT 1 FROM fact WHERE id = ?1 AND erased_at IS NOT NULL"
     " AND NOT EXISTS (SELECT 1 FROM forgotten_part WHERE fact_id = ?1)"
+)
+_LATEST_START = (
+    f"SELECT max(r.valid_from) FROM revision AS r WHERE {matching.IN_PROJECT} AND r.key = :key AND r.fact_id <> :id"
+    " AND r.retired_at IS NULL AND r.valid_from < :now"
 )
 
 
@@ -38,6 +44,7 @@ class TeamPlan:
         self.twins: list[str] = []
         self.problems: dict[str, str] = {}
         self.forgotten: list[str] = []
+        self.outdated: list[str] = []
         self.revised = self.ended = 0
         self._secret = import_marks.derive_secret(ctx.node_key)
         self._links = team.read_links(tx, project)
@@ -51,6 +58,7 @@ class TeamPlan:
 
     def _build(self) -> None:
         statements = matching.group_files(self._accept_files())
+        statements.sort(key=self._find_date)
         linked = matching.read_linked_facts(self._tx, self._project, self.now)
         names = {self._request.repository, *self._request.former_names}
         own = [one for one in linked if one.state is None or one.state.repository in names]
@@ -59,6 +67,9 @@ class TeamPlan:
         for one in unmatched:
             if self._has_lost_file(one, taken):
                 self._end(one)
+            elif one.state and one.standing == "current":
+                self.outdated.append(one.state.path)
+        self._newest_by_key = {one.files[0].key: one for one in statements if not (one.match or one.twin)}
         foreign = {one.state.file for one in linked if one.state and one.state.repository not in names}
         # Revise first, so that a key which one file gives up is free for another.
         for statement in sorted(statements, key=lambda one: one.match is None):
@@ -147,9 +158,33 @@ class TeamPlan:
             edits |= {"valid_from": self.now, "valid_until": first.valid_until, "key": first.key}
         own = next((file for file in statement.files if file.id in linked.file_ids), first)
         state = self._describe(own, statement.sums)
-        if edits or state != before:
-            self._revise(fact, state, self._merge_edits(fact, first, edits))
+        edits = self._merge_edits(fact, first, edits)
+        author = before.author if before and before.sums[0] == state.sums[0] else None
+        if (origin := self._find_origin(statement)) and _needs_origin(linked, origin, edits):
+            author = origin.author
+            start = self._choose_start(statement, edits.get("key", fact.key), fact.id)
+            if start < (edits.get("valid_until", fact.valid_until) or times.LAST):
+                edits["valid_from"] = start
+        state = structs.replace(state, author=author)
+        if edits or state != before or team.META_KEY not in (fact.meta or {}):
+            self._revise(fact, state, edits)
             self.revised += bool(edits)
+
+    def _find_origin(self, statement: Statement) -> TextOrigin | None:
+        """Return the origin of a statement's oldest file. Older clients send none."""
+        origins = filter(None, (self._request.origins.get(file.path) for file in statement.files))
+        origin = min(origins, key=lambda one: one.micros, default=None)
+        return origin and structs.replace(origin, author=sanitize_label(origin.author))
+
+    def _find_date(self, statement: Statement) -> str:
+        origin = self._find_origin(statement)
+        return times.from_micros(min(origin.micros, times.to_micros(self.now))) if origin else self.now
+
+    def _choose_start(self, statement: Statement, key: str | None, fact_id: str) -> str:
+        """Return git's date, unless a former value of the key starts later. The value that starts last holds a key."""
+        bindings = {"project": self._project, "key": key, "id": fact_id, "now": self.now}
+        latest = key and query_value(self._tx, _LATEST_START, bindings)
+        return max(self._find_date(statement), times.add_seconds(str(latest), seconds=1e-6) if latest else "")
 
     def _merge_edits(self, fact: Fact, file: TeamFile, edits: dict[str, Any]) -> dict[str, Any]:
         if "tags" in edits:
@@ -169,7 +204,8 @@ class TeamPlan:
         source = _name_source(state.path) if is_from_file else fact.source
         values = fields.as_stored(structs.replace(fact, meta=meta, source=source, **edits))
         # Reusing the salt preserves the author and the votes of an unchanged statement.
-        salt = replacing.read_salt(self._tx, fact) if edits.keys() <= {"valid_until"} else self._ctx.new_salt()
+        is_same = edits.keys() <= {"valid_from", "valid_until"}
+        salt = replacing.read_salt(self._tx, fact) if is_same else self._ctx.new_salt()
         new = RevisionContent(id=fact.id, project=self._project, salt=salt, dated=True, **values)
         self.changes.append(ImportedChange(new, fact.revision))
 
@@ -185,8 +221,15 @@ class TeamPlan:
                 break
             if query_value(self._tx, _ERASED_UNSEEN, (fact_id,)):
                 return
-        meta = fields.encode_meta({team.META_KEY: msgspec.to_builtins(self._describe(file, statement.sums))})
-        new = structs.replace(self._decide(file), id=fact_id, key=self._claim_key(file, fact_id), meta=meta)
+        if file.key is not None and self._newest_by_key.get(file.key, statement) is not statement:
+            self.problems[file.path] = "a later file has its key, so it was stored without one"
+            file = structs.replace(file, key=None)
+        new = structs.replace(self._decide(file), id=fact_id, key=self._claim_key(file, fact_id))
+        state = self._describe(file, statement.sums)
+        if origin := self._find_origin(statement):
+            new = structs.replace(new, valid_from=self._choose_start(statement, new.key, fact_id), dated=True)
+            state = structs.replace(state, author=origin.author)
+        new = structs.replace(new, meta=fields.encode_meta({team.META_KEY: msgspec.to_builtins(state)}))
         self.changes.append(ImportedChange(new))
 
     def _decide(self, file: TeamFile) -> RevisionContent:
@@ -218,6 +261,16 @@ class TeamPlan:
             return False
         mark = import_marks.compute_mark(self._secret, FilePart(file.content, None, None, None, None, None))
         return bool(import_marks.find_forgotten(self._tx, mark, self._project))
+
+
+def _needs_origin(linked: LinkedFact, origin: TextOrigin, edits: dict[str, Any]) -> bool:
+    """Check whether a fact takes its date and author from git now. A text that was written here keeps its own."""
+    if "content" in edits or linked.standing == "deleted":
+        return True
+    if linked.state is None or linked.standing != "current" or not linked.is_from_git:
+        return False
+    # It was read by an older Cortex, or from a shallow clone.
+    return not linked.state.author and linked.state.author != origin.author
 
 
 def _name_source(path: str) -> str:

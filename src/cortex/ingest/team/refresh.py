@@ -11,7 +11,7 @@ from msgspec import structs
 from cortex.code.trees.git import Git
 from cortex.errors import Conflict, RevisionConflict, Unavailable
 from cortex.importers.following.sources import FollowedSource
-from cortex.ingest.team import clone
+from cortex.ingest.team import clone, origins
 from cortex.ingest.team.clone import ReviewedBranch, TeamRemote
 from cortex.ingest.team.files import TEAM_FILES_MAX
 from cortex.ingest.team.model import TEAM_REPOSITORIES_MAX, ReadTeamMemory, TeamMemory, TeamUpdate, UpdateTeamMemory
@@ -41,7 +41,7 @@ def read_agreed_remote(source: FollowedSource) -> TeamRemote:
 async def _update_once(call: Call, source: FollowedSource, watch: Watch) -> TeamUpdate:
     with closing(clone.open_git(Path(source.path))) as git:
         common = git.folders.common
-        for name in ("config", "packed-refs", "reftable/tables.list"):
+        for name in ("config", "packed-refs", "shallow", "reftable/tables.list"):
             watch(common / name)
         remote = await _run_git(clone.find_agreed_remote, git, read_agreed_remote(source))
         # Git changes a reference by renaming a file, which changes its folder.
@@ -94,6 +94,7 @@ def _build_request(
         unread=tree.unread,
         deleted=sorted(deleted)[:TEAM_FILES_MAX],
         former_names=[one.repository for one in former][:TEAM_REPOSITORIES_MAX],
+        origins=origins.find_origins(git, branch.commit, seconds, tree.files) if memory.accepts_origins else {},
         project=project,
     )
     return request, tree.problems

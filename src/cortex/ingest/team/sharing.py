@@ -15,6 +15,7 @@ from cortex.base.system import files as disk
 from cortex.code.trees.git import Git
 from cortex.db.connect import connect
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound, Unavailable
+from cortex.importers import conflict_copies
 from cortex.ingest.team import files
 from cortex.ingest.team.files import TEAM_FILE_BYTES_MAX, TEAM_FILES_MAX, TeamFile
 from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, read_state
@@ -30,7 +31,7 @@ from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
 Call = Callable[[Request[Any]], Any]
-ShareOutcome = Literal["added", "updated", "unchanged"]
+ShareOutcome = Literal["added", "updated", "unchanged", "removed"]
 
 
 class SharedFile(Struct, frozen=True, kw_only=True):
@@ -85,6 +86,49 @@ def share_facts(call: Call, settings: Settings, git: Git, project: str, names: I
     return SharedFiles(files=list(map(_report, placed)), notes=notes)
 
 
+def remove_files(call: Call, settings: Settings, git: Git, project: str, names: Iterable[str]) -> SharedFiles:
+    """Delete the files of facts from the working tree. Nothing is deleted if one of them has no file."""
+    links = {link.fact: link for link in call(ReadTeamMemory(project=project)).links}
+    existing = _read_working_files(git.root)
+    owners: dict[str, str] = {}
+    for name in names:
+        if _is_private(settings, name):
+            raise NotFound(f"cannot take back {name}: it is private", "pass the id of a shared fact")
+        fact: FactView = call(ShowFact(id=name, history=True))
+        paths = _find_own_paths(fact, links.get(fact.id), existing) if fact.project == project else []
+        if not paths:
+            raise NotFound(
+                f"cannot take back {shorten_id(fact.id)}: this working tree has no file for it in {TEAM_FOLDER}",
+                "if it was shared, merge the default branch first",
+            )
+        owners |= dict.fromkeys(paths, fact.id)
+    _check_targets(git, list(owners), 0)
+    for path in owners:
+        try:
+            (git.root / path).unlink()
+        except OSError as error:
+            raise Unavailable(f"cannot delete {path}: {error.strerror}", "fix that, then try again") from None
+    return SharedFiles(
+        files=[SharedFile(id=fact_id, path=path, outcome="removed") for path, fact_id in owners.items()],
+        notes=[f"commit {TEAM_FOLDER}; a fact ends for everyone once its file leaves the default branch", HISTORY_NOTE],
+    )
+
+
+def _find_own_paths(fact: FactView, link: TeamLink | None, existing: dict[str, TeamFile]) -> list[str]:
+    """Find the files that state a fact. Raises Conflict if its file has a text that the fact never had."""
+    state = read_state(fact.revisions)[0]
+    file_ids = {files.derive_file_id(fact.id), state and state.file, link and link.file}
+    texts = {normalize_text(one.content) for one in fact.revisions}
+    own = [file for file in existing.values() if file.id in file_ids]
+    if edited := next((file for file in own if file.content not in texts), None):
+        raise Conflict(
+            f"cannot take back {shorten_id(fact.id)}: {edited.path} has another text now",
+            "delete the file yourself if that text should go too",
+        )
+    stated = {file.content for file in own} or {normalize_text(fact.content)}
+    return [file.path for file in existing.values() if file.content in stated]
+
+
 def _read_shareable(call: Call, settings: Settings, project: str, name: str) -> FactView:
     if _is_private(settings, name):
         raise Conflict(
@@ -125,7 +169,9 @@ def _check_fact(fact: FactView, project: str) -> None:
         raise Conflict("a hook captured it, and it is not confirmed", "accept it first: `cortex review`")
     has_ended = (fact.valid_until is not None and fact.valid_until <= now) or (fact.key and fact.slot_now != fact.id)
     if fact.retired_at or has_ended or fact.valid_from > now or is_resolved_false(fact):
-        raise Conflict("it is not a current fact", "store it again if it is true; to unshare it, delete its file")
+        raise Conflict(
+            "it is not a current fact", "store it again if it is true; `cortex share --remove` deletes its file"
+        )
 
 
 def _list_texts(file: TeamFile) -> list[tuple[str, str]]:
@@ -137,6 +183,8 @@ def _read_working_files(root: Path) -> dict[str, TeamFile]:
     found = []
     for path in sorted((root / TEAM_FOLDER).rglob("*")):
         relative = path.relative_to(root).as_posix()
+        if any(map(conflict_copies.is_conflict_copy, relative.split("/"))):
+            continue
         if files.is_fact_path(relative) and path.is_file() and not path.is_symlink():
             with suppress(CortexError, OSError):  # `_place` never overwrites such a file
                 found.append(files.parse_file(relative, disk.read_start(path, TEAM_FILE_BYTES_MAX + 1))[0])

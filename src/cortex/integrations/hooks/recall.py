@@ -289,7 +289,7 @@ def _compute_checksum(fact: Fact, passage: str | None = None) -> int:
     """Return a checksum that changes whenever a fact is worth showing again."""
     doubts = fact.verdict in {"disputed", "contested"}, fact.objection and fact.objection.reason
     outdated = [anchor.address for anchor in fact.anchors if anchor.is_outdated]
-    return zlib.crc32(msgspec.json.encode((fact.id, fact.revision, doubts, passage, *outdated)))
+    return zlib.crc32(msgspec.json.encode((fact.id, fact.revision, doubts, passage, *outdated, *fact.caveats)))
 
 
 def _read_tail(transcript: str, start: int) -> bytes:
@@ -304,6 +304,6 @@ def _read_tail(transcript: str, start: int) -> bytes:
 def _is_in_transcript(fact: Fact, transcript: bytes) -> bool:
     """Check whether the model stored a fact or got it from a tool. Revised or voted facts may have changed since."""
     is_outdated = any(anchor.is_outdated for anchor in fact.anchors)
-    if is_outdated or fact.revision > 1 or fact.verdict != "none" or fact.objection is not None:
+    if is_outdated or fact.caveats or fact.revision > 1 or fact.verdict != "none" or fact.objection is not None:
         return False
     return ids.shorten_id(fact.id).encode() in transcript and msgspec.json.encode(fact.content)[1:-1] in transcript

@@ -59,6 +59,7 @@ class Recalled(Struct, frozen=True, kw_only=True):
     tags: list[str] = []
     source: str | None = None
     thread: str | None = None
+    caveats: list[str] = []
 
 
 class Briefing(Struct, frozen=True, kw_only=True):
@@ -221,6 +222,7 @@ def _describe_line(
         later=[each.id for each in later.get(fact.id, ())],
         repeats=repeats.get(fact.id, 0),
         pinned=fact.pinned,
+        caveats=fact.caveats,
         tags=fact.tags,
         source=fact.source,
         thread=fact.thread,

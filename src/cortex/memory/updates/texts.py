@@ -8,6 +8,7 @@ from typing import Any
 
 from cortex.db.connect import Tx
 from cortex.memory import captured, import_marks, kept_sessions, replacements
+from cortex.memory.team import TEAM_FOLDER
 from cortex.memory.updates.reading import FIRST_REV
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.wording import Wording
@@ -84,6 +85,8 @@ class ComparedText:
         self.order: str = row[15]
         # The file that it was imported from. The entries of one file do not update each other.
         self.imported_from: str | None = self.document or row[16]
+        if (row[9] or "").startswith(f"{TEAM_FOLDER}/"):  # git gives no order to the files of one commit
+            self.imported_from = f"{TEAM_FOLDER} {self.since}"
         self.codes = b""
 
     @property

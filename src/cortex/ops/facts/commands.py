@@ -9,7 +9,7 @@ from msgspec import Struct, structs
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup, pins, projects, slots
+from cortex.memory import lookup, pins, projects, slots, team
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects
 from cortex.memory.model import (
     NEAREST_MAX,
@@ -94,7 +94,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
             return answers
         answer = _add_texts(tx, answers[0])
         if self.compared_by or self.notes:
-            answer = structs.replace(answer, compared_by=self.compared_by, notes=list(self.notes))
+            answer = structs.replace(answer, compared_by=self.compared_by, notes=[*answer.notes, *self.notes])
         return [answer]
 
     def _store_bulk(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
@@ -128,7 +128,11 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
 def _add_succession(tx: Tx, log: LogAppender, fact: StoredFact, ended: list[ChainFact]) -> StoredFact:
     if not ended and fact.slot_before is None:
         return fact
-    return structs.replace(fact, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id))
+    former = [one.id for one in ended]
+    if fact.slot_before is not None and fact.slot_before != fact.slot_now:
+        former.append(fact.slot_before)
+    notes = team.describe_endings(tx, former, fact.id)
+    return structs.replace(fact, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=notes)
 
 
 def _build_bulk_response(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> StoredFact:
@@ -181,7 +185,9 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
         answer = make_written_fact(
             fact, self.new.personal, slot_before=before, slot_now=slots.find_current_id(tx, *slot)
         )
-        return structs.replace(answer, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id))
+        notes = [] if self.is_unchanged else team.describe_revision(tx, fact, log.ts)
+        notes += team.describe_endings(tx, [one.id for one in ended], fact.id)
+        return structs.replace(answer, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=notes)
 
 
 class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_retracted"):
@@ -199,6 +205,7 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
         now = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach))
+        notes += team.describe_endings(tx, [fact.id])
         return ChangedFact(**structs.asdict(fact), slot_before=before, slot_now=now, notes=notes)
 
 

@@ -13,7 +13,7 @@ from cortex.errors import Conflict, Invalid
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup, pins, replacements
 from cortex.memory.changes import facts
-from cortex.memory.model import ChainFact, Fact, RevisionContent, is_resolved_false
+from cortex.memory.model import TEAM_META_KEY, ChainFact, Fact, RevisionContent, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.replacements import REPLACED_BY, REPLACES_SHARED
 from cortex.memory.time_view import compute_effective_now
@@ -153,7 +153,8 @@ def read_salt(tx: Tx, fact: Fact) -> bytes:
 def carry_links(before: Fact, after: Fact, now: str) -> Fact:
     """Preserve the replacement links when a revision sets `meta`. Drop the successor link if the fact is reopened."""
     meta = dict(after.meta or {})
-    for name in (REPLACED_BY, REPLACES_SHARED):
+    meta.pop(TEAM_META_KEY, None)  # otherwise a revision could pass its text off as reviewed
+    for name in (TEAM_META_KEY, REPLACED_BY, REPLACES_SHARED):
         if name in (before.meta or {}):
             meta.setdefault(name, (before.meta or {})[name])
     end = None if after.valid_until is None else str(after.valid_until)

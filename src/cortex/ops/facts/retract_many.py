@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
+from cortex.memory import team
 from cortex.memory.changes import facts
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
@@ -64,6 +65,9 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
             batch = tuple(ids[start : start + RETRACT_BATCH_FACTS])
             await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
             ctx.progress(start + len(batch), len(ids), "retracting")
+    if await ctx.database.read(lambda tx: team.describe_endings(tx, ids)):
+        advice = "run `cortex share --remove ID...` to delete them, then commit and push"
+        note = f"{note} The team's files in {team.TEAM_FOLDER} still have the old text: {advice}.".lstrip()
     return RetractedFacts(
         state="retracted" if request.yes else "preview", facts=len(ids), digest=digest, newest=newest, note=note
     )

@@ -15,6 +15,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import lookup, slots
 from cortex.memory.model import (
+    TEAM_META_KEY,
     ChangedFact,
     Confidence,
     Fact,
@@ -203,7 +204,7 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     warnings = await write_guard.read_warnings(ctx)
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     for number, note in anchor_notes.items():
-        stored[number] = structs.replace(stored[number], notes=[note])
+        stored[number] = write_guard.add_notes(stored[number], [note])
     if len(stored) <= STORED_COMPARED_MAX:  # a larger batch is a bulk load
         stored = [await _confirm_known(ctx, fact) for fact in stored]
     stored[-1] = write_guard.add_notes(stored[-1], warnings)
@@ -397,6 +398,8 @@ def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
     decided = []
     for number, fact in enumerate(new):
         with name_position(number, is_batch=len(new) > 1):
+            if fact.meta and TEAM_META_KEY in fact.meta:
+                raise Invalid(f"the meta key {TEAM_META_KEY!r} is reserved", "share the fact with `cortex share ID`")
             decided.append(decide(ctx, fact, now, allow_secret=allow_secret))
     return FactsStored(actor=ctx.caller.actor, at=now, facts=tuple(decided))
 

@@ -55,6 +55,7 @@ async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, si
     """End the facts in `olds` and pass their pins to `new`. `is_private` says whether `new` is private."""
     own, other = _choose_target(both, shared=not is_private), _choose_target(both, shared=is_private)
     ended, is_pinned = list(new.replaced), new.pinned
+    notes: list[str] = []
     try:
         replacing.check_successor(new)
         known = replacements.read_shared_predecessors(new)
@@ -69,13 +70,15 @@ async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, si
             request = ReviseFact(
                 id=old.id, valid_until=Deadline(end), meta=meta, if_revision=old.revision, allow_secret=True
             )
-            ended.append(replacements.to_chain_fact(await other(request)))
+            revised = await other(request)
+            ended.append(replacements.to_chain_fact(revised))
+            notes += revised.notes
     except CortexError as error:
         left = ", ".join(shorten_id(old.id) for old in olds if all(old.id != one.id for one in ended))
         error.message = f"fact {shorten_id(new.id)} is stored, but {left} could not be ended: {error.message}"
         error.hint = "repeat the request to end it"
         raise
-    notes = ["The shared fact ends for everyone, but the new one is private."] if is_private and olds else []
+    notes += ["The shared fact ends for everyone, but the new one is private."] if is_private and olds else []
     return structs.replace(new, replaced=ended, pinned=is_pinned, notes=[*new.notes, *notes])
 
 

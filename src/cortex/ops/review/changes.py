@@ -9,7 +9,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Sensitive
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import captured, lookup, slots
+from cortex.memory import captured, lookup, slots, team
 from cortex.memory.model import Fact, WrittenFact
 from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
@@ -94,6 +94,8 @@ class CaseChanges:
         resolution = await self._call(ResolveFact(id=row.id, truth=is_true, revision=row.revision))
         self.add_step(row, StepKind.RESOLVED, 3 * is_true + 1 + read_truth(before))
         await self._mark_reviewed(row)
+        if not is_true:
+            self.notes += await self.files.ctx.database.read(lambda tx: team.describe_endings(tx, [row.id]))
         return f"Resolved {shorten_id(row.id)} as {resolution.truth}."
 
     async def _replace(self, older: Sequence[FactRow], newer: FactRow) -> str:
@@ -165,6 +167,8 @@ class CaseChanges:
             self.notes.append(
                 f"Its key still has a newer value. If that is wrong, run `cortex retract {shorten_id(holder)}`."
             )
+        reverted = await self._read(row)
+        self.notes += await ctx.database.read(lambda tx: team.describe_revision(tx, reverted, ctx.now()))
         return f"Reverted {shorten_id(row.id)} to revision {self.case.base}."
 
     async def _revise(self, row: FactRow, text: str | None) -> None:

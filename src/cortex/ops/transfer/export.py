@@ -165,6 +165,7 @@ def _join_cells(cells: Iterable[str]) -> bytes:
 def _encode_line(fact: Fact, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
     del exported["objection"]  # Votes are exported separately, and older versions skip lines with unknown keys.
+    del exported["caveats"]  # determined when the fact is read
     del exported["pinned"]  # stored in `meta`
     del exported["anchors"]  # computed from the records in `meta`
     if retired is not None and (revisions := retired.take(fact)):

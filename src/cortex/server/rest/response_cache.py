@@ -12,6 +12,7 @@ from msgspec import Struct
 from starlette.types import Scope
 
 from cortex.base import limits, metrics, times
+from cortex.memory.project_location import may_follow_files
 from cortex.ops.context import Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.server.headers import AGENT, PROJECT
@@ -91,6 +92,8 @@ class ResponseCache:
         """Cache a response whose result is in the query cache, unless the API key is rate-limited."""
         until, version = self._context.answers.get_expiry(answer), self._context.database.version()
         if until is None or version is None or admitted.per_minute is not None:
+            return
+        if may_follow_files(self._context.settings):  # a file changes without a commit
             return
         if version != self._version:
             # The result may predate this `version`, so start caching with the next response.

@@ -1,0 +1,122 @@
+"""The commit that gave each team file its text, found with one `git log`.
+
+The search goes by text, so that renaming a file or changing its properties leaves its date and author as they are.
+"""
+
+import time
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache, partial
+
+from cortex.base import limits
+from cortex.code.trees import git_layout
+from cortex.code.trees.git import Git
+from cortex.errors import CortexError, Unavailable
+from cortex.importers.items import sanitize_label
+from cortex.ingest.team import clone, files
+from cortex.ingest.team.files import TeamFile
+from cortex.ingest.team.model import TextOrigin
+from cortex.memory.team import TEAM_FOLDER
+
+# Texts that are older than this many changes of the team files have an unknown author.
+TEAM_COMMITS_MAX = 20_000
+
+_MICROS = 1_000_000
+# With `-c`, a merge lists only the files that differ from all its parents, such as resolved conflicts.
+_OPTIONS = (
+    "--topo-order", "--root", "-c", "--raw", "--no-abbrev", "--no-renames", "--no-color", "-z", "--encoding=UTF-8",
+    "--format=%H %at %ct %aN", f"--max-count={TEAM_COMMITS_MAX}",
+)  # fmt: skip
+
+
+@dataclass
+class _Commit:
+    """A commit, with the paths and blobs that it added and removed. An edit does both."""
+
+    id: str
+    author: str
+    micros: int
+    added: list[tuple[str, str]] = field(default_factory=list)
+    removed: list[tuple[str, str]] = field(default_factory=list)
+
+
+def find_origins(git: Git, tip: str, tip_seconds: int, team_files: Sequence[TeamFile]) -> dict[str, TextOrigin]:
+    """Return the origin of each file's text, by path."""
+    commits = _list_commits(git, tip)
+    # The first commit of a shallow clone seems to add every file.
+    cut_off = set(git_layout.read_text(git.folders.common / "shallow").split())
+    read_text = cache(partial(_read_text, git, _list_readable_blobs(git, tip, commits)))
+    # The current paths whose origin is still unknown, by their path and text at this point of the history.
+    waiting = {(file.path, file.content): [file.path] for file in team_files}
+    origins: dict[str, TextOrigin] = {}
+    for commit in commits:
+        if not waiting:
+            break
+        former_paths = {read_text(blob): path for path, blob in commit.removed}
+        for path, blob in commit.added:
+            text = read_text(blob)
+            paths = waiting.pop((path, text), [])
+            if paths and text in former_paths:
+                waiting.setdefault((former_paths[text], text), []).extend(paths)
+            else:
+                author = "" if commit.id in cut_off else commit.author
+                origins |= dict.fromkeys(paths, TextOrigin(micros=commit.micros, author=author))
+    unknown = TextOrigin(micros=min((commit.micros for commit in commits), default=tip_seconds * _MICROS))
+    return {file.path: origins.get(file.path, unknown) for file in team_files}
+
+
+def _list_commits(git: Git, tip: str) -> list[_Commit]:
+    """List the commits that changed team files, children before their parents."""
+    try:
+        entries = iter(git.run(*clone.LOG, *_OPTIONS, tip, "--", TEAM_FOLDER).split("\0"))
+    except Unavailable:
+        if clone.is_partial(git):  # it may lack the trees of earlier commits
+            return []
+        raise
+    commits: list[_Commit] = []
+    now = int(time.time())
+    for entry in entries:
+        line = entry.lstrip("\n")
+        if line.startswith(":"):
+            path = next(entries)
+            *before, after = line.split()[line.count(":") + 1 : -1]
+            commits[-1].added.append((path, after))
+            commits[-1].removed += [(path, blob) for blob in before]
+        elif line:
+            commit_id, written, committed, author = line.split(" ", 3)
+            seconds = int(written or 0)
+            if seconds > now:  # a wrong clock must not hide the fact, or put it after every later one
+                seconds = min(int(committed or 0), commits[-1].micros // _MICROS if commits else now)
+            name = sanitize_label(author)[: limits.AGENT_CHARS_MAX]
+            commits.append(_Commit(commit_id, name, max(0, seconds) * _MICROS))
+    _separate_ties(commits)
+    return commits
+
+
+def _separate_ties(commits: Sequence[_Commit]) -> None:
+    """Order the commits of one second as the history does."""
+    counts: Counter[int] = Counter()
+    for commit in reversed(commits):
+        counts[commit.micros] += 1
+        commit.micros += counts[commit.micros] - 1
+
+
+def _list_readable_blobs(git: Git, tip: str, commits: Sequence[_Commit]) -> set[str]:
+    blobs = {blob for commit in commits for _, blob in (*commit.added, *commit.removed) if blob.strip("0")}
+    if blobs and clone.is_partial(git):  # asking for a missing blob would make git try to fetch it
+        listing = git.run("rev-list", "--objects", "--missing=allow-any", tip, "--", TEAM_FOLDER)
+        blobs &= {line.partition(" ")[0] for line in listing.split("\n")}
+    ordered = list(blobs)
+    sizes = git.read_sizes(ordered) if ordered else []
+    return {blob for blob, size in zip(ordered, sizes, strict=True) if size and size <= files.TEAM_FILE_BYTES_MAX}
+
+
+def _read_text(git: Git, readable: set[str], blob: str) -> str:
+    """Return the text of an earlier file, or "" if it has none."""
+    if blob in readable:
+        with suppress(CortexError):
+            file, _ = files.parse_file("earlier.md", git.read_blob(blob) or b"")
+            return file.content if file else ""
+    return ""

@@ -1,0 +1,188 @@
+"""Team facts have git's dates and authors, and never differ from their files in silence."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.cli.teams import Team, Teammate
+
+from nodes import running
+
+OLD = "The build needs Node 18"
+NEW = "The build needs Node 22"
+MARK = "differs from the team's file"
+
+
+@pytest.fixture
+def team(tmp_path: Path) -> Team:
+    return Team(tmp_path)
+
+
+@pytest.fixture
+def ana(team: Team) -> Teammate:
+    return team.join("ana", follow=False)
+
+
+def publish(mate: Teammate, author: str, year: int) -> None:
+    date = f"{year}-03-01T12:00:00Z"
+    mate.git("add", "-A")
+    mate.git("commit", "-m", "Change", GIT_AUTHOR_NAME=author, GIT_AUTHOR_DATE=date, GIT_COMMITTER_DATE=date)
+    mate.git("push", "origin", "HEAD")
+
+
+def publish_both(mate: Teammate, years: tuple[int, int] = (2022, 2024), header: str = "") -> None:
+    mate.write("old.md", header + OLD)
+    publish(mate, "Olga Old", years[0])
+    mate.write("new.md", header + NEW)
+    publish(mate, "Nils", years[1])
+
+
+def read_facts(mate: Teammate) -> dict[str, Any]:
+    return {fact["content"]: fact for fact in mate.ask("list")["facts"]}
+
+
+def read_origins(mate: Teammate) -> dict[str, str]:
+    return {text: f"{fact['actor']} {fact['valid_from'][:4]}" for text, fact in read_facts(mate).items()}
+
+
+def list_later(mate: Teammate) -> list[str]:
+    return [fact["content"] for hit in mate.ask("search", "Node 18")["hits"] for fact in hit["later"]]
+
+
+def test_only_a_new_text_changes_date_and_author(team: Team, ana: Teammate) -> None:
+    publish_both(ana)
+    ben = team.join("ben")
+    assert read_origins(ben) == {OLD: "git:Olga Old 2022", NEW: "git:Nils 2024"}
+    assert read_origins(team.join("partial", "--filter=blob:none")) == read_origins(ben)
+    ana.git("switch", "-c", "topic")
+    ana.git("rm", ".cortex/team/old.md")
+    ana.write("moved.md", f"---\ntags: [build]\n---\n{OLD}")
+    ana.write("new.md", "Use Deno")
+    publish(ana, "Eda", 2025)
+    ana.git("switch", "main")
+    ana.git("merge", "--no-ff", "--no-edit", "topic")
+    ana.push()
+    ben.pull()
+    assert read_origins(ben) == {OLD: "git:Olga Old 2022", "Use Deno": "git:Eda 2025"}
+    assert read_origins(team.join("cleo")) == read_origins(ben)
+
+
+def test_resolved_conflict_is_credited_to_the_merge(team: Team, ana: Teammate) -> None:
+    ana.git("switch", "-c", "topic")
+    ana.write("node.md", OLD)
+    publish(ana, "Olga", 2022)
+    ana.git("switch", "main")
+    ana.git("merge", "--no-ff", "--no-commit", "topic")
+    ana.write("node.md", NEW)
+    publish(ana, "Mia", 2023)
+    assert read_origins(team.join("ben")) == {NEW: "git:Mia 2023"}
+
+
+@pytest.mark.parametrize("years", [(2022, 2024), (2024, 2024), (2090, 2024), (2090, 2091)])
+def test_later_commit_is_the_later_fact(team: Team, ana: Teammate, years: tuple[int, int]) -> None:
+    publish_both(ana, years)
+    assert list_later(team.join("ben")) == [NEW]
+
+
+def test_later_file_gets_the_key(ana: Teammate) -> None:
+    publish_both(ana, header="---\nkey: node\n---\n")
+    ana.run("share", "--follow", code=1)
+    assert read_facts(ana)[NEW]["key"] == "node"
+
+
+def test_shallow_clone_guesses_no_order_or_author(team: Team, ana: Teammate) -> None:
+    publish_both(ana)
+    ben = team.join("ben", "--depth=1")
+    assert set(read_origins(ben).values()) == {"git:unknown 2024"}
+    assert not [item for item in ben.ask("review", "list")["items"] if item["kind"] == "update"]
+    ben.git("fetch", "--unshallow")
+    assert read_origins(ben)[OLD] == "git:Olga Old 2022"
+    assert list_later(ben) == [NEW]
+
+
+def test_facts_without_an_origin_are_corrected(ana: Teammate) -> None:
+    publish_both(ana)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("cortex.ingest.team.origins.find_origins", lambda *_: {})
+        patch.setattr("cortex.importers.following.check.STAMPS_VERSION", 0)
+        ana.run("share", "--follow")
+        ana.run("vote", read_facts(ana)[OLD]["id"], "1")
+    assert read_origins(ana) == {OLD: "git:Olga Old 2022", NEW: "git:Nils 2024"}
+    assert list_later(ana) == [NEW]
+    ana.run("ledger", "verify")
+    ana.run("vote-ledger", "verify")
+
+
+def test_revision_on_a_server_is_marked_until_it_is_merged(team: Team, ana: Teammate, home: Path) -> None:
+    ana.write("node.md", OLD)
+    publish(ana, "Olga", 2022)
+    with running(home) as node:
+        key = ana.ask("key", "create", "--name", "writer", "--scope", "write", "--db", str(node.db))["secret"]
+        ana.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
+        ben = team.join("ben", **ana.variables)
+        fact_id = read_facts(ben)[OLD]["id"]
+        assert "Olga" not in ben.ask("show", fact_id)["actor"]
+        assert "git:Olga" in ben.run("show", fact_id)
+        assert 'node.md" still has the old text' in ben.run("revise", fact_id, NEW, "--clear", "meta")
+        for output in (ana.run("search", "Node"), ana.run("recall"), json.dumps(ana.start_session("1"))):
+            assert MARK in output
+            assert "Olga" not in output
+        ben.share(fact_id)
+        ben.push()
+        assert MARK not in ben.run("search", "Node")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("retract", "ID"),
+        ("retract-many", "ID", "--yes"),
+        ("store", NEW, "--key", "node"),
+        ("store", NEW, "--replaces", "ID"),
+        ("store", NEW, "--replaces", "ID", "--private"),
+        ("revise", "ID", NEW),
+    ],
+)
+def test_change_says_that_the_file_has_the_old_text(ana: Teammate, command: tuple[str, ...]) -> None:
+    fact_id = ana.store(OLD, "--key", "node")
+    ana.share(fact_id)
+    assert "the old text: run `cortex share" in ana.run(*(word.replace("ID", fact_id) for word in command))
+
+
+def test_shared_fact_is_taken_back(team: Team, ana: Teammate) -> None:
+    fact_id = ana.store(OLD)
+    ana.share(fact_id)
+    ana.write("copy.md", OLD)
+    ana.push()
+    ben = team.join("ben")
+    ana.run("retract", fact_id)
+    assert "no file" in ana.run("share", "--remove", fact_id, ana.store(NEW), code=1)
+    ana.run("share", "--remove", fact_id)
+    ana.push()
+    ben.pull()
+    assert ben.list_texts() == []
+
+
+def test_conflict_copy_is_not_a_team_fact(ana: Teammate) -> None:
+    ana.write("node.md", NEW)
+    ana.write("node_REMOTE_4711.md", OLD)
+    ana.push()
+    assert "conflict copy" in ana.run("share", "--follow", code=1)
+    assert ana.list_texts() == [NEW]
+
+
+def test_bare_clone_names_the_missing_refspec(team: Team, ana: Teammate) -> None:
+    publish_both(ana)
+    ben = team.join("ben", "--bare", follow=False)
+    ben.git("worktree", "add", str(ben.home / "main"), "main")
+    ben.clone = ben.home / "main"
+    refspec = "+refs/heads/*:refs/remotes/origin/*"
+    assert refspec in ben.run("share", "--follow", code=1)
+    ben.git("config", "--add", "remote.origin.fetch", refspec)
+    ben.git("fetch")
+    ben.run("share", "--follow")
+    ana.edit("18", "20")
+    ana.push()
+    ben.git("fetch")
+    assert ben.list_texts() == ["The build needs Node 20", NEW]
