@@ -224,7 +224,7 @@ def test_restored_or_new_database_gets_the_current_text(notes: Path, home: Path)
     write(notes / "a.md", "Use Node 22.\n")
     search(), search()
     run(["restore", str(home / "backup.db"), "--json"])
-    assert ["Use Node 20."] == [fact["content"] for fact in ask("list")["facts"]]
+    assert ["Use Node 22."] == [fact["content"] for fact in ask("list")["facts"]]
     assert ["Use Node 22."] == search()
     load().db.unlink()
     ask("init")

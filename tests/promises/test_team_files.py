@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Team, Teammate
 
 from nodes import running
@@ -95,7 +96,7 @@ def test_shallow_clone_guesses_no_order_or_author(team: Team, ana: Teammate) -> 
     publish_both(ana)
     ben = team.join("ben", "--depth=1")
     assert set(read_origins(ben).values()) == {"git:unknown 2024"}
-    assert not [item for item in ben.ask("review", "list")["items"] if item["kind"] == "update"]
+    assert not [item for item in ben.ask("review")["items"] if item["kind"] == "update"]
     ben.git("fetch", "--unshallow")
     assert read_origins(ben)[OLD] == "git:Olga Old 2022"
     assert list_later(ben) == [NEW]
@@ -118,7 +119,7 @@ def test_revision_on_a_server_is_marked_until_it_is_merged(team: Team, ana: Team
     ana.write("node.md", OLD)
     publish(ana, "Olga", 2022)
     with running(home) as node:
-        key = ana.ask("key", "create", "--name", "writer", "--scope", "write", "--db", str(node.db))["secret"]
+        key = ana.ask("key", "create", "--name", "writer", "--scopes", "read,write", "--db", str(node.db))["secret"]
         ana.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
         ben = team.join("ben", **ana.variables)
         fact_id = read_facts(ben)[OLD]["id"]

@@ -137,6 +137,10 @@ def add_seconds(stored: str, *, seconds: float) -> str:
         return LAST
 
 
+def from_micros(micros: int) -> str:
+    return _render(datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=micros))
+
+
 def to_micros(stored: str) -> int:
     return _to_seconds(stored[:19]) * 1_000_000 + int(stored[20:26])
 

@@ -46,6 +46,8 @@ class TeamTree(NamedTuple):
 
 
 def open_git(root: Path) -> Git:
+    if git_layout.find_git_folders(root) is None:  # worktrees may surround a bare clone in a folder such as `.bare`
+        root = next(filter(git_layout.is_bare, root.glob(".*")), root)
     if (folders := git_layout.find_git_folders(root)) is None:
         raise NotFound(f"{root} is not a git repository", "run this in a clone of your team's repository")
     return Git(root, folders)

@@ -13,6 +13,7 @@ from msgspec import Struct
 from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
+from cortex.importers import conflict_copies
 from cortex.integrations.hooks import memory_folders, memory_notes
 from cortex.integrations.hooks.memory_notes import MemoryNote
 from cortex.integrations.hooks.save_queue import MemoryFolder
@@ -89,7 +90,10 @@ def compare_folders(
             (fact, origin)
             for fact, origin in followed.values()
             if fact.id not in present and not (fact.retired_at or fact.valid_until)
-            if _is_below(origin, Path(folder.path)) and not any(_is_below(origin, path) for path in changes.unread)
+            if _is_below(origin, Path(folder.path))
+            and not any(
+                _is_below(origin, path) for path, reason in changes.unread.items() if reason != conflict_copies.REASON
+            )
         ]
     # A retracted note is not stored again if its file is renamed.
     retracted = {origin.checksum for fact, origin in followed.values() if fact.retired_at}

@@ -11,6 +11,7 @@ from msgspec import Struct
 from cortex import settings
 from cortex.base.system import client_folders, files
 from cortex.errors import Forbidden
+from cortex.importers import conflict_copies
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
@@ -130,6 +131,8 @@ def list_folder(folder: Path) -> MemoryListing:
                     return listing
                 if entry.is_symlink():
                     listing.unread[Path(entry.path)] = "it is a symbolic link"
+                elif conflict_copies.is_conflict_copy(entry.name):
+                    listing.unread[Path(entry.path)] = conflict_copies.REASON
                 elif entry.is_dir() and depth < MEMORY_DEPTH_MAX:
                     waiting.append((Path(entry.path), depth + 1))
                 elif entry.is_file() and entry.name.endswith(".md"):
