@@ -448,6 +448,7 @@ class Methods:
         since: Time | None = None,
         until: Time | None = None,
         every: bool | None = None,
+        retracted: bool | None = None,
         limit: int | None = None,
         cursor: str | None = None,
     ) -> list[Fact]:

@@ -10,7 +10,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.errors import CortexError, Invalid
+from cortex.errors import CortexError, Invalid, NotFound
 from cortex.memory import captured, private_facts
 from cortex.ops import spelling
 from cortex.ops.context import Context
@@ -19,6 +19,9 @@ from cortex.ops.operation import Operation
 from cortex.ops.private.files import BothFiles, Run
 
 Route = Callable[[BothFiles, Any], Awaitable[Any]]
+
+# Operations that accept the former private id of a shared fact. `revise` does not: it would publish the new text.
+_FOLLOWS_SHARES = ("fact.forget", "fact.forget_many", "fact.retract", "fact.retract_many", "fact.pin", "fact.unpin")
 
 
 async def route_locally(
@@ -51,7 +54,19 @@ async def route_request(
         return await operation.run(private, await spelling.respell_labels(private, operation, part))
 
     both = BothFiles(shared, run_privately, private, await _read_keeps_user(private), is_remote, local)
-    return await route(both, request)
+    try:
+        return await route(both, request)
+    except NotFound as error:
+        if name not in (*_FOLLOWS_SHARES, "fact.revise", "fact.show", "fact.history"):
+            raise
+        from cortex.ops.private.sharing import follow_shares  # few requests name a fact that was shared
+
+        if (followed := await follow_shares(both, request)) == request:
+            raise
+        if name not in _FOLLOWS_SHARES:
+            error.hint = f"it was shared, and continues as {followed.id}"
+            raise
+    return await route(both, followed)
 
 
 async def _read_keeps_user(private: Context) -> bool:
@@ -181,7 +196,7 @@ ROUTES: dict[str, Route] = {
     "fact.store": _defer("writing", "store"),
     "fact.store_batch": _defer("writing", "store_batch"),
     "fact.revise": _defer("replacing", "revise"),
-    "fact.forget": _wrap_forget(_defer("writing", "forget")),
+    "fact.forget": _wrap_forget(_defer("forgetting", "forget")),
     "private.share": _defer("sharing", "share_facts"),
     "project.rename": _defer("writing", "rename_project"),
     "memory.search": _defer("reading", "search"),
@@ -198,8 +213,8 @@ ROUTES: dict[str, Route] = {
     "ledger.verify": _verify,
     **dict.fromkeys(("review.list", "review.decide", "review.propose", "review.undo"), _review),
     **dict.fromkeys(("node.reindex", "memory.embed"), _run_on_both),
-    **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("writing", "remove_many")),
-    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _wrap_forget(_defer("writing", "remove_many"))),
+    **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("forgetting", "remove_many")),
+    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _wrap_forget(_defer("forgetting", "remove_many"))),
     **dict.fromkeys(("fact.show", "fact.history"), _defer("replacing", "show")),
     **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _route_by_id),
     **dict.fromkeys(

@@ -236,8 +236,9 @@ class CortexStore(BaseStore):
         deleted = []
         for namespace, key in puts.keys() - drafts.keys():
             # A key has several facts if it expired and was put again, or if two processes created it at once.
-            request = ListFacts(project=self._name_project(namespace), key=names.make_fact_key([key]), every=True)
-            deleted += [item.fact for item in self._parse_items(await self._connection.list_all(request), namespace)]
+            request = ListFacts(project=self._name_project(namespace), key=names.make_fact_key([key]))
+            facts = await self._connection.list_removable(request)
+            deleted += [item.fact for item in self._parse_items(facts, namespace)]
         await self._connection.remove(deleted)
 
     def _take_position(self) -> int:

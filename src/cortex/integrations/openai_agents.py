@@ -155,8 +155,8 @@ class CortexSession:
         raise make_contention_error(f"the session {self.session_id!r}")
 
     async def _clear(self) -> None:
-        request = ListFacts(project=self._project, types=[TURN_TYPE], every=True)
-        await self._connection.remove(await self._connection.list_all(request))
+        request = ListFacts(project=self._project, types=[TURN_TYPE])
+        await self._connection.remove(await self._connection.list_removable(request))
 
 
 def _read_message_text(item: dict[str, Any]) -> str | None:

@@ -122,7 +122,7 @@ class ForgottenLines:
         self._now = now
         self._facts: dict[bytes, set[str]] = defaultdict(set)
         self._projects: dict[str, set[str] | None] = {}
-        self._shared: dict[str, str] = {}
+        self._shared: dict[str, set[str]] = {}
         self._by_project: dict[tuple[bytes, str], set[str]] = {}
         self._is_common: dict[tuple[Words, str], bool] = {}
 
@@ -138,14 +138,14 @@ class ForgottenLines:
         for fact_id in {fact_id for _, fact_id in rows}:
             owner: Any = tx.execute(_OWNER, (fact_id,)).fetchone()
             project, is_dropped = owner
+            if project is not None and project not in names:
+                names[project] = {project, projects.follow_renames(other or tx, project)}
             shared_id = histories.find_shared_id(tx, fact_id)
             if shared_id and not (other and query_value(other, _OWNER, (shared_id,))):
-                self._shared[fact_id] = project
+                self._shared[fact_id] = names.get(project, set())
             elif is_dropped:
                 self._projects[fact_id] = None
             elif project is not None:
-                if project not in names:
-                    names[project] = {project, projects.follow_renames(other or tx, project)}
                 self._projects[fact_id] = names[project]
 
     def remove_from(self, tx: Tx, new: RevisionContent) -> RevisionContent | None:
@@ -178,7 +178,7 @@ class ForgottenLines:
         part = FilePart.from_revision(new)
         same_text = import_marks.compute_marks(self._secret, part)
         for mark in (*same_text, *(_hash(self._secret, b"entry", [name]) for name in _name_entry(part))):
-            if ids := [one for one in self._facts.get(mark, ()) if self._shared.get(one) == new.project]:
+            if ids := [one for one in self._facts.get(mark, ()) if new.project in self._shared.get(one, ())]:
                 return max(ids), mark in same_text
         return None
 

@@ -8,6 +8,8 @@ digest holds the marked fact's id and then the other id. Links contain no text, 
 """
 
 from collections.abc import Iterable
+from contextlib import suppress
+from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING, Any
 
 from cortex.base.ids import to_hex
@@ -59,7 +61,11 @@ def collect_ids(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
 def list_versions(tx: Tx, fact_id: str) -> list[str]:
     """Return the ids in a fact's history that are not erased, oldest first."""
     revs = {one: query_value(tx, _FIRST_REV, (one,)) for one in collect_ids(tx, [fact_id])}
-    return sorted((one for one in revs if revs[one] is not None), key=lambda one: str(revs[one]))
+    ordered = sorted(revs, key=lambda one: str(revs[one]))
+    # The links outrank the order of recording, which a wrong clock or the import of an export can change.
+    with suppress(CycleError):
+        ordered = list(TopologicalSorter({one: list_earlier(tx, one) for one in ordered}).static_order())
+    return [one for one in ordered if revs.get(one) is not None]
 
 
 def record_share(tx: Tx, log: "LogAppender", private_id: str, shared_id: str, project: str) -> None:

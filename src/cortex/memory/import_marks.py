@@ -56,6 +56,10 @@ class FilePart(NamedTuple):
         name = (self.source or "").rpartition("#")[0]
         return bool(name) and (self.key or "").startswith(f"{name}#")
 
+    def list_files(self) -> list[str]:
+        """Return the files that the part was imported from."""
+        return [str(self.source).rpartition("#")[0]] if self.is_section else list_files(self.meta)
+
     def split_label(self) -> tuple[str, str]:
         """Split the text into the headings that an import put in front of it, and the rest."""
         path = msgspec.json.decode(self.meta or "{}").get("path") if self.is_section else None

@@ -123,6 +123,7 @@ class ChainFact(Struct, frozen=True, kw_only=True):
 
 
 Replaced = Annotated[list[ChainFact], Meta(description="Older facts that this one replaced, most recent first.")]
+Versions = Annotated[list[ChainFact], Meta(description="The same statement under its last 50 other ids, oldest first.")]
 ReplacedBy = Annotated[list[ChainFact], Meta(description="The fact that replaced this one, and its successors.")]
 
 
@@ -183,11 +184,19 @@ class SlotValue(Struct, frozen=True, kw_only=True):
     until: str | None
 
 
+ErasedIds = Annotated[list[str], Meta(description="Ids of all erased facts, including other versions.")]
+KeptIds = Annotated[list[str], Meta(description="Ids of inferred versions that have none of the forgotten lines.")]
+CopyIds = Annotated[list[str], Meta(description="Ids of independent facts that still contain some of the text.")]
+SourceFiles = Annotated[list[str], Meta(description="Imported files that the text came from. They are unchanged.")]
+TracesLeft = Annotated[bool, Meta(description="One of Cortex's own files, such as a .bak, may still have the text.")]
+
+
 class ForgetReceipt(Struct, frozen=True, kw_only=True):
     """The result of forgetting a fact.
 
     `state` is `erased` once text, salt and index rows are deleted from the database, and `scrubbed` once they are also
-    gone from the raw files and the write-ahead log. `residue` counts samples of the text still found in the raw files.
+    gone from the raw files and the write-ahead log, and no other fact or `.bak` file may have the text.
+    `residue` counts samples of the text still found in the raw files.
     """
 
     id: str
@@ -200,6 +209,11 @@ class ForgetReceipt(Struct, frozen=True, kw_only=True):
     confirmed: Annotated[list[str], Meta(description="Other nodes that have erased it too.")] = []
     unconfirmed: Annotated[list[str], Meta(description="Nodes that erase it when they next sync.")] = []
     reasons_left: Annotated[bool, Meta(description="A receipt file may still contain reasons of votes.")] = False
+    erased: ErasedIds = []
+    kept: KeptIds = []
+    copies: CopyIds = []
+    files: SourceFiles = []
+    traces_left: TracesLeft = False
 
     @property
     def exit_code(self) -> int:

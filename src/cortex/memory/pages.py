@@ -14,6 +14,10 @@ from cortex.memory.time_view import LogSizes, TimeView
 # A cursor lists at most this many logs. It identifies each log's origin by this many characters.
 NAMED_LOGS_MAX = 8
 _NAME_CHARS = 8
+_IS_RETRACTED = (
+    "r.retired_at IS NOT NULL AND NOT EXISTS (SELECT 1 FROM revision AS o WHERE o.fact_id = r.fact_id"
+    " AND (o.number > r.number OR o.retired_at IS NULL))"
+)
 
 
 class Snapshot(Struct, frozen=True, array_like=True):
@@ -50,14 +54,15 @@ def read_page(
     before: int | str | None,
     limit: int,
     accepts: Callable[[Fact], bool] | None = None,
+    retracted: bool = False,
 ) -> tuple[list[tuple[int | str, Fact]], bool]:
     """Return a page of (position, fact) pairs below `before`, newest first, and whether there are more.
 
     A position is a row id, or a `rev` in a merged database. The page ends at `limit` facts or PAGE_BYTES_MAX. `accepts`
-    is an extra filter that SQL cannot express.
+    is an extra filter that SQL cannot express. With `retracted`, the page has retracted facts and ignores `view`.
     """
     narrow, params = filters.to_sql()
-    visible, bindings = view.to_sql()
+    visible, bindings = (_IS_RETRACTED, {}) if retracted else view.to_sql()
     source, position = lookup.FROM, "r.id"
     if change_order.is_merged(tx) if before is None else isinstance(before, str):
         within, names = lookup.Filters(projects=filters.projects, key=filters.key, thread=filters.thread).to_sql()

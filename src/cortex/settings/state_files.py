@@ -194,6 +194,7 @@ STATE_FILES: tuple[StateFile, ...] = (
         ("<home>/hooks/waiting",),
         "Rules and agent sessions that a hook captured. An entry is deleted when it becomes a fact.",
         "Those rules and sessions are not saved.",
+        text="erased",
     ),
     StateFile(
         "hook state",

@@ -97,7 +97,9 @@ class RemoveCommand(OperationCommand):
         text = fact.content[:SHOWN_TEXT_CHARS] + "…" * (len(fact.content) > SHOWN_TEXT_CHARS)
         heading = f"{shorten_id(fact.id)}  {terminal.one_line(fact.project)}  {format_count(fact.revision, 'revision')}"
         terminal.say([heading, *terminal.format_block(text, "  | ")])
-        if not _confirm(_choose_removal(self.operation), "this fact"):
+        terminal.say(f"other version {shorten_id(one.id)}  {terminal.one_line(one.content)}" for one in fact.versions)
+        selection = "this fact and its other versions" if fact.versions else "this fact"
+        if not _confirm(_choose_removal(self.operation), selection):
             return exit_codes.REFUSED
         return print_result(call_operation(settings, decode(self.operation, data | {"id": fact.id})), as_json=False)
 

@@ -145,7 +145,8 @@ def _format_replaced(fact: WrittenFact, screen: Screen) -> Iterator[str]:
 def _format_replacement_chain(result: "FactView | FactHistory", fact: Fact, screen: Screen) -> Iterator[str]:
     if read_link(fact) is not None and not result.replaced_by:
         yield "replaced by a fact that is private, forgotten or in a project that you cannot access"
-    for heading, chain in (("replaced by:", result.replaced_by), ("replaces:", result.replaced)):
+    chains = {"replaced by:": result.replaced_by, "replaces:": result.replaced, "other versions:": result.versions}
+    for heading, chain in chains.items():
         yield from [heading] if chain else []
         for linked in chain:
             span = f"from {linked.valid_from[:10]}" + (f" to {linked.valid_until[:10]}" if linked.valid_until else "")

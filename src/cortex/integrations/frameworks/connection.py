@@ -80,6 +80,16 @@ class AdapterConnection:
         pages = self.iter_pages(structs.replace(request, limit=limits.PAGE_MAX))
         return [fact async for page in pages for fact in page]
 
+    async def list_removable(self, request: ListFacts) -> list[Fact]:
+        """List the facts that a delete covers. An erasing delete also covers those that a plain one retracted."""
+        facts = await self.list_all(structs.replace(request, every=True))
+        if self.erase:
+            try:
+                facts += await self.list_all(structs.replace(request, retracted=True))
+            except Invalid:
+                logger.warning("values that were deleted earlier are not erased: the server is too old to list them")
+        return facts
+
     async def find_current(self, project: str, key: str, kind: str) -> Fact | None:
         facts = (await self.call(ListFacts(project=project, key=key, limit=1))).facts
         return facts[0] if facts and facts[0].type == kind else None

@@ -90,7 +90,7 @@ class MemoryFiles:
     async def delete(self, path: str) -> str:
         if not (parts := _parse_path(path)):
             raise Invalid(f"Error: The {ROOT} directory itself cannot be deleted")
-        if not _select_below(await self._list_files(), parts):
+        if not _select_below(dict(await self._list_facts(removable=self._connection.erase)), parts):
             raise NotFound(f"Error: The path {path} does not exist")
         await self._remove_below(parts)
         return f"Successfully deleted {path}"
@@ -120,16 +120,17 @@ class MemoryFiles:
             return None
         return await self._connection.find_current(self._project, names.make_fact_key(parts), FILE_TYPE)
 
-    async def _list_facts(self, *, every: bool) -> list[tuple[Parts, Fact]]:
-        facts = await self._connection.list_all(ListFacts(project=self._project, types=[FILE_TYPE], every=every))
+    async def _list_facts(self, *, removable: bool) -> list[tuple[Parts, Fact]]:
+        list_facts = self._connection.list_removable if removable else self._connection.list_all
+        facts = await list_facts(ListFacts(project=self._project, types=[FILE_TYPE]))
         paths = ((fact, (fact.meta or {}).get("file", fact.key)) for fact in facts)
         return [(names.decode_path(path), fact) for fact, path in paths if path and isinstance(path, str)]
 
     async def _list_files(self) -> dict[Parts, Fact]:
-        return dict(await self._list_facts(every=False))
+        return dict(await self._list_facts(removable=False))
 
     async def _remove_below(self, folder: Parts) -> None:
-        facts = await self._list_facts(every=True)
+        facts = await self._list_facts(removable=True)
         await self._connection.remove([fact for parts, fact in facts if parts[: len(folder)] == folder])
 
     async def _edit(self, path: str, change: Callable[[str], str], missing_hint: str = "") -> tuple[str, str]:

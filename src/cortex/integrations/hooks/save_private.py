@@ -23,7 +23,7 @@ from cortex.memory import captured, kept_sessions, lookup
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
-from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, forget, revise
+from cortex.ops.facts.write import NewFact, ReviseFact, revise
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing
 from cortex.settings import Settings
@@ -72,7 +72,10 @@ async def save_rule(config: Settings, rule: QueuedRule) -> None:
         find = partial(captured.find_waiting_candidate, project=ctx.caller.project, text=_read_statement(rule.text))
         # Erase the candidate instead of retracting it, so that forgetting the rule leaves no copy.
         if (candidate_id := await ctx.database.read(find)) is not None:
-            await forget.run(ctx, ForgetFact(id=candidate_id))
+            from cortex.ops.facts import erase  # few rules have a candidate
+
+            await ctx.journal.commit(erase.FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=(candidate_id,)))
+            await erase.scrub_erased(ctx)
 
 
 async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:

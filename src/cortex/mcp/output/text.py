@@ -133,6 +133,9 @@ def _format_chain(view: FactView | FactHistory, fact: Fact) -> list[str]:
         for link in chain:
             state = "retracted" if link.retracted else f"{link.valid_from[:10]} to {(link.valid_until or 'now')[:10]}"
             lines.append(f"- [{shorten_id(link.id)} {state}] {quote(link.content)}")
+    if view.versions:
+        lines.append("Other versions:")
+        lines += [f"- [{shorten_id(one.id)} {one.valid_from[:10]}] {quote(one.content)}" for one in view.versions]
     return lines
 
 

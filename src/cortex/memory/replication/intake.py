@@ -15,7 +15,7 @@ from cortex.ledger.attribution import KeySpan, UsedKey
 from cortex.ledger.exchange import foreign_log
 from cortex.ledger.exchange.foreign_log import CheckedRange, HashedLeaf, require
 from cortex.ledger.exchange.messages import LogRange, WireText
-from cortex.ledger.mark_entries import TEAM_VERSION
+from cortex.ledger.mark_entries import CONTINUED_BY, TEAM_VERSION
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions, erasure, forgotten_lines, marks, projects
 from cortex.memory.changes import bulk_erase, derived_data, facts
@@ -41,6 +41,8 @@ class SliceResult(Struct, kw_only=True):
     clocks_ahead: list[str] = []
     # True if another node read team files, possibly from an older clone.
     has_team_version: bool = False
+    # The facts that were erased, retracted or continued. A removal may have to be applied to their other versions.
+    versions: set[str] = set()
 
 
 def take_slice(
@@ -177,6 +179,8 @@ class _SliceWriter:
     def _apply_entry(self, log: int, sent: LogRange, entry: HashedLeaf) -> bool:
         """Store or erase the entry's revision. Return whether its fact needs to be recomputed."""
         leaf, place = entry.leaf, entry.idx - sent.start
+        if leaf.kind in {"erase", "retract"}:
+            self.result.versions.add(str(leaf.subject))
         if leaf.kind == "erase" or place in sent.gone:
             fact_id = str(leaf.subject)
             self.result.samples = self.result.samples or erasure.take_samples(self._tx, fact_id)
@@ -187,6 +191,8 @@ class _SliceWriter:
         if marks.is_mark(leaf.kind, leaf.subject) and leaf.digest:
             self.result.has_team_version |= str(leaf.subject).startswith(TEAM_VERSION)
             marked = marks.read_fact_id(bytes.fromhex(leaf.digest))
+            if str(leaf.subject).startswith(CONTINUED_BY):
+                self.result.versions.add(marked)
             name = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
             change_versions.mark_changed(self._tx, [str(query_value(self._tx, name, (marked,)) or leaf.project)])
         return self._store_revision(log, entry, sent.texts[place]) if leaf.rev else leaf.kind == "retract"

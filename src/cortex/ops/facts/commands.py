@@ -200,8 +200,11 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
     reach: tuple[str, ...] | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> ChangedFact:
+        from cortex.memory import versions  # imported late: a store does not need it
+
         current = lookup.get_current(tx, self.fact_id)
         before = slots.find_current_id(tx, current.project, current.key, log.ts)
+        versions.end_shadowed(tx, log, self.fact_id)
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
         now = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach))

@@ -1,7 +1,8 @@
 """Permanently erases facts from the database, its indexes, its files on disk, and the vote receipts."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import ClassVar, Literal
 
@@ -9,22 +10,26 @@ from msgspec import Struct, structs
 
 from cortex.base import resident
 from cortex.base.plurals import format_count
-from cortex.db.connect import Tx
-from cortex.errors import Unavailable
+from cortex.base.system.files import stat_or_none
+from cortex.db.connect import Tx, query_value
+from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.ledger.chain import LogAppender
-from cortex.memory import erasure, forgotten_lines, team
+from cortex.memory import erasure, forgotten_lines, histories, lookup, slots, team, versions
 from cortex.memory.activity.record import list_records
 from cortex.memory.changes import bulk_erase
 from cortex.memory.episodes.queries import find_citing_patterns
+from cortex.memory.erasure_plan import ErasurePlan, plan_erasure
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
-from cortex.ops.facts.commands import FactErased
+from cortex.ops.facts import erase_files, erasure_notes, holding_back
+from cortex.ops.facts.commands import Erased, FactErased
 from cortex.ops.journal import Command
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.devices import explain_unconfirmed
 from cortex.ops.operation import Order
 from cortex.retrieval.index import full_text
-from cortex.settings import Settings
+from cortex.settings import Settings, kept_copies
+from cortex.settings.project_detection import USER
 from cortex.votes import log as logs
 from cortex.votes.receipts.comparison import drop_reasons
 
@@ -33,6 +38,13 @@ ERASE_BATCH_FACTS = 250
 RESIDENT_STOP_SECONDS = 3
 # After a bulk erasure, the raw files are searched for only this many facts. Each search reads a whole file.
 SAMPLED_FACTS = 8
+# Two erasures are not a `forget`: a device moves its `user` facts to its private database, and a hub retracts and
+# copies a fact whose erasure an admin chose to skip.
+_IS_FORGOTTEN = (
+    "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?1 AND f.erased_at IS NOT NULL"
+    f" AND p.name <> '{USER}'"
+    " AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = ?1 AND kind = 'retract' AND actor = 'hub')"
+)
 
 
 class FactsErased(Command[None], frozen=True, kw_only=True, tag="facts_erased"):
@@ -46,6 +58,18 @@ class FactsErased(Command[None], frozen=True, kw_only=True, tag="facts_erased"):
         bulk_erase.erase_facts(tx, log, self.fact_ids)
 
 
+class VersionsEnded(Command[None], frozen=True, kw_only=True, tag="versions_ended"):
+    """The command that ends earlier versions, so that they do not become the value of their key again."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_ids: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for fact_id in self.fact_ids:
+            versions.end_version(tx, log, fact_id)
+
+
 class ErasureCleanup(Struct, frozen=True):
     """The result of removing erased facts from the raw files. The fields are those of ForgetReceipt."""
 
@@ -55,45 +79,155 @@ class ErasureCleanup(Struct, frozen=True):
     confirmed: list[str] = []
     unconfirmed: list[str] = []
     reasons_left: bool = False
+    traces_left: bool = False
+
+
+async def make_plan(ctx: Context, fact_ids: Sequence[str]) -> ErasurePlan:
+    """Find the facts to erase with these, and the independent facts in either database that have their text."""
+
+    def read(tx: Tx) -> ErasurePlan:
+        plan = plan_erasure(tx, fact_ids, ctx.reach, ctx.now())
+        patterns = find_citing_patterns(tx, plan.erased, ctx.reach) if plan.copies else []
+        plan = plan._replace(copies=[one for one in plan.copies if one not in patterns])
+        try:
+            with holding_back.open_counterpart(ctx) as other:
+                copies = [] if other is None else plan.text.find_facts(other, ctx.reach, set(plan.erased))
+        except CortexError as error:  # Damage to one database must not prevent an erasure in the other.
+            return plan._replace(unchecked=f"The other database could not be searched for the text: {error.message}")
+        return plan._replace(copies=[*plan.copies, *copies])
+
+    return await ctx.database.read(read)
+
+
+async def find_remaining_version(ctx: Context, name: str) -> str | None:
+    """Return a version that is left of an erased fact, because `forget` was interrupted or ran in an older Cortex."""
+
+    def read(tx: Tx) -> list[str]:
+        return histories.list_versions(tx, lookup.resolve(tx, name, ctx.reach, forgotten=True))
+
+    return next(reversed(await ctx.database.read(read)), None)
 
 
 async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
-    patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, [fact_id], ctx.reach))
-    remarks = await _list_remarks(ctx, [fact_id], patterns)
-    samples = await _prepare_erasure(ctx, [*patterns, fact_id])
-    if patterns:  # Patterns quote the episode. Erase them first, because they can be found only through the episode.
-        await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(patterns)))
-    erased = await ctx.journal.commit(FactErased(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id))
-    cleanup = await _confirm_erasures(ctx, await _clean_up(ctx, [*patterns, fact_id], samples), remarks)
+    """Erase a fact and its other versions."""
+    plan = await make_plan(ctx, [fact_id])
+    patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, plan.erased, ctx.reach))
+    remarks = await _list_remarks(ctx, plan.erased, patterns)
+    samples = await _prepare_erasure(ctx, [*patterns, *plan.erased])
+    await _end_versions(ctx, plan.shadowed)
+    # Patterns quote the episode. Erase them first, because they can be found only through the episode.
+    await _erase_batches(ctx, patterns)
+    results = await _erase_singly(ctx, plan.erased)
+    if not results:
+        raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten already")
+    results |= await _erase_remaining(ctx, [fact_id])
+    plan = plan._replace(erased=list(results))
+    cleanup = await _clean_up(ctx, [*patterns, *results], samples)
+    cleanup = await _confirm_erasures(ctx, await _check_copies(ctx, cleanup, plan, [fact_id]), remarks)
+    named = results.get(fact_id, results[plan.erased[-1]])
     return ForgetReceipt(
         id=fact_id,
-        state=cleanup.state,
-        erased_at=erased.at,
-        revisions=erased.revisions,
-        entry=erased.entry,
-        residue=cleanup.residue,
-        note=cleanup.note,
-        confirmed=cleanup.confirmed,
-        unconfirmed=cleanup.unconfirmed,
-        reasons_left=cleanup.reasons_left,
+        erased_at=named.at,
+        revisions=sum(one.revisions for one in results.values()),
+        entry=named.entry,
+        erased=plan.erased,
+        kept=plan.kept,
+        copies=plan.copies,
+        files=plan.files,
+        **structs.asdict(cleanup),
     )
 
 
-async def erase_facts(ctx: Context, fact_ids: Sequence[str]) -> ErasureCleanup:
+async def erase_facts(ctx: Context, plan: ErasurePlan, selected: Sequence[str]) -> ErasureCleanup:
     """Erase facts in batches, then clean the raw files once. If interrupted, the remaining facts stay intact."""
-    patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, fact_ids, ctx.reach))
-    remarks = await _list_remarks(ctx, fact_ids, patterns)
-    fact_ids = [*patterns, *fact_ids]
+    patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, plan.erased, ctx.reach))
+    remarks = await _list_remarks(ctx, plan.erased, patterns)
+    fact_ids = [*patterns, *plan.erased]
     samples = await _prepare_erasure(ctx, fact_ids)
+    await _end_versions(ctx, plan.shadowed)
+    await _erase_batches(ctx, fact_ids)
+    fact_ids += await _erase_remaining(ctx, selected)
+    cleanup = await _clean_up(ctx, fact_ids, samples)
+    return await _confirm_erasures(ctx, await _check_copies(ctx, cleanup, plan, selected), remarks)
+
+
+async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
+    """Apply a peer's erasures and retractions to the rest of their histories. Return the number of facts erased.
+
+    An older device knows no histories, and another device may have imported an edit before it heard of the erasure.
+    A device leaves this to its hub, since its API key may not allow the change.
+    """
+    if not fact_ids or stat_or_none(ctx.settings.hub_file) is not None:
+        return 0
+    forgotten = await ctx.database.read(lambda tx: [one for one in fact_ids if query_value(tx, _IS_FORGOTTEN, (one,))])
+    erased = await _erase_remaining(ctx, forgotten)
+    await _end_versions(ctx, await ctx.database.read(partial(versions.list_revived, fact_ids=fact_ids, now=ctx.now())))
+    return len(erased)
+
+
+async def _erase_remaining(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Erased]:
+    """Erase what is left of the histories of erased facts, such as an edit that another process just imported."""
+
+    def read(tx: Tx) -> list[str]:
+        ids = histories.collect_ids(tx, fact_ids)
+        return sorted(one for one in ids if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,)))
+
+    if remaining := await ctx.database.read(read):
+        await _prepare_erasure(ctx, remaining)
+    return await _erase_singly(ctx, remaining)
+
+
+async def _erase_singly(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Erased]:
+    """Erase one statement's versions in a command each. A hub of any version would take a batch for a bulk removal."""
+    results = {}
+    for fact_id in fact_ids:
+        with suppress(NotFound):  # another process erased it first
+            results[fact_id] = await ctx.journal.commit(
+                FactErased(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id)
+            )
+    return results
+
+
+async def _erase_batches(ctx: Context, fact_ids: Sequence[str]) -> None:
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
         await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
         ctx.progress(start + len(batch), len(fact_ids), "erasing")
-    return await _confirm_erasures(ctx, await _clean_up(ctx, fact_ids, samples), remarks)
+
+
+async def _end_versions(ctx: Context, fact_ids: Sequence[str]) -> None:
+    for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
+        batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
+        await ctx.journal.commit(VersionsEnded(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
+
+
+async def _check_copies(
+    ctx: Context, cleanup: ErasureCleanup, plan: ErasurePlan, selected: Sequence[str]
+) -> ErasureCleanup:
+    """Clean the other live files and name every known copy of the text. With a copy, the state is not `scrubbed`."""
+    notes = erasure_notes.describe_plan(plan, selected)
+    holders = await ctx.database.read(lambda tx: [slots.find_current_id(tx, *key, ctx.now()) for key in plan.keys])
+    if revived := [one for one in holders if one is not None]:
+        notes.append(f"An earlier value of the same key is current again: {erasure_notes.format_ids(revived)}")
+    is_local = ctx.caller.grant.key is None
+    traces = [plan.unchecked] if plan.unchecked else []
+    if is_local:
+        left = await asyncio.to_thread(erase_files.clean_files, ctx.settings, plan)
+        traces += [f"{path} may still contain the text" for path in left]
+    copies = await asyncio.to_thread(kept_copies.list_kept_copies, ctx.settings)
+    if copies := [one for one in copies if one.made_at is None or one.made_at >= plan.first_recorded_at]:
+        traces.append(erasure_notes.describe_kept_copies(copies, is_local=is_local))
+    traces_left = bool(traces) or cleanup.state != "scrubbed"
+    return structs.replace(
+        cleanup,
+        state="erased" if traces_left or plan.copies else "scrubbed",
+        note=". ".join([*notes, *traces, cleanup.note]),
+        traces_left=traces_left,
+    )
 
 
 async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> ErasureCleanup:
-    """Clean caches, receipts and the raw files after receiving erasures from another node."""
+    """Clean caches, receipts and the raw files after an erasure that was not a local `forget`."""
     return await _clean_up(ctx, await ctx.database.read(erasure.list_unscrubbed), tuple(samples))
 
 

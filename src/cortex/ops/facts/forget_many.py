@@ -7,11 +7,11 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.errors import NotFound
-from cortex.memory.model import Fact
+from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, SourceFiles, TracesLeft
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts.erase import erase_facts
-from cortex.ops.facts.selection import SELECTOR_OPTIONS, Digest, FactSelector, Yes, bulk_removal, select_facts
+from cortex.ops.facts import erase, erasure_notes, selection
+from cortex.ops.facts.selection import SELECTOR_OPTIONS, Digest, FactSelector, Yes, bulk_removal
 from cortex.ops.node_state.code_files import describe_kept_code
 from cortex.ops.operation import Cli, Request
 
@@ -20,7 +20,7 @@ class ForgottenFacts(Struct, frozen=True, kw_only=True):
     """The number of facts that were erased, or that would be.
 
     `state` is `scrubbed` if no traces remain in the raw files, and `erased` if some may. A preview lists the ten
-    `newest` facts. `digest` identifies the complete selection.
+    `newest` facts. `digest` identifies the complete selection, and `erased` lists it.
     """
 
     state: Literal["preview", "erased", "scrubbed"]
@@ -31,6 +31,11 @@ class ForgottenFacts(Struct, frozen=True, kw_only=True):
     confirmed: list[str] = []
     unconfirmed: list[str] = []
     reasons_left: Annotated[bool, Meta(description="A receipt file may still contain reasons of votes.")] = False
+    erased: ErasedIds = []
+    kept: KeptIds = []
+    copies: CopyIds = []
+    files: SourceFiles = []
+    traces_left: TracesLeft = False
 
     @property
     def exit_code(self) -> int:
@@ -113,23 +118,37 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
 
 
 async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
-    ids, digest, newest, elsewhere = await select_facts(ctx, request)
+    selected = await selection.select_ids(ctx, request)
+    plan = await erase.make_plan(ctx, selected)
+    with_versions = list(dict.fromkeys([*selected, *reversed(plan.erased)]))
+    ids, digest, newest, elsewhere = await selection.confirm_selection(ctx, request, with_versions)
     kept_code = ""
     if request.whole_project:
         kept_code = await asyncio.to_thread(describe_kept_code, ctx.settings, fields.project_name(ctx, request.project))
-    note = f"{elsewhere} {kept_code}".strip()
-    preview = ForgottenFacts(state="preview", facts=len(ids), digest=digest, newest=newest, note=note)
+    remarks = [f"{remark}." for remark in erasure_notes.describe_plan(plan, selected, is_preview=True)]
+    preview = ForgottenFacts(
+        state="preview",
+        facts=len(ids),
+        digest=digest,
+        newest=newest,
+        note=" ".join(filter(None, [*remarks, elsewhere, kept_code])),
+        erased=ids,
+        kept=plan.kept,
+        copies=plan.copies,
+        files=plan.files,
+    )
     if not request.yes:
         return preview
     if not ids:
         return structs.replace(preview, state="scrubbed")
-    cleanup = await erase_facts(ctx, ids)
-    return ForgottenFacts(
+    cleanup = await erase.erase_facts(ctx, plan, selected)
+    return structs.replace(
+        preview,
         state=cleanup.state,
-        facts=len(ids),
-        digest=digest,
+        newest=[],
         note=f"{cleanup.note} {kept_code}".strip(),
         confirmed=cleanup.confirmed,
         unconfirmed=cleanup.unconfirmed,
         reasons_left=cleanup.reasons_left,
+        traces_left=cleanup.traces_left,
     )

@@ -6,7 +6,8 @@ from msgspec import Meta, Struct
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Invalid, NotFound
+from cortex.db.sqlite_errors import is_out_of_space
+from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.memory import projects
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.background import backlog
@@ -303,6 +304,10 @@ def _require_entity(tx: Tx, project: str, name: str, view: TimeView) -> int:
 async def _extract_pending(ctx: Context) -> int:
     """Extract entities from pending facts for a few seconds at most. Return the number of facts still pending."""
     if ctx.database.writable:
-        await backlog.renew_outdated_graph(ctx.database)
-        return await ctx.semantic_index.extract(ctx.reach)
+        try:
+            await backlog.renew_outdated_graph(ctx.database)
+            return await ctx.semantic_index.extract(ctx.reach)
+        except CortexError as error:
+            if not is_out_of_space(error):
+                raise
     return await ctx.database.read(lambda tx: backlog.count_unextracted(tx, ctx.reach))

@@ -7,12 +7,13 @@ from contextlib import closing, contextmanager
 import apsw
 
 from cortex.base.system.files import stat_or_none
-from cortex.db.connect import Tx, connect
+from cortex.db.connect import Tx, connect, connect_reader
 from cortex.db.sqlite_errors import translate
 from cortex.memory import import_marks
 from cortex.memory.forgotten_lines import ForgottenLines
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
+from cortex.settings.state_files import locate_shared_database
 
 
 async def load(ctx: Context) -> ForgottenLines:
@@ -38,7 +39,7 @@ async def lift(ctx: Context, forgotten: ForgottenLines, entries: Iterable[Revisi
         tx.executemany("DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?", rows)
 
     def delete_in_counterpart() -> None:
-        with open_counterpart(ctx) as other:
+        with open_counterpart(ctx, writes=True) as other:
             if other is not None:
                 with other:
                     delete(other)
@@ -49,15 +50,15 @@ async def lift(ctx: Context, forgotten: ForgottenLines, entries: Iterable[Revisi
 
 
 @contextmanager
-def open_counterpart(ctx: Context) -> Iterator[Tx | None]:
+def open_counterpart(ctx: Context, *, writes: bool = False) -> Iterator[Tx | None]:
     """Connect to the other database of this memory, if it exists. A caller with an API key has only the shared one."""
-    own = ctx.settings.db
-    path = own.with_suffix("") if own.suffix == ".private" else ctx.settings.private_db
+    path = locate_shared_database(ctx.settings) if ctx.settings.is_private_file else ctx.settings.private_db
     if ctx.caller.grant.key is not None or stat_or_none(path) is None:
         yield None
         return
+    open_database = connect if writes else connect_reader
     try:
-        with closing(connect(path, busy_timeout_ms=ctx.settings.busy_timeout_ms)) as other:
+        with closing(open_database(path, busy_timeout_ms=ctx.settings.busy_timeout_ms)) as other:
             yield other if other.table_exists("main", "forgotten_part") else None
     except apsw.Error as error:
         raise translate(error, str(path)) from error

@@ -15,6 +15,7 @@ from cortex.ops import fields
 from cortex.ops.anchors.reading import attach_anchors
 from cortex.ops.context import Context
 from cortex.ops.facts import write_guard
+from cortex.ops.facts.write import choose_version
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, Request, Tool, operation
 
@@ -118,6 +119,8 @@ async def unpin(ctx: Context, request: UnpinFact) -> PinResult:
 
 
 async def _change_pin(ctx: Context, name: str, *, pinned: bool) -> PinResult:
-    fact_id = await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
+    named_id = await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
+    fact_id, notes = await choose_version(ctx, named_id)
     command = PinChanged(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, pinned=pinned)
-    return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
+    result = await write_guard.commit_with_warnings(ctx, command)
+    return await attach_anchors(ctx, write_guard.add_notes(result, notes))

@@ -16,7 +16,7 @@ from cortex.memory import change_order, lookup, pages, replacements, slots
 from cortex.memory.anchors import stored
 from cortex.memory.checks import fact_texts
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Contradicts, Fact, Later, Replaced, ReplacedBy, SimilarTo, SlotNow, SlotValue
+from cortex.memory.model import Contradicts, Fact, Later, Replaced, ReplacedBy, SimilarTo, SlotNow, SlotValue, Versions
 from cortex.memory.search import near_duplicates
 from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView, compute_effective_now
@@ -34,6 +34,7 @@ from cortex.votes import log as logs
 from cortex.votes import standing
 
 SHOWN_VOTES = 20
+SHOWN_VERSIONS = 50
 
 
 class Entry(Struct, frozen=True, kw_only=True):
@@ -71,6 +72,7 @@ class FactView(Fact, frozen=True, kw_only=True):
     changes: list[FactChange] = []
     replaced: Replaced = []
     replaced_by: ReplacedBy = []
+    versions: Versions = []
     later: Later = []
 
 
@@ -129,10 +131,15 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
 
 
 def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -> dict[str, Any]:
+    from cortex.memory import histories  # imported late: a list does not need it
+
     earlier = replacements.read_earlier(tx, fact, ctx.reach)
     if known_at is not None:
         earlier = [old for old in earlier if lookup.get_current(tx, old.id).recorded_at <= known_at]
-    return {"replaced": earlier, "replaced_by": replacements.read_later(tx, fact, ctx.reach)}
+    ids = [one for one in histories.list_versions(tx, fact.id) if one != fact.id]
+    others = [lookup.get_current(tx, one) for one in ids[-SHOWN_VERSIONS:]]
+    versions = [replacements.to_chain_fact(one) for one in others if known_at is None or one.recorded_at <= known_at]
+    return {"replaced": earlier, "replaced_by": replacements.read_later(tx, fact, ctx.reach), "versions": versions}
 
 
 def _read_votes(tx: Tx, fact: Fact) -> dict[str, Any]:
@@ -168,6 +175,7 @@ class FactHistory(Struct, frozen=True, kw_only=True):
     changes: list[FactChange] = []
     replaced: Replaced = []
     replaced_by: ReplacedBy = []
+    versions: Versions = []
 
 
 class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
@@ -250,12 +258,15 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
     since: fields.Since | None = None
     until: fields.Until | None = None
     every: Annotated[bool, Meta(description="Include facts that are not current: past, future and superseded.")] = False
+    retracted: Annotated[bool, Meta(description="List the retracted facts instead.")] = False
     limit: fields.Limit = limits.PAGE_DEFAULT
     cursor: fields.Cursor | None = None
 
     def check(self) -> None:
         fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
+        if self.retracted and (self.as_of or self.known_at or self.stale):
+            raise Invalid("`retracted` cannot be combined with `as_of`, `known_at` or `stale`", "leave one of them out")
 
 
 # The allowed clock skew of a client. The client converts a relative time such as "7d" again for each page.
@@ -335,6 +346,7 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
             before=cursor_state.before if cursor_state else None,
             limit=request.limit,
             accepts=stale.includes if stale else None,
+            retracted=request.retracted,
         )
         cursor = _encode_cursor(structs.replace(at, before=shown[-1][0])) if more else None
         return FactPage(facts=[fact for _, fact in shown], next=cursor, unchecked=stale.unchecked if stale else 0)
@@ -349,6 +361,8 @@ def _hash_request(request: ListFacts, names: tuple[str, ...] | None) -> str:
     del plain["since"], plain["until"]
     if request.agent is None and not request.stale:  # keeps cursors compatible with older servers
         del plain["agent"], plain["stale"]
+    if not request.retracted:
+        del plain["retracted"]
     plain["projects"] = names
     return hashlib.blake2b(repr(plain).encode(), digest_size=9).hexdigest()
 

@@ -6,11 +6,11 @@ from msgspec import Struct
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
-from cortex.memory import team
+from cortex.memory import team, versions
 from cortex.memory.changes import facts
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
-from cortex.ops.facts.selection import SELECTOR_OPTIONS, FactSelector, bulk_removal, select_facts
+from cortex.ops.facts.selection import SELECTOR_OPTIONS, FactSelector, bulk_removal, confirm_selection, select_ids
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, Request
 
@@ -26,8 +26,9 @@ class FactsRetracted(Command[None], frozen=True, kw_only=True, tag="facts_retrac
     fact_ids: tuple[str, ...]
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
-        for fact_id in self.fact_ids:
+        for fact_id in reversed(self.fact_ids):  # oldest first, so that a selected version is not ended as well
             if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL", (fact_id,)):
+                versions.end_shadowed(tx, log, fact_id)
                 facts.retract(tx, log, fact_id, None)
 
 
@@ -59,7 +60,8 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
 
     Shows a preview first. The facts keep their history.
     """
-    ids, digest, newest, note = await select_facts(ctx, request, believed_only=True)
+    selected = await select_ids(ctx, request, believed_only=True)
+    ids, digest, newest, note = await confirm_selection(ctx, request, selected)
     if request.yes:
         for start in range(0, len(ids), RETRACT_BATCH_FACTS):
             batch = tuple(ids[start : start + RETRACT_BATCH_FACTS])

@@ -2,7 +2,6 @@
 
 import hashlib
 from functools import partial
-from itertools import islice
 from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct, structs
@@ -11,7 +10,7 @@ from cortex.base import limits
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid
-from cortex.memory import lookup
+from cortex.memory import lookup, versions
 from cortex.memory.changes import bulk_erase
 from cortex.memory.model import Fact
 from cortex.ops import fields
@@ -85,16 +84,30 @@ class SelectedFacts(NamedTuple):
     note: str = ""
 
 
-async def select_facts(ctx: Context, selector: FactSelector, *, believed_only: bool = False) -> SelectedFacts:
-    """Select the facts. Raises NotFound for an unknown id, and Conflict if they do not match `if_digest`."""
+async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: bool = False) -> list[str]:
+    """Return the ids of the selected facts, newest first. Raises NotFound for an unknown id.
+
+    With `believed_only`, retracted facts are omitted, and the id of an earlier version selects the latest one.
+    """
     ids = [await resolve_id(ctx, name) for name in selector.ids]
     projects = None if ids else fields.list_projects(ctx, selector.project, every=selector.all_projects)
     filters = selector.to_filters(ctx, projects)
 
+    def read(tx: Tx) -> list[str]:
+        named = [versions.find_latest(tx, one, ctx.now()) for one in ids] if believed_only else ids
+        return list(
+            bulk_erase.select_facts(tx, filters, ids=named, source=selector.source, believed_only=believed_only)
+        )
+
+    return await ctx.database.read(read)
+
+
+async def confirm_selection(ctx: Context, selector: FactSelector, ids: list[str]) -> SelectedFacts:
+    """Describe the facts that a request removes. Raises Conflict if they do not match `if_digest`."""
+
     def read(tx: Tx) -> SelectedFacts:
-        rows = bulk_erase.select_facts(tx, filters, ids=ids, source=selector.source, believed_only=believed_only)
-        newest = [lookup.get_revision(tx, row_id) for row_id in islice(rows.values(), PREVIEW_FACTS)]
-        return SelectedFacts(list(rows), hashlib.sha256("".join(rows).encode()).hexdigest(), newest)
+        newest = [lookup.get_current(tx, fact_id) for fact_id in ids[:PREVIEW_FACTS]]
+        return SelectedFacts(ids, hashlib.sha256("".join(ids).encode()).hexdigest(), newest)
 
     selected = await ctx.database.read(read)
     if selector.if_digest not in (None, selected.digest):

@@ -8,9 +8,9 @@ from typing import Annotated, Any, Literal
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
-from cortex.base.ids import to_hex
+from cortex.base.ids import shorten_id, to_hex
 from cortex.db.connect import Tx
-from cortex.errors import Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
+from cortex.errors import Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import lookup, slots
@@ -276,7 +276,12 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
     Omitted fields keep their values, and every revision is kept. `replaces` ends older facts; clear their `valid_until`
     to undo that. With `if_revision`, the change fails if the fact was revised since.
     """
+    named_id = await ctx.database.read(lambda tx: lookup.resolve(tx, request.id, ctx.reach))
+    fact_id, notes = await choose_version(ctx, named_id, request.if_revision)
+    return write_guard.add_notes(await _revise_version(ctx, structs.replace(request, id=fact_id)), notes)
 
+
+async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
     def read(tx: Tx) -> tuple[Fact, bytes, tuple[str, ...], str]:
         fact = lookup.get_current(tx, lookup.resolve(tx, request.id, ctx.reach))
         replaced = replacing.resolve_all(tx, request.replaces, ctx.reach)
@@ -338,11 +343,12 @@ async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
 
     Search and recall no longer show it, but its history is kept.
     """
-    fact_id = await resolve_id(ctx, request.id)
+    fact_id, notes = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
     command = FactRetracted(
         actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, if_revision=request.if_revision, reach=ctx.reach.patterns
     )
-    return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
+    retracted = await write_guard.commit_with_warnings(ctx, command)
+    return await attach_anchors(ctx, write_guard.add_notes(retracted, notes))
 
 
 class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):
@@ -369,9 +375,14 @@ async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
     Removes every revision from the database, its indexes and its raw files. The ledger records the erasure, but not the
     text. This cannot be undone; use `retract` to keep the history.
     """
-    from cortex.ops.facts.erase import erase_fact  # imported late for fast start-up
+    from cortex.ops.facts.erase import erase_fact, find_remaining_version  # imported late for fast start-up
 
-    fact_id = await resolve_id(ctx, request.id)
+    try:
+        fact_id = await resolve_id(ctx, request.id)
+    except NotFound:
+        if (remaining := await find_remaining_version(ctx, request.id)) is None:
+            raise
+        fact_id = remaining
     if len(to_hex(request.id)) < 32 and await ctx.database.read(journal.read_ordering) != "local":
         # The short id may come from another member, where it could mean a fact that has not been synced here yet.
         raise Invalid(
@@ -385,6 +396,19 @@ async def resolve_id(ctx: Context, name: str) -> str:
     if ctx.caller.full_ids and len(to_hex(name)) < 32:
         raise Invalid(f"{name!r} is a shortened id", "pass the full id, which `cortex_show` returns")
     return await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
+
+
+async def choose_version(ctx: Context, fact_id: str, if_revision: int | None = None) -> tuple[str, list[str]]:
+    """Return the id to which a change of this fact applies, with a note if that is a later version."""
+    from cortex.memory import versions  # imported late: a store does not need it
+
+    find = partial(versions.find_latest, fact_id=fact_id, now=ctx.now())
+    latest = ctx.database.try_read_now(find) or await ctx.database.read(find)
+    if latest == fact_id:
+        return fact_id, []
+    if if_revision is not None:
+        raise RevisionConflict(f"fact {fact_id} has a later version, {latest}", "read that one, then retry")
+    return latest, [f"{shorten_id(fact_id)} is an earlier version, so this applies to {shorten_id(latest)}."]
 
 
 def _check_names(fact: NewFact | ReviseFact) -> None:

@@ -14,6 +14,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import captured, kept_sessions
 from cortex.memory.captured import CapturedLesson, SharedLesson
 from cortex.memory.model import Fact
+from cortex.ops.facts import erasure_notes
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ForgetFact, StoreFact
@@ -33,17 +34,19 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
         if await _read_revisions(both, lesson.id) is None:
             await both.ctx.database.write(partial(captured.remove_shared_lesson, lesson=link))
             by_session.setdefault((lesson.project, lesson.session_key), []).append(lesson)
-    notes, failure = [], None
+    notes: dict[str, str] = {}
+    failure = None
     for (project, key), lessons in by_session.items():
         try:
-            notes += await _rewrite_episodes(both, project, key, [lesson.text for lesson in lessons])
+            notes |= await _rewrite_episodes(both, project, key, [lesson.text for lesson in lessons])
         except CortexError as error:
             failure = error
             error.message = f"forgot {shorten_id(lessons[0].id)}, but its episode may still quote it: {error.message}"
             error.hint = f"find the episode with `cortex list --project {project} --key '{key}'`, and forget it too"
     if failure is not None:
         raise failure
-    return structs.replace(result, note=" ".join([*notes, result.note]).strip()) if notes else result
+    result = erasure_notes.drop_copies(result, notes)
+    return structs.replace(result, note=" ".join([*notes.values(), result.note]).strip()) if notes else result
 
 
 async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLesson, CapturedLesson]:
@@ -104,9 +107,12 @@ async def _list_episodes(both: BothFiles, project: str, key: str) -> list[Fact]:
     return page.facts
 
 
-async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: list[str]) -> list[str]:
-    """Erase each episode that quotes a lesson and store a clean copy. A revision would leave the quote in history."""
-    notes = []
+async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: list[str]) -> dict[str, str]:
+    """Replace each episode that quotes a lesson with a clean copy, and return a note for each erased id.
+
+    A revision would leave the quote in the episode's history.
+    """
+    notes = {}
     for episode in await _list_episodes(both, project, key):
         revisions: list[Fact] = (await both.shared(ReadHistory(id=episode.id))).revisions
         texts = [[one.content, one.meta] for one in revisions]
@@ -118,7 +124,7 @@ async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: li
         stored = await both.shared(StoreFact(**fields, project=project, compare=False))
         if episode.pinned:
             await both.shared(PinFact(id=stored.id))
-        notes.append(
+        notes[episode.id] = (
             f"The episode {shorten_id(episode.id)} quoted the lesson, so it was replaced by {shorten_id(stored.id)}, "
             "which does "
             "not."

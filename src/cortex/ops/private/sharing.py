@@ -1,23 +1,30 @@
 """The operation that moves private facts to the shared database."""
 
 from functools import partial
-from typing import Annotated, NoReturn
+from typing import Annotated, Any, ClassVar, NoReturn
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound
+from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import ENDING_DIGITS
-from cortex.memory import captured, lookup, replacements, slots
+from cortex.memory import captured, erasure, forgotten_lines, histories, lookup, replacements, slots, versions
+from cortex.memory.changes import bulk_erase
+from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.model import Fact
+from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
 from cortex.ops import fields
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
+from cortex.ops.facts.erase import scrub_erased
 from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.write import ForgetFact, StoreFact
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.facts.write import StoreFact
+from cortex.ops.journal import Command
+from cortex.ops.operation import Cli, Order, Request, operation
 from cortex.ops.private.files import BothFiles
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
@@ -86,13 +93,70 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
                 await both.shared(PinFact(id=stored.id))
             await _copy_decisions(both, fact, stored.id)
             await _record_lesson_link(both, fact, stored.id)
-            await both.private(ForgetFact(id=fact.id))
+            await _erase_private(both.ctx, fact, stored.id)
         except CortexError as error:
             done = ", ".join(shorten_id(one.private_id) for one in shared) or "none"
             error.message = f"cannot finish sharing {shorten_id(fact.id)} (already shared: {done}): {error.message}"
             raise
         shared.append(SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=fact.content))
     return SharedFacts(facts=shared)
+
+
+class FactShared(Command[None], frozen=True, kw_only=True, tag="fact_shared"):
+    """The command that erases the private versions of a statement, and records the shared fact that continues them."""
+
+    order: ClassVar[Order] = "local"
+
+    fact_id: str
+    if_revision: int
+    shared_id: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        fact = lookup.get_current(tx, self.fact_id)
+        if fact.revision != self.if_revision or versions.find_latest(tx, fact.id, log.ts) != fact.id:
+            raise Conflict("it changed in the meantime, so it stays in the private database too", "share it again")
+        versions.end_shadowed(tx, log, fact.id)
+        # Inferred versions are only linked, so that forgetting the shared fact finds them.
+        for private_id in plan_erasure(tx, [fact.id], EVERYWHERE, log.ts).erased:
+            histories.record_share(tx, log, private_id, self.shared_id, fact.project)
+        earlier = [one for one in histories.list_versions(tx, fact.id) if not versions.is_current(tx, one, log.ts)]
+        bulk_erase.erase_facts(tx, log, list(dict.fromkeys([*earlier, fact.id])))
+
+
+async def _erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
+    def mark(tx: Tx) -> tuple[erasure.Sample, ...]:
+        # These marks hold nothing back unless the shared fact is forgotten. Until then they identify a shared entry.
+        forgotten_lines.mark_forgotten(tx, ctx.node_key, histories.list_versions(tx, fact.id))
+        return erasure.take_samples(tx, fact.id)
+
+    samples = await ctx.database.write(mark)
+    await ctx.journal.commit(
+        FactShared(
+            actor=ctx.caller.actor, at=ctx.now(), fact_id=fact.id, if_revision=fact.revision, shared_id=shared_id
+        )
+    )
+    await scrub_erased(ctx, samples)
+
+
+async def follow_shares(both: BothFiles, request: Any) -> Any:
+    """Return the request with each erased private id replaced by the id that continues it, if there is one."""
+
+    def follow(tx: Tx, name: str) -> str:
+        try:
+            fact_id = lookup.resolve(tx, name, both.ctx.reach, forgotten=True)
+        except NotFound:
+            return name
+        remaining = histories.list_versions(tx, fact_id)
+        if remaining:
+            return name if fact_id in remaining else remaining[-1]
+        shared = (histories.find_shared_id(tx, one) for one in histories.collect_ids(tx, [fact_id]))
+        return max(filter(None, shared), default=name)
+
+    if hasattr(request, "id"):
+        return structs.replace(request, id=await both.ctx.database.read(partial(follow, name=request.id)))
+    return structs.replace(
+        request, ids=await both.ctx.database.read(lambda tx: [follow(tx, one) for one in request.ids])
+    )
 
 
 async def _copy_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:

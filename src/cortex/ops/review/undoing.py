@@ -18,12 +18,11 @@ from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
 from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewStep, StepKind
 from cortex.ops.context import Context
-from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.operation import operation
 from cortex.ops.review import listing
 from cortex.ops.review.changes import STAMP_BITS, read_stamp, read_text_stamp, read_truth
-from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated, copy_revision
+from cortex.ops.review.commands import NewMark, RetractionUndone, ReviewRecorded, RevisionRepeated, copy_revision
 from cortex.ops.review.deciding import describe_failure, run_to_end
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import ItemOutcome, ReviewOutcome, UndoReview
@@ -178,7 +177,7 @@ async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) 
 async def _store_again(ctx: Context, fact: Fact) -> str:
     """Store a copy of a retracted fact. Older Cortex versions treat a revision after a retraction as tampering."""
     copy = structs.replace(copy_revision(fact, ctx.new_salt()), id=ctx.new_id())
-    command = FactsStored(actor=fact.actor, at=ctx.now(), facts=(copy,))
+    command = RetractionUndone(actor=fact.actor, at=ctx.now(), facts=(copy,), retracted_id=fact.id)
     with suppress(Forbidden):  # The API key may not be allowed to act as the original author.
         ctx.caller.grant.check_agent(fact.actor)
         return (await ctx.journal.commit(command))[0].id

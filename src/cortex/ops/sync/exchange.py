@@ -153,6 +153,7 @@ class ExchangeSide:
             ctx.resource_guard.check(heavy=False, growing=True)
         rest, invalid = await asyncio.to_thread(validation.check_ranges, ranges)
         self.refuse(invalid)
+        versions: set[str] = set()
         while rest:
             take = partial(
                 intake.take_slice, ranges=rest, key=ctx.node_key, at=ctx.now(), actor=self.actor, api_key=self._api_key
@@ -161,6 +162,7 @@ class ExchangeSide:
             rest = taken.rest
             forks += taken.forks
             samples, erased = samples or taken.samples, erased + taken.erased
+            versions |= taken.versions
             if taken.has_team_version:
                 await asyncio.to_thread(_expire_team_sources, self._ctx)
             self.refuse(taken.refused)
@@ -168,6 +170,7 @@ class ExchangeSide:
             self.result.received += taken.entries
             metrics.SYNC_ENTRIES.labels("received").inc(taken.entries)
             progress(self.result.received, 0, "receiving")
+        erased += await erase.complete_removals(ctx, versions)
         ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx, samples)

@@ -1,0 +1,72 @@
+"""Removes forgotten text from the live files next to the database, as listed in `settings/state_files.py`."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from cortex.base.system import files
+from cortex.errors import Unavailable
+from cortex.memory import text_lines
+from cortex.memory.erasure_plan import ErasurePlan, ForgottenText
+from cortex.settings import Settings, state_files
+from cortex.settings.project_detection import USER
+
+# These are cleaned by fact id, in `erase.py` and by the step that `ingest/following` adds to `forget`.
+CLEANED_BY_ID = ("database", "private database", "vote receipts", "vector graphs", "activity record", "followed state")
+
+
+def clean_files(settings: Settings, plan: ErasurePlan) -> list[Path]:
+    """Clean the other files that can hold a fact's text, and return those that may still have it."""
+    left = []
+    for row in state_files.STATE_FILES:
+        if row.text != "erased" or row.name in CLEANED_BY_ID:
+            continue
+        for path in _list_files(settings, row):
+            try:
+                if row.name == "save queue":
+                    _clean_queue_entry(settings, path, plan)
+                if _has_text(path, plan.text):
+                    left.append(path)
+            except FileNotFoundError:
+                continue
+            except (OSError, Unavailable):
+                left.append(path)
+    return left
+
+
+def _list_files(settings: Settings, row: state_files.StateFile) -> Iterator[Path]:
+    for path in state_files.list_paths(settings, row):
+        yield from filter(Path.is_file, [path, *path.rglob("*")])
+
+
+def _has_text(path: Path, text: ForgottenText) -> bool:
+    return text.occurs_in(path.read_text("utf-8", "replace").replace("\\n", "\n"))
+
+
+def _clean_queue_entry(settings: Settings, path: Path, plan: ErasurePlan) -> None:
+    """Remove the forgotten sentences from a rule or session that waits to be saved to the same project."""
+    if path.suffix != ".json":  # another process is saving it
+        return
+    try:
+        entry = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+    except msgspec.DecodeError:
+        return
+    flags = entry.get("flags", {})
+    database = str(state_files.locate_shared_database(settings))
+    if flags.get("db", database) != database or plan.projects.isdisjoint((flags.get("project"), USER)):
+        return
+    cleaned = entry | {
+        name: _remove_text(entry[name], plan.text) for name in entry.keys() & {"text", "prompt", "answer"}
+    }
+    if cleaned.get("text") == "":
+        path.unlink()
+    elif cleaned != entry:
+        files.replace_atomically(path, msgspec.json.encode(cleaned))
+
+
+def _remove_text(text: str, forgotten: ForgottenText) -> str:
+    sentences = filter(None, text_lines.split_sentences(text))
+    lines = [line for one in sentences if forgotten.occurs_in(text[one[0].start : one[-1].end]) for line in one]
+    return text_lines.remove_lines(text, lines) if lines else text

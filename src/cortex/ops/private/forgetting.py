@@ -1,0 +1,169 @@
+"""Erasures and bulk retractions across the shared and the private database. A statement's history can span both."""
+
+import hashlib
+from collections.abc import Collection
+from contextlib import suppress
+from functools import partial
+from typing import Any, ClassVar
+
+from msgspec import structs
+
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Conflict, NotFound
+from cortex.ledger.chain import LogAppender
+from cortex.memory import histories
+from cortex.memory.changes import bulk_erase
+from cortex.memory.model import ForgetReceipt
+from cortex.ops.facts import erasure_notes
+from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.selection import PREVIEW_FACTS, FactSelector
+from cortex.ops.facts.write import ForgetFact
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
+from cortex.ops.private.files import BothFiles, Run
+from cortex.settings.project_detection import USER
+
+_PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
+_LISTS = ("erased", "kept", "copies", "files", "confirmed", "unconfirmed")
+
+
+class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgotten"):
+    """The command that records in the private database that a shared statement was forgotten."""
+
+    order: ClassVar[Order] = "local"
+
+    shared_id: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for private_id in histories.list_private_ids(tx, self.shared_id):
+            if project := query_value(tx, _PROJECT, (private_id,)):
+                histories.record_share_forgotten(tx, log, private_id, str(project))
+
+
+async def forget(both: BothFiles, request: ForgetFact) -> Any:
+    """Erase a statement. If it was shared, or reached the hub before it became private, erase it in both databases."""
+    fact_id = await both.resolve_private(request.id)
+    receipt = await (both.shared if fact_id is None else both.private)(request)
+    receipts = [receipt]
+    if fact_id is not None and not both.is_remote:
+        for erased_id in receipt.erased:
+            with suppress(NotFound):
+                receipts.append(await both.shared(ForgetFact(id=erased_id)))
+    linked = await _forget_linked(both, {receipt.id, *receipt.erased})
+    return _merge_results(receipt, [*receipts, *linked], [one.id for one in linked])
+
+
+def _find_linked(tx: Tx, fact_ids: Collection[str]) -> tuple[list[str], list[str]]:
+    """Return the shared facts, and the private facts with a text, that a share puts in one history with these."""
+    starts = [*fact_ids, *(one for fact_id in fact_ids for one in histories.list_private_ids(tx, fact_id))]
+    private = histories.collect_ids(tx, starts)
+    shared = {shared_id for one in private if (shared_id := histories.find_shared_id(tx, one))}
+    others = [one for one in private if one not in fact_ids]
+    return sorted(shared), [
+        one for one in others if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,))
+    ]
+
+
+async def _forget_linked(both: BothFiles, erased: Collection[str]) -> list[ForgetReceipt]:
+    """Erase the versions on the other side of a share. The link is closed last, so that a retry can follow it."""
+    ctx = both.ctx
+    shared, private = await ctx.database.read(partial(_find_linked, fact_ids=erased))
+    receipts = []
+    for run, fact_ids in ((both.private, private), (both.shared, [one for one in shared if one not in erased])):
+        for fact_id in fact_ids:
+            with suppress(NotFound):  # it was erased with another version
+                receipts.append(await run(ForgetFact(id=fact_id)))
+    for shared_id in shared:
+        await ctx.journal.commit(ShareForgotten(actor=ctx.caller.actor, at=ctx.now(), shared_id=shared_id))
+    return receipts
+
+
+def _merge_results(main: Any, results: list[Any], linked_ids: list[str]) -> Any:
+    """Give `main` the state, lists and notes of all the erasures of one request."""
+    erased = {fact_id for one in results for fact_id in one.erased}
+    results = [erasure_notes.drop_copies(one, erased) for one in results]
+    sentences = [sentence.removesuffix(".") for one in results for sentence in one.note.split(". ") if sentence]
+    if linked_ids:
+        sentences.insert(0, f"This includes its shared or private versions ({erasure_notes.format_ids(linked_ids)})")
+    return structs.replace(
+        main,
+        state="erased" if any(one.state == "erased" for one in results) else results[0].state,
+        note=" ".join(f"{sentence}." for sentence in dict.fromkeys(sentences)),
+        reasons_left=any(one.reasons_left for one in results),
+        traces_left=any(one.traces_left for one in results),
+        **{name: list(dict.fromkeys(item for one in results for item in getattr(one, name))) for name in _LISTS},
+    )
+
+
+async def remove_many(both: BothFiles, request: Any) -> Any:
+    """Preview, retract or erase a selection in both databases, with one combined digest."""
+    previews = []
+    for run, part in await _split_selection(both, structs.replace(request, yes=False, if_digest=None)):
+        try:
+            previews.append((run, part, await run(part)))
+        except NotFound:
+            if not hasattr(request, "name"):  # A project may exist in only one database.
+                raise
+    if not previews:
+        raise NotFound(f"unknown project {request.name!r}", "`cortex projects` lists them")
+    digest = hashlib.sha256("".join(preview.digest for _, _, preview in previews).encode()).hexdigest()
+    if request.if_digest not in (None, digest):
+        raise Conflict("the facts have changed since the preview; nothing was done", "run the preview again")
+    # Skip the shared part if it is empty, because a device's API key may not be allowed to confirm a bulk removal.
+    previews = [one for one in previews if one[2].facts] or previews[-1:]
+    if request.yes and not both.is_remote and "Retract" not in type(request).__name__:
+        await _forget_shared_copies(both, request)
+    results = [
+        await run(structs.replace(part, yes=True, if_digest=preview.digest)) if request.yes else preview
+        for run, part, preview in previews
+    ]
+    newest = sorted((fact for one in results for fact in one.newest), key=lambda fact: fact.recorded_at, reverse=True)
+    count = sum(one.facts for one in results)
+    main = structs.replace(results[0], facts=count, digest=digest, newest=newest[:PREVIEW_FACTS])
+    if "Retract" in type(request).__name__:
+        return main
+    erased = {fact_id for one in results for fact_id in one.erased}
+    if not request.yes:
+        shared, private = await both.ctx.database.read(partial(_find_linked, fact_ids=erased))
+        return _merge_results(main, results, [one for one in (*shared, *private) if one not in erased])
+    linked = await _forget_linked(both, erased)
+    return _merge_results(main, [*results, *linked], [one.id for one in linked])
+
+
+async def _forget_shared_copies(both: BothFiles, request: Any) -> None:
+    """Erase the hub's copies of the selected `user` facts, without touching other people's facts.
+
+    A selection by id or of all projects already includes those copies in its shared part.
+    """
+    if getattr(request, "ids", None) or not _is_only_private(both, request):
+        return
+    # The requests that erase a project or a tag have only some of a selector's fields.
+    values = {name: getattr(request, name) for name in FactSelector.__struct_fields__ if hasattr(request, name)}
+    selector = FactSelector(**values)
+    filters = selector.to_filters(both.ctx, (USER,))
+    selected = await both.ctx.database.read(
+        lambda tx: bulk_erase.select_facts(tx, filters, ids=[], source=selector.source, believed_only=False)
+    )
+    for fact_id in selected:
+        with suppress(NotFound):
+            await both.shared(ForgetFact(id=(await both.shared(ShowFact(id=fact_id))).id))
+
+
+def _is_only_private(both: BothFiles, request: Any) -> bool:
+    return both.is_private_project(request.name) if hasattr(request, "name") else both.is_only_private(request)
+
+
+async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any]]:
+    """Split a selection by database. The shared part comes first, so nothing changes if it is refused."""
+    if names := getattr(request, "ids", None):
+        resolved = {name: await both.resolve_private(name) for name in names}
+        private = [fact_id for fact_id in resolved.values() if fact_id is not None]
+        shared = [name for name, fact_id in resolved.items() if fact_id is None]
+        for fact_id in () if both.is_remote or "Retract" in type(request).__name__ else private:
+            with suppress(NotFound):
+                shared.append((await both.shared(ShowFact(id=fact_id))).id)
+        parts = ((both.shared, shared), (both.private, private))
+        return [(run, structs.replace(request, ids=ids)) for run, ids in parts if ids]
+    if _is_only_private(both, request):
+        return [(both.private, request)]
+    return [(both.shared, request), (both.private, request)]
