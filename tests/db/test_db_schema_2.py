@@ -140,4 +140,5 @@ def test_migrated_fact_can_be_forgotten_without_a_trace(memory: Memory) -> None:
     receipt = memory.call(ForgetFact(id=fact_id))
 
     raw = b"".join(Path(f"{memory.path}{ending}").read_bytes() for ending in ("", "-wal"))
-    assert ("scrubbed", False) == (receipt.state, b"zeppelin number 4" in raw)
+    assert ("erased", 0, False) == (receipt.state, receipt.residue, b"zeppelin number 4" in raw)
+    assert ".schema-" in receipt.note
