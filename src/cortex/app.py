@@ -16,6 +16,7 @@ from cortex.base.system.invocation import get_current_folder, locate_folder
 from cortex.db.database import Database
 from cortex.dispatch.invoke import invoke_request
 from cortex.ledger.node_key import NodeKey
+from cortex.memory import private_record
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.semantic_index import SemanticIndex
 from cortex.memory.project_location import RenameWatcher, locate_project, may_follow_files
@@ -109,11 +110,23 @@ def open_app(
 
 def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) -> App:
     project = get_default_project(settings, cwd)
-    return open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
+    private_record.refuse_loss(settings)
+    app = open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
+    _record_private_file(settings, app)
+    return app
+
+
+def _record_private_file(settings: Settings, app: App) -> None:
+    try:
+        private_record.record_database(settings, app.context.database.try_read_now(private_record.read_switches))
+    except BaseException:
+        app.close()
+        raise
 
 
 def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex) -> App:
     """Open the private database next to an open shared one. Both use one embedder, so the model loads once."""
+    private_record.refuse_loss(settings)
     private_settings = settings.for_private_file()
     database = Database.open(
         private_settings.db,
@@ -124,6 +137,7 @@ def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex
         pages_kib=SMALL_PAGES_KIB,
     )
     app = create_app(database, private_settings, caller, embedder_handle=shared.embedder)
+    _record_private_file(settings, app)
     app.context.semantic_index.link_across(shared)
     return app
 
@@ -176,7 +190,7 @@ def create_app(
         caller=caller,
         invoke_request=invoke_request,
         load_membership=_load_membership,
-        private=PrivateHandle(str(settings.private_db), lambda: _open_private_file(settings, caller, semantic_index)),
+        private=PrivateHandle(settings, lambda: _open_private_file(settings, caller, semantic_index)),
     )
     if settings.redis_url is not None and not caller.alone:
         context.answers.share(settings.redis_url)

@@ -272,6 +272,7 @@ class Methods:
         missing: bool | None = None,
         keep_facts: bool | None = None,
         private: bool | None = None,
+        forget_shared: bool | None = None,
     ) -> ImportedDocuments:
         """Mark the facts from imported documents as no longer true, and stop following them.
 
@@ -647,9 +648,9 @@ class Methods:
         """Find a shortest path between two entities, with the facts behind each step."""
         return await self.call(FindPath(**_drop_unset(locals())))
 
-    async def projects(self) -> list[ProjectSummary]:
+    async def projects(self, *, renamed: bool | None = None) -> list[ProjectSummary]:
         """List the projects and their number of facts."""
-        return (await self.call(ListProjects())).projects
+        return (await self.call(ListProjects(**_drop_unset(locals())))).projects
 
     async def rename_project(self, old: str, new: str, *, join: bool | None = None) -> ProjectSummary:
         """Rename a project.
@@ -1287,12 +1288,20 @@ class Methods:
         return await self.call(RejoinCluster())
 
     async def set_hub(
-        self, url: str, *, key: str | None = None, ca: str | None = None, share_user: bool | None = None
+        self,
+        url: str,
+        *,
+        key: str | None = None,
+        ca: str | None = None,
+        share_user: bool | None = None,
+        episodes: Literal["private", "shared"] | None = None,
+        dry_run: bool | None = None,
     ) -> HubStatus:
         """Sync this machine with a server, called the hub.
 
-        Both then have all shared facts. On a new device, personal facts (the project `user`) first move to a private
-        database that never syncs. The API key is saved next to the database. The hub does not have to be reachable yet.
+        Both then have all shared facts. On a new device, personal facts (the project `user`) and episodes first move to
+        a private database that never syncs. The result lists the projects that will leave this machine. The API key is
+        saved next to the database. The hub does not have to be reachable yet.
         """
         return await self.call(SetHub(**_drop_unset(locals())))
 
@@ -1317,13 +1326,13 @@ class Methods:
         """
         return await self.call(UnsetHub(**_drop_unset(locals())))
 
-    async def enable_private(self) -> PrivateFile:
+    async def enable_private(self, *, episodes: Literal["private", "shared"] | None = None) -> PrivateFile:
         """Keep personal facts on this machine.
 
         Moves the project `user` to a private database that never syncs. The first `hub set` does this automatically. It
-        is safe to run again, even after an interruption.
+        is safe to run again, even after an interruption. If the private database was lost, it starts an empty one.
         """
-        return await self.call(EnablePrivate())
+        return await self.call(EnablePrivate(**_drop_unset(locals())))
 
     async def share_private(self, ids: list[str]) -> SharedFacts:
         """Move private facts to the shared database.

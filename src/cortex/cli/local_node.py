@@ -9,6 +9,7 @@ from cortex.app import get_default_actor
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.integrations.hooks.recall_from_file import keeps_user
+from cortex.memory import private_record
 from cortex.memory.background import backlog
 from cortex.ops.operation import Request
 from cortex.retrieval.embed import choose
@@ -65,7 +66,7 @@ def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Requ
 
 
 def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bool:
-    if getattr(request, "private", False):
+    if getattr(request, "private", False) or private_record.find_loss(settings):
         return True
     if not settings.private_db.exists():
         return False

@@ -33,6 +33,7 @@ from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
     from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+    from cortex.ops.sync.hub import SetHub
 
 R = TypeVar("R", bound=Struct)
 
@@ -62,6 +63,8 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         follow_project(settings)
     if operation.name in ("node.status", "activity.list"):
         require_memory(settings, options)
+    if operation.name == "hub.set" and not options.json and not _confirm_hub(settings, cast("SetHub", request)):
+        return 1
     if operation.name == "session.merge":
         from cortex.cli.session_merge import merge_after_warnings  # no other command needs it
 
@@ -80,6 +83,20 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         )
     resident.start_if_wanted(settings)
     return code
+
+
+def _confirm_hub(settings: Settings, request: "SetHub") -> bool:
+    """At a terminal, ask before projects leave for the first time. A running agent would sync them at once."""
+    if request.dry_run or settings.url is not None or settings.hub_file.exists() or not terminal.is_interactive():
+        return True
+    from cortex.ops.sync.leaving import describe_leaving  # no other command needs it
+
+    leaving = call_operation(settings, structs.replace(request, dry_run=True)).leaving
+    terminal.note(map(terminal.one_line, describe_leaving(leaving)))
+    if not leaving or terminal.confirm("Sync these projects with the hub?"):
+        return True
+    terminal.note(["the hub was not set"])
+    return False
 
 
 def note_team_memory(settings: Settings) -> list[str]:

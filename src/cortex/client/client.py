@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import secrets
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import replace
 from functools import partial
@@ -29,9 +30,12 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import invoke, validate
 from cortex.dispatch.routing import route_request
 from cortex.errors import CortexError, Invalid, TooLarge, Unauthenticated, Unavailable
+from cortex.importers.following import sources
 from cortex.importers.sources.collect import SourceFile
+from cortex.ingest import renames
 from cortex.ingest.imports.documents import EndDocuments
 from cortex.ingest.imports.import_request import ImportFiles
+from cortex.memory import private_record
 from cortex.ops import file_fields
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
@@ -40,6 +44,7 @@ from cortex.ops.client.http import HttpCall
 from cortex.ops.client.vote_signing import LocalSigner
 from cortex.ops.consistency import involves_following
 from cortex.ops.context import Caller, Context
+from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
@@ -50,6 +55,7 @@ from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, get_default_project
+from cortex.settings.project_detection import USER
 
 # A request may take long, provided that the server keeps responding to health checks.
 CLIENT_CONNECT_SECONDS = 10
@@ -60,6 +66,8 @@ CLIENT_ATTEMPTS_MAX = 3
 CLIENT_PAUSE_MS = 100
 # The delay before a "waiting for" message is shown.
 CLIENT_QUIET_SECONDS = 1
+# A long-running client asks the server for renamed projects this often.
+CLIENT_RENAMES_SECONDS = 60
 
 R = TypeVar("R", bound=Struct)
 
@@ -93,6 +101,8 @@ class Client:
         self._may_route = not same_machine
         self._private_app: App | None = None
         self._opening = asyncio.Lock()
+        # The project for which the renames were last checked, and when.
+        self._renames_checked = ("", 0.0)
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
         self._project = get_default_project(settings, cwd)
@@ -149,6 +159,8 @@ class Client:
             )
         # Validate before sending, so that an invalid request is reported even if the server is down.
         checked = validate(operation, request)
+        if self._may_route and operation.name in renames.READS:
+            await self._follow_renames(getattr(checked, "project", None) or self._project, private)
         route: Callable[[Any], Awaitable[Any]] = partial(self._route, progress=progress, emit=emit, private=private)
         if self._may_route and involves_following(self._settings, operation, checked):
             from cortex.ingest.following import steps  # most memories follow no files
@@ -162,21 +174,51 @@ class Client:
             return cast("R", await activity.call_with_record(self._settings, route, checked))
         return cast("R", await route(checked))
 
+    async def _follow_renames(self, project: str, private: Context | None) -> None:
+        """Apply the server's renames to this machine's private facts and followed sources."""
+        last_project, last_time = self._renames_checked
+        if project == USER or (project == last_project and time.monotonic() < last_time + CLIENT_RENAMES_SECONDS):
+            return
+        has_private = private_record.has_content(self._settings.private_db)
+        if not (has_private or sources.locate_folder(self._settings).exists()):
+            return
+        self._renames_checked = (project, time.monotonic())
+        # An older server does not list its renames. The request that follows reports any other fault.
+        with contextlib.suppress(CortexError):
+            if listed := (await self._send_request(ListProjects(renamed=True))).renames:
+                own = (private or await self._open_private()) if has_private else None
+                await renames.follow_renames(self._settings, own, listed)
+
     async def _route(self, checked: Any, *, progress: Progress, emit: Emit | None, private: Context | None) -> Struct:
         """Run a valid request on the server, on the private database, or on both."""
-        creates = isinstance(checked, EnablePrivate) or getattr(checked, "private", False)
+        if self._may_route and isinstance(checked, EnablePrivate):
+            return await self._enable_private(checked)
+        if self._may_route and (loss := private_record.find_loss(self._settings)):
+            from cortex.dispatch import missing_private  # a database is rarely lost
+
+            shared = partial(self._call_node, progress=progress, emit=emit)
+            return cast(
+                "Struct",
+                await missing_private.route_around(loss, BY_REQUEST[type(checked)], checked, self._project, shared),
+            )
+        creates = getattr(checked, "private", False)
         if not (self._may_route and (creates or self._settings.private_db.exists())):
             if isinstance(checked, SharePrivate):
                 refuse_unknown(checked.ids[0])
             return cast("Struct", await self._call_node(checked, progress=progress, emit=emit))
         private = replace(private or await self._open_private(), progress=progress, emit=emit)
-        if isinstance(checked, EnablePrivate):
-            return await enable_for_client(private)
         if isinstance(checked, StoreFact) and checked.detect_preference is None and private.caller.face == "mcp":
             # the server sees a REST request, not an MCP call
             checked = structs.replace(checked, detect_preference=True)
         on_node = partial(self._call_node, progress=progress, emit=emit)
         return cast("Struct", await route_request(private, on_node, checked, is_remote=True))
+
+    async def _enable_private(self, request: EnablePrivate) -> Struct:
+        was_lost = private_record.accept_loss(self._settings)
+        if was_lost and self._private_app is not None:
+            await asyncio.to_thread(self._private_app.close)
+            self._private_app = None
+        return await enable_for_client(self._settings, await self._open_private(), request, was_lost=was_lost)
 
     async def _open_private(self) -> Context:
         async with self._opening:

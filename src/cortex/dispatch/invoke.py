@@ -1,6 +1,8 @@
 """The entry point of every operation: it checks permission, validates the request, then runs the operation."""
 
 import typing
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -61,11 +63,23 @@ async def _follow_and_route(ctx: Context, operation: Operation, request: Request
 
 async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
     """Run an operation on the shared database. For the owner, also run it on the private database if there is one."""
-    if ctx.caller.grant.key is not None or not (ctx.private.exists() or getattr(request, "private", False)):
+    answer: Struct
+    if ctx.caller.grant.key is not None:
         return await _run_shared(ctx, operation, request)
+    if not ctx.private.exists():
+        if loss := ctx.private.find_loss():
+            from cortex.dispatch import missing_private  # a database is rarely lost
+
+            shared = partial(
+                _run_shared, replace(ctx, hides_user=loss.is_certain and loss.record.keeps_user), operation
+            )
+            answer = await missing_private.route_around(loss, operation, request, ctx.caller.project, shared)
+            return answer
+        if not getattr(request, "private", False):
+            return await _run_shared(ctx, operation, request)
     from cortex.dispatch import routing  # imported late: needed only for private facts
 
-    answer: Struct = await routing.route_locally(ctx, operation, request, _run_shared)
+    answer = await routing.route_locally(ctx, operation, request, _run_shared)
     return answer
 
 

@@ -11,7 +11,8 @@ from msgspec import structs
 
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError, Invalid, NotFound
-from cortex.memory import captured, private_facts
+from cortex.ingest import renames
+from cortex.memory import captured, private_facts, private_record, projects
 from cortex.ops import spelling
 from cortex.ops.context import Context
 from cortex.ops.node import private_backups
@@ -31,6 +32,8 @@ async def route_locally(
     if ROUTES.get(operation.name) in (None, _back_up):
         return await run(ctx, operation, request)
     private = await ctx.private.open(ctx)
+    if operation.name in renames.READS and ctx.database.try_read_now(projects.has_renames):
+        await renames.follow_local_renames(ctx)
     shared = replace(ctx, hides_user=True) if await _read_keeps_user(private) else ctx
     return await route_request(private, lambda part: run(shared, BY_REQUEST[type(part)], part), request, local=shared)
 
@@ -86,6 +89,13 @@ async def _route_by_id(both: BothFiles, request: Any) -> Any:
 
 async def _route_by_project(both: BothFiles, request: Any) -> Any:
     return await (both.private if both.is_only_private(request) else both.shared)(request)
+
+
+async def _record_episode(both: BothFiles, request: Any) -> Any:
+    """Keep an episode from a server. With a local database, `store_episode` decides, also for work sessions."""
+    if both.is_remote and await both.ctx.database.read(private_record.keeps_episodes):
+        return await both.private(request)
+    return await _route_by_project(both, request)
 
 
 async def _import(both: BothFiles, request: Any) -> Any:
@@ -223,7 +233,7 @@ ROUTES: dict[str, Route] = {
     "transfer.documents": _defer("private_documents", "list_documents", "ingest.imports"),
     "transfer.end_documents": _defer("private_documents", "end_documents", "ingest.imports"),
     **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),
-    "episode.record": _route_by_project,
+    "episode.record": _record_episode,
     "episode.list": _defer("listing", "list_episodes"),
     **dict.fromkeys(("pattern.list", "pattern.draw"), _defer("listing", "list_patterns")),
     "memory.audit": _defer("listing", "audit"),

@@ -41,14 +41,14 @@ def _mark_tracked(candidates: list[Discovered], root: Path | None) -> list[Disco
         return candidates
     # The user's rules and a client's notes are personal even in a repository of dotfiles.
     own = {each.path for each in candidates if each.project != USER and each.kind != discovery.NOTES_KIND}
-    tracked = _find_tracked(root, {*own, *map(resolve_path, own)})
+    tracked = find_tracked(root, {*own, *map(resolve_path, own)})
     if tracked is None:
         return [structs.replace(each, is_doubtful=each.path in own) for each in candidates]
     shared = {path for path in own & tracked if resolve_path(path) in tracked}
     return [structs.replace(each, is_private=each.path not in shared) for each in candidates]
 
 
-def _find_tracked(root: Path, paths: Collection[Path]) -> set[Path] | None:
+def find_tracked(root: Path, paths: Collection[Path]) -> set[Path] | None:
     """Return the tracked files at or below these paths, or None if git is missing or fails."""
     names = sorted(path.relative_to(root).as_posix() for path in paths if path.is_relative_to(root))
     tracked: set[Path] = set()
@@ -69,7 +69,7 @@ def find_ignored(paths: Sequence[Path], home: Path) -> list[Path]:
         root = find_repository_root(target.parent, home=home)
         if root is None or not ignore_rules.is_ignored_in(root, target):
             continue
-        if target not in (_find_tracked(root, [target]) or ()):
+        if target not in (find_tracked(root, [target]) or ()):
             ignored.append(path)
     return ignored
 

@@ -40,6 +40,10 @@ def make_session_key(session: str) -> str:
     return f"{KEY_PREFIX}{session[-8:]}"
 
 
+def is_saved_session(fact_type: str, key: str | None) -> bool:
+    return fact_type == TYPE and (key or "").startswith(KEY_PREFIX)
+
+
 def is_idle(key: str | None, content: str) -> bool:
     """Check whether a fact is a saved session without file writes or commits. Only older hooks saved those."""
     if not (key or "").startswith(KEY_PREFIX) or not _OLDER.match(content):

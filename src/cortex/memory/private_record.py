@@ -41,6 +41,8 @@ class PrivateLoss(Struct, frozen=True):
     record: PrivateRecord
     message: str
     hint: str
+    # False if only the traces of an earlier release's set-up suggest that the database existed.
+    is_certain: bool = True
 
     def make_error(self) -> Unavailable:
         return Unavailable(self.message, self.hint)
@@ -97,13 +99,22 @@ def find_loss(settings: Settings) -> PrivateLoss | None:
         return None
     if settings.url is None:
         hint += "; if this device never had one, run `cortex hub set URL --share-user` again"
-    return PrivateLoss(PrivateRecord(has_database=True, keeps_user=True), message, hint)
+    return PrivateLoss(PrivateRecord(has_database=True, keeps_user=True), message, hint, is_certain=False)
 
 
 def refuse_loss(settings: Settings) -> None:
     """Raise Unavailable if opening the private database would replace a lost one with an empty one."""
     if loss := find_loss(settings):
         raise loss.make_error()
+
+
+def accept_loss(settings: Settings) -> bool:
+    """Allow a new private database in place of a lost one, with the same switches. Return whether one was lost."""
+    loss = find_loss(settings)
+    if loss is not None:
+        switches = {name: True for name in _SWITCHES if getattr(loss.record, name)}
+        update_record(settings, has_database=False, **switches)
+    return loss is not None
 
 
 def _had_database_before_records(settings: Settings) -> bool:
@@ -130,6 +141,10 @@ def _had_database_before_records(settings: Settings) -> bool:
 def read_switches(tx: Tx) -> set[str]:
     """Return the switches that are on in the private database."""
     return {str(name) for (name,) in tx.execute("SELECT name FROM hub_state WHERE name IN (?, ?)", _SWITCHES)}
+
+
+def keeps_episodes(tx: Tx) -> bool:
+    return "keeps_episodes" in read_switches(tx)
 
 
 def write_switches(tx: Tx, **switches: bool) -> None:

@@ -18,6 +18,36 @@ TO_JOIN = ", or merge the two permanently with `join` (`--join`)"
 IN_USE = "EXISTS (SELECT 1 FROM revision WHERE project_id = p.id)"
 
 
+class ProjectRename(msgspec.Struct, frozen=True):
+    """A former name, the project's present name, and when it changed. `is_reused` if the old name has facts again."""
+
+    old: str
+    new: str
+    at: str
+    is_reused: bool = False
+
+
+def has_renames(tx: Tx) -> bool:
+    return (
+        query_value(tx, "SELECT 1 FROM transactions INDEXED BY transactions_rename WHERE kind = 'rename'") is not None
+    )
+
+
+def list_renames(tx: Tx) -> list[ProjectRename]:
+    """Return the renames, oldest first, without those that were reverted."""
+    rows: list[Any] = tx.execute(
+        "SELECT subject, project, ts FROM transactions INDEXED BY transactions_rename WHERE kind = 'rename'"
+        " ORDER BY ts, log, idx"
+    ).fetchall()
+    present: dict[str, str] = {}
+    renames = []
+    for old, new, at in reversed(rows):
+        present[old] = present.get(new, new)
+        if present[old] != old:
+            renames.append(ProjectRename(old, present[old], at, is_reused=has_facts(tx, old)))
+    return renames[::-1]
+
+
 def find_number(tx: Tx, name: str) -> int | None:
     project_id = query_value(tx, "SELECT id FROM project WHERE name = ?", (name,))
     assert project_id is None or isinstance(project_id, int)

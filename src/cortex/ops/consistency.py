@@ -77,7 +77,9 @@ def involves_following(settings: Settings, operation: Operation, request: Struct
     if operation.name in _ABOUT_FILES:
         return True
     if operation.name in _CHANGING_SOURCES or reads_facts(operation):
-        return getattr(request, "follow", False) or may_follow_files(settings)
+        return (
+            getattr(request, "follow", False) or getattr(request, "forget_shared", False) or may_follow_files(settings)
+        )
     return False
 
 

@@ -17,6 +17,7 @@ from cortex.base.system import random_bytes
 from cortex.db.database import Database
 from cortex.errors import Invalid
 from cortex.ledger.node_key import NodeKey
+from cortex.memory import private_record
 from cortex.memory.background.semantic_index import SemanticIndex
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.runtime.alerts import Alerts
@@ -87,20 +88,29 @@ class OpenFile(Protocol):
 
 
 class PrivateHandle:
-    """A handle that opens the private database on first use. If `path` is None, there is no private database."""
+    """A handle that opens the private database on first use. Without `settings`, there is no private database."""
 
-    def __init__(self, path: str = "", open_file: Callable[[], OpenFile] | None = None) -> None:
-        self._path = path
+    def __init__(self, settings: Settings | None = None, open_file: Callable[[], OpenFile] | None = None) -> None:
+        self._settings = settings
+        self._path = "" if settings is None else str(settings.private_db)
         self._open_file = open_file
         self._app: OpenFile | None = None
         self._opening = threading.Lock()
 
     def exists(self) -> bool:
-        """Check the disk on every call, so that a running server notices when another process creates the database."""
-        return self._app is not None or (self._open_file is not None and os.access(self._path, os.F_OK))
+        """Check the disk on every call, so that a running server notices when the database is created or lost."""
+        return os.access(self._path, os.F_OK) and private_record.has_content(self._path)
+
+    def find_loss(self) -> private_record.PrivateLoss | None:
+        return None if self._settings is None else private_record.find_loss(self._settings)
 
     async def open(self, ctx: "Context | None" = None) -> "Context":
-        """Return a context for the private database, with the caller of `ctx`. Create the database if it is missing."""
+        """Return a context for the private database, with the caller of `ctx`.
+
+        Create the database if there never was one. Raises Unavailable if it was lost.
+        """
+        if self._app is not None and not self.exists():
+            await asyncio.to_thread(self.close)
         own = (self._app or await asyncio.to_thread(self._open)).context
         if ctx is None:
             return own
@@ -109,7 +119,16 @@ class PrivateHandle:
     async def keeps_user(self) -> bool:
         from cortex.memory import private_facts  # imported late: most stores do not need it
 
-        return self.exists() and await (await self.open()).database.read(private_facts.has_private_user_project)
+        if not self.exists():
+            loss = self.find_loss()
+            return loss is not None and loss.record.keeps_user
+        return await (await self.open()).database.read(private_facts.has_private_user_project)
+
+    async def keeps_episodes(self) -> bool:
+        if not self.exists():
+            loss = self.find_loss()
+            return loss is not None and bool(loss.record.keeps_episodes)
+        return await (await self.open()).database.read(private_record.keeps_episodes)
 
     def version(self) -> int | None:
         """Return a number that changes with every write to the private database. Return None if it is not open."""

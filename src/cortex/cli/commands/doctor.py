@@ -15,10 +15,14 @@ from cortex.cli.click_classes import read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
-from cortex.errors import CortexError
+from cortex.client.following import open_access
+from cortex.dispatch.missing_private import describe_loss
+from cortex.errors import CortexError, Forbidden
+from cortex.ingest.following.exposed import diagnose_exposed
 from cortex.ingest.following.listing import diagnose_followed
 from cortex.integrations import config_paths, find_installed, git_driver, self_test
 from cortex.integrations.hooks import error_log, recall_from_file, save_queue
+from cortex.memory import private_record
 from cortex.memory.project_location import locate_project
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
@@ -69,7 +73,17 @@ def _check_database(settings: Settings) -> list[Check]:
     try:
         return call_operation(settings, Diagnose()).checks
     except CortexError as error:
-        return [Check(name="memory", ok=False, found=error.message, hint=error.hint), *diagnose_followed(settings)]
+        checks = [Check(name="memory", ok=False, found=error.message, hint=error.hint), *diagnose_followed(settings)]
+        if loss := private_record.find_loss(settings):
+            checks.append(describe_loss(loss))
+        if isinstance(error, Forbidden):  # most clients' API keys cannot check the server
+            checks += asyncio.run(_check_exposed(settings))
+        return checks
+
+
+async def _check_exposed(settings: Settings) -> list[Check]:
+    async with open_access(settings, get_current_folder()) as access:
+        return await diagnose_exposed(access)
 
 
 def _check_private(settings: Settings) -> list[Check]:
@@ -77,7 +91,7 @@ def _check_private(settings: Settings) -> list[Check]:
 
     Sharing them does not fail the check, because all the machines may belong to one person.
     """
-    if settings.url is None and not settings.hub_file.exists():
+    if (settings.url is None and not settings.hub_file.exists()) or private_record.find_loss(settings):
         return []
     try:
         is_private = recall_from_file.keeps_user(settings)

@@ -288,6 +288,7 @@ def render_forget_receipt(result: ForgetReceipt, screen: Screen) -> Iterator[str
 
 
 def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
+    yield from (one_line(f"{one.old} is now {one.new}") for one in result.renames)
     for summary in result.projects:
         mark = "* " if summary.name == result.current else "  "
         yield mark + _format_project(summary, screen)

@@ -129,6 +129,9 @@ def render_documents(result: "ImportedDocuments", screen: Screen) -> Iterator[st
     yield f"{one_line(result.project)}: {format_count(len(result.documents), 'document')}"
     for document in result.documents:
         state = " ended" if result.ended else ", followed" if document.followed else ""
+        if result.erased:
+            state = " erased from the shared memory"
+        state += ", private" if document.private else ""
         yield f"  {one_line(document.name)}  {format_count(document.facts, 'fact')}{state}"
     for each in result.followed:
         pause = f"; paused: {one_line(each.paused)}" if each.paused else ""

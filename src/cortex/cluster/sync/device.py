@@ -29,9 +29,11 @@ from cortex.errors import (
     Unauthenticated,
     Unavailable,
 )
+from cortex.ingest import renames
 from cortex.ledger import chain
 from cortex.ledger.exchange.messages import SyncMessage
-from cortex.memory import lookup
+from cortex.memory import lookup, projects
+from cortex.memory.project_location import may_follow_files
 from cortex.ops.client import vote_signing
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
@@ -128,12 +130,18 @@ class DeviceLoop(SyncLoop):
         last_vote = await ctx.database.read(ballot_queue.find_last_queued_row)
         info = await round_.connection.call(ReadHubInfo())
         round_.side.actor = info.agent or round_.side.actor
+        if may_follow_files(ctx.settings):
+            from cortex.ingest.following import exposed  # most memories follow no files
+
+            await exposed.withhold_unsent(ctx, info.have)
+        known_renames = await ctx.database.read(projects.list_renames)
         try:
             await round_.run(self._prepare_message)
         finally:
             info = structs.replace(info, have=round_.peer_heads or info.have)
             if info != await ctx.database.read(hub_state.read_info):
                 await ctx.database.write(lambda tx: hub_state.write_info(tx, info))
+        await renames.follow_local_renames(ctx, known_renames)
         while batches := await ballot_queue.load_next_batches(ctx, info.votes_log, last_vote):
             if not await self._send_votes(round_, batches):
                 break

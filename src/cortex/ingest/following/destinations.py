@@ -3,15 +3,13 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from msgspec import structs
-
 from cortex.importers.discovery import NOTES_KIND, Discovered
 from cortex.importers.following import checkouts, sources
-from cortex.importers.following.sources import FollowedSource
 from cortex.importers.sources import ignore_rules
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest import privacy
+from cortex.ingest.following import document_copies, exposed
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
@@ -37,7 +35,7 @@ def hold_back(settings: Settings, discovered: Sequence[Discovered]) -> list[Skip
     for each in discovered:
         path = str(each.path)
         if each.kind == NOTES_KIND and each.path.parent in hooked:
-            held.append(SkippedFile(path=path, reason="the hooks follow it"))
+            held.append(SkippedFile(path=path, reason="the hooks read it, while they have --follow-memory"))
         elif known.get((False, each.project, escape_name(path)), each.is_private) != each.is_private:
             held.append(SkippedFile(path=path, reason=_FOLLOWED_BY_NAME))
         elif each.is_doubtful and known.get((True, each.project, escape_name(path))) is False:
@@ -47,38 +45,12 @@ def hold_back(settings: Settings, discovered: Sequence[Discovered]) -> list[Skip
 
 def select_importable(run: SourceRun, discovered: list[Discovered], skipped: list[SkippedFile]) -> list[Discovered]:
     """Return the discovered files to import, and add the others to `skipped`."""
-    _record_exposed(run, discovered)
+    exposed.judge_earlier_imports(run.access.settings, run.source, run.state)
     _stamp_index(run, discovered)
     held = hold_back(run.access.settings, discovered)
     skipped += held
     paths = {each.path for each in held if each.reason != _FOLLOWED_BY_NAME}  # the import hands these over
     return [each for each in discovered if str(each.path) not in paths]
-
-
-def _record_exposed(run: SourceRun, discovered: Sequence[Discovered]) -> None:
-    """Judge the files that a release without the privacy rule imported, and record those that are personal."""
-    by_path = {escape_name(str(each.path)): each for each in discovered}
-    exposed = []
-    for name, file in run.state.files.items():
-        found = by_path.get(file.path)
-        if file.is_private is not None or (found and found.is_doubtful):
-            continue
-        run.state.files[name] = structs.replace(file, is_private=False)
-        if found.is_private if found else not _was_committed(run.source, file.path):
-            exposed.append(name)
-
-    def add_names(source: FollowedSource) -> FollowedSource:
-        if source.id != run.source.id:
-            return source
-        return structs.replace(source, exposed=tuple(sorted({*source.exposed, *exposed})))
-
-    if exposed:
-        sources.change_sources(run.access.settings, add_names)
-
-
-def _was_committed(source: FollowedSource, path: str) -> bool:
-    history = ("--literal-pathspecs", "rev-list", "-1", "HEAD", "--", path)
-    return bool(source.repository) and checkouts.run_git(Path(source.repository), *history) != b""
 
 
 def _stamp_index(run: SourceRun, discovered: Sequence[Discovered]) -> None:
@@ -96,16 +68,27 @@ async def leave_other_database(run: SourceRun, file: SourceFile, report: FileImp
 
     Return False if they must stay, because the import failed.
     """
-    if bool(run.state.files[file.name].is_private) == request.private:
+    # On a server, the shared name of a file in a home folder begins with its owner.
+    names = (file.name, exposed.add_owner(file.name)) if request.private and run.access.local is None else (file.name,)
+    known = run.state.files
+    old_name = next((name for name in names if name in known and bool(known[name].is_private) != request.private), None)
+    if old_name is None:
         return True
     if report.error:
         return False
     if run.source.project == USER:
         # If all of `user` is private, both imports went to the same database.
         listed = await list_all(run.access.call, USER)
-        if not any(each.name == file.name and not each.private for each in listed):
+        if not any(each.name == old_name and not each.private for each in listed):
             return True
-    await end_documents(run, [file.name])
+    if report.stored or request.private:  # otherwise a teammate imported these facts, and they are not ours to change
+        await document_copies.carry_decisions(
+            run.access, run.source.project, old_name, file.name, to_private=request.private
+        )
+    await end_documents(run, [old_name])
+    del known[old_name]
+    if not request.private:
+        exposed.drop_names(run.access.settings, run.source.project, [old_name])
     return True
 
 

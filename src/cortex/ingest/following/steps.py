@@ -114,13 +114,14 @@ async def _list_documents(call: FollowedCall, request: Any) -> Any:
 
 
 async def _diagnose(call: FollowedCall, request: Any) -> Any:
-    from cortex.ingest.following import listing
+    from cortex.ingest.following import exposed, listing
 
     if call.caller.grant.key is not None:
         return await call.proceed(request)
     await _refresh(call, None)
     result = await call.proceed(request)
     added = await asyncio.to_thread(listing.diagnose_followed, call.settings)
+    added += await exposed.diagnose_exposed(call.access)
     added += listing.diagnose_changed(await _find_changed_files(call, call.caller.project))
     return structs.replace(result, ok=result.ok and all(each.ok for each in added), checks=[*result.checks, *added])
 
@@ -163,7 +164,11 @@ async def _import(call: FollowedCall, request: Any) -> Any:
 
 
 async def _end_documents(call: FollowedCall, request: Any) -> Any:
-    if request.missing:
+    if request.forget_shared and call.caller.grant.key is None:
+        from cortex.ingest.following import exposed
+
+        return await exposed.forget_shared(call.access, request, call.name_project(request))
+    if request.missing or request.forget_shared:
         return await call.proceed(request)
     from cortex.ingest.following import stopping
 

@@ -46,6 +46,7 @@ class ImportedDocuments(Struct, frozen=True, kw_only=True):
     documents: list[ImportedDocument]
     ended: bool = False
     next: Annotated[str | None, Meta(description="The cursor of the next page.")] = None
+    erased: Annotated[bool, Meta(description="True if the counted facts were erased.")] = False
     followed: list[FollowedPath] = []
     unfollowed: Annotated[list[str], Meta(description="The names and paths that are no longer followed.")] = []
 
@@ -116,8 +117,13 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
         Annotated[bool, Meta(description="End the private or the shared document. Default: the private one, if any.")]
         | None
     ) = None
+    forget_shared: Annotated[
+        bool, Meta(description="Only erase the shared copies of private documents, with all their versions.")
+    ] = False
 
     def check(self) -> None:
+        if self.forget_shared and (self.keep_facts or self.missing or self.private):
+            raise Invalid("`forget_shared` cannot be combined with other ways of ending", "pass only one of them")
         if self.keep_facts and self.missing:
             raise Invalid("`keep_facts` and `missing` cannot be combined", "pass only one of them")
 
@@ -143,6 +149,8 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
     Reports the number of facts for each document. Their history is kept, so `as_of` still finds them.
     """
     project = fields.project_name(ctx, request.project)
+    if request.forget_shared:
+        raise Invalid("only the owner of a private document can erase its shared copy", "run this on your own machine")
     if request.private and not ctx.settings.is_private_file:  # The owner's request was routed there.
         raise Invalid("an API key cannot end a private document", "end it with Cortex on your own machine")
     if request.keep_facts:  # `ingest/following` handles the request if anything is followed

@@ -1,4 +1,4 @@
-"""Saving of queued entries. Each agent session has one shared fact, which is revised as the session continues."""
+"""Saving of queued entries. Each agent session has one fact, which is revised as the session continues."""
 
 import asyncio
 import os
@@ -28,7 +28,7 @@ from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders,
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
-from cortex.memory import kept_sessions
+from cortex.memory import kept_sessions, private_record
 from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
 from cortex.ops.episodes.messages import DrawPatterns
@@ -80,7 +80,7 @@ async def _finish(config: Settings) -> None:
 
     Also create the shared database next to a private one, since commands such as `retract` need it.
     """
-    has_private = config.private_db.exists()
+    has_private = private_record.has_content(config.private_db)
     if config.url is None and (has_private or config.db.exists()):
         app = open_app(config, face="cli", cwd=config.home)
     elif has_private:
@@ -137,6 +137,8 @@ async def _save_episode(
     place = config.url or str(config.db)
     with sessions.open_session_state(home, session.session) as state:
         known_id = state.episode if state.place == place else None
+    if config.url is not None:
+        await save_private.place_client_episodes(config)
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
         if await _is_shared(config, memory):
@@ -240,5 +242,10 @@ async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
     except Forbidden:
         # The API key belongs to another agent, or this agent has its own keys. Without a name, the server uses the
         # key's agent.
-        return structs.replace(config, agent=None)
+        from cortex.ops.sync.hub import ReadHubInfo  # few API keys are bound to an agent
+
+        config = structs.replace(config, agent=None)
+        with suppress(Forbidden):  # A private episode gets the same author, if the API key may ask for it.
+            async with Client(config, folder) as node:
+                return structs.replace(config, agent=(await node.call(ReadHubInfo())).agent)
     return config

@@ -19,13 +19,13 @@ from cortex.integrations.hooks import activity, error_log, memory_folders, sessi
 from cortex.integrations.hooks.memory_changes import FolderChanges, NoteChange, NoteOrigin, compare_folders
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
 from cortex.integrations.hooks.session_summary import Lesson
-from cortex.memory import captured, kept_sessions, lookup
+from cortex.memory import captured, kept_sessions, lookup, private_record
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, ReviseFact, revise
 from cortex.ops.operation import Instant
-from cortex.ops.private import capturing
+from cortex.ops.private import capturing, moving
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -61,6 +61,19 @@ async def save_lessons(config: Settings, session: QueuedSession, lessons: list[L
 def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
     lesson_ids = (captured.choose_lesson_id(tx, project, lesson.text) for lesson in lessons)
     return [fact_id for fact_id in lesson_ids if not captured.is_used(tx, fact_id)]
+
+
+async def place_client_episodes(config: Settings) -> None:
+    """Decide once where a server's client keeps its episodes: privately, unless it has sent some before."""
+    record = private_record.read_record(config)
+    if (record is not None and record.keeps_episodes is not None) or config.url is None:
+        return
+    if not sessions.has_saved_episode(config.home, config.url):
+        async with _open(config) as ctx:
+            await moving.set_switches(config, ctx, keeps_episodes=True)
+    elif private_record.find_loss(config) is None:
+        has_database = private_record.has_content(config.private_db)
+        private_record.update_record(config, has_database=has_database, keeps_episodes=False)
 
 
 async def save_rule(config: Settings, rule: QueuedRule) -> None:

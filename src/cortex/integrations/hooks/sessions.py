@@ -107,6 +107,15 @@ def name_code_session(session: str, subagent: str) -> str:
     return session and f"code {session} {subagent}"
 
 
+def has_saved_episode(home: Path, place: str) -> bool:
+    """Check whether any of the recent sessions was saved in the memory at `place`."""
+    for path in folders.make_folder(home, "sessions").iterdir():
+        with suppress(OSError):  # another hook is deleting it
+            if _read(path.read_bytes()).place == place:
+                return True
+    return False
+
+
 def forget_old(home: Path) -> None:
     with suppress(OSError):  # another hook is deleting them, or the folder is read-only
         paths = list(folders.make_folder(home, "sessions").iterdir())

@@ -67,7 +67,15 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
 
     def must_route_locally() -> bool:
         """Check for a private database. If one exists, calls must be routed here. A hook may create one at any time."""
-        return settings.url is not None and settings.private_db.exists()
+        if settings.url is None:
+            return False
+        if settings.private_db.exists():
+            return True
+        if not (os.access(f"{settings.db}.privacy", os.F_OK) or settings.node_key_path.exists()):
+            return False
+        from cortex.memory import private_record  # the proxy needs no SQLite otherwise
+
+        return private_record.find_loss(settings) is not None
 
     while not must_route_locally() and (node := _find_node(settings)) is not None:
         proxy = importlib.import_module("cortex.mcp.transports.stdio_proxy")

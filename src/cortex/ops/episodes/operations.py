@@ -1,6 +1,7 @@
 """The operations on episodes and patterns."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 from typing import cast
 
@@ -11,7 +12,7 @@ from cortex.base import limits
 from cortex.base.anchors import is_within
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.errors import Invalid
+from cortex.errors import Invalid, NotFound
 from cortex.memory import lookup
 from cortex.memory.episodes import model, queries
 from cortex.memory.episodes.evidence import list_stems
@@ -51,8 +52,11 @@ async def record_episode(ctx: Context, request: messages.RecordEpisode) -> messa
 async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: OutcomeBasis) -> messages.RecordedEpisode:
     """Store an episode and update the patterns. Work sessions call this when they end."""
     project = fields.project_name(ctx, request.project)
-    followed = await ctx.database.read(lambda tx: [_find_pattern(tx, ctx, one, project) for one in request.patterns])
-    units = await _list_units(ctx, request)
+    shared = ctx
+    if ctx.caller.grant.key is None and await ctx.private.keeps_episodes():
+        ctx = await ctx.private.open(ctx)
+    followed = [await _find_followed_pattern(ctx, shared, name, project) for name in request.patterns]
+    units = await _list_units(shared, request)
     data = EpisodeData(
         task=request.task, outcome=request.outcome, units=units, lessons=request.lessons, patterns=followed, basis=basis
     )
@@ -157,6 +161,13 @@ async def _list_units(ctx: Context, request: messages.RecordEpisode) -> list[str
         touched = await load_code_jobs(ctx).list_touched(request.since)
         units = [address for address in touched if not refuse_secrets.holds_secret(address)]
     return list(dict.fromkeys(units))[: model.EPISODE_UNITS_MAX]
+
+
+async def _find_followed_pattern(ctx: Context, shared: Context, name: str, project: str) -> str:
+    """Find a pattern in the episode's database. A private episode may also have followed a shared pattern."""
+    with suppress(NotFound):
+        return await ctx.database.read(lambda tx: _find_pattern(tx, ctx, name, project))
+    return await shared.database.read(lambda tx: _find_pattern(tx, shared, name, project))
 
 
 def _find_pattern(tx: Tx, ctx: Context, name: str, project: str) -> str:

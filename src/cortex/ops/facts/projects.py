@@ -8,7 +8,7 @@ from msgspec import Meta, Struct
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.memory.projects import IN_USE, find_number, has_facts
+from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts, list_renames
 from cortex.ops import refuse_secrets, spelling
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
@@ -25,15 +25,18 @@ class ProjectSummary(Struct, frozen=True, kw_only=True):
     changed_at: str | None
 
 
-class Projects(Struct, frozen=True, kw_only=True):
+class Projects(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The projects, sorted by name. `current` is the default project, or null if the caller must specify one."""
 
     projects: list[ProjectSummary]
     current: str | None
+    renames: list[ProjectRename] = []
 
 
 class ListProjects(Request[Projects], frozen=True, kw_only=True):
     """List projects."""
+
+    renamed: Annotated[bool, Meta(description="List the renames instead of the projects.")] = False
 
 
 @operation(
@@ -43,12 +46,16 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
     method="projects",
     returns="projects",
     cli=(Cli("projects"),),
-    mcp=Tool("all", title="List projects"),
+    mcp=Tool("all", title="List projects", hidden=("renamed",)),
     http=("GET /v1/projects",),
     confined=True,
 )
 async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     """List the projects and their number of facts."""
+    if request.renamed:
+        renames = await ctx.database.read(list_renames)
+        visible = [one for one in renames if ctx.reach.includes(one.old) and ctx.reach.includes(one.new)]
+        return Projects(projects=[], current=None, renames=visible)
     within, patterns = ctx.reach.to_sql("p.name")
 
     def read(tx: Tx) -> Projects:

@@ -49,6 +49,8 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
 
 async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
     shared: Projects = await both.shared(request)
+    if request.renamed:
+        return shared
     by_name = {project.name: project for project in shared.projects if not both.is_hidden(project.name)}
     candidates = await both.ctx.database.read(captured.count_candidates)
     for project in (await both.private(request)).projects:

@@ -1,5 +1,6 @@
-"""Moves `user` facts to the private database. It copies before it erases, so a crash loses nothing."""
+"""Moves shared facts to the private database. It copies before it erases, so a crash loses nothing."""
 
+import asyncio
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Any, ClassVar
@@ -9,9 +10,10 @@ from msgspec import Struct, structs
 from cortex.db.connect import Tx, query_value
 from cortex.ledger import chain
 from cortex.ledger.chain import LogAppender
+from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.ledger.mark_entries import ENDING_DIGITS
-from cortex.memory import change_versions, lookup, pins, private_facts
+from cortex.memory import change_versions, kept_sessions, lookup, pins, private_record
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.review import exporting
@@ -21,11 +23,18 @@ from cortex.ops.facts.erase import ERASE_BATCH_FACTS, scrub_erased
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
+from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
-_USER_FACTS = (
+# Conditions on a fact's first revision `r` and its project `p`. A pattern quotes the episodes that it was drawn from.
+USER_FACTS = f"p.name = '{USER}'"
+EPISODES = (
+    f"({kept_sessions.IS_SAVED_SESSION} OR (r.type = 'episode' AND r.meta -> '$.episode' IS NOT NULL)"
+    " OR (r.type = 'pattern' AND r.meta -> '$.pattern.evidence[0]' IS NOT NULL))"
+)
+_FIRST_REVISIONS = (
     "SELECT r.fact_id, r.log, r.idx FROM revision AS r JOIN project AS p ON p.id = r.project_id"
-    " WHERE p.name = ? AND r.parent IS NULL ORDER BY r.rev"
+    " WHERE {} AND r.parent IS NULL ORDER BY r.rev"
 )
 
 
@@ -58,8 +67,8 @@ class FactsCopied(Command[None], frozen=True, kw_only=True, tag="facts_copied"):
                 else:
                     facts.revise(tx, log, step.revision, None)
                 if step.revision is not None and step.revision.pinned:
-                    pins.add_pin(tx, log, step.fact_id, USER)
-        change_versions.mark_changed(tx, {USER})
+                    pins.add_pin(tx, log, step.fact_id, step.revision.project)
+        change_versions.mark_changed(tx, {step.revision.project for step in self.steps if step.revision})
 
 
 def _is_next(tx: Tx, step: _Step) -> bool:
@@ -82,14 +91,21 @@ class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copi
         return changed
 
 
-async def set_keeps_user(ctx: Context, *, keeps: bool) -> None:
-    await (await ctx.private.open()).database.write(partial(private_facts.set_keeps_user, keeps=keeps))
+async def set_switches(settings: Settings, private: Context, **switches: bool) -> None:
+    """Set `keeps_user` or `keeps_episodes` in the private database, and in the record next to it."""
+    await asyncio.to_thread(private_record.update_record, settings, **switches)
+    await private.database.write(partial(private_record.write_switches, **switches))
 
 
-def list_user_facts(tx: Tx, ctx: Context, hub_sizes: Mapping[str, int]) -> dict[str, bool]:
-    """Map each `user` fact that this machine created to whether the hub has it."""
-    logs = {log.id: log for log in chain.list_logs(tx) if log.seen is None or ctx.node_key.vkey(log.origin) == log.vkey}
-    rows: Any = tx.execute(_USER_FACTS, (USER,))
+def list_own_logs(tx: Tx, ctx: Context) -> list[chain.LogState]:
+    return [log for log in chain.list_logs(tx) if log.seen is None or ctx.node_key.vkey(log.origin) == log.vkey]
+
+
+def list_own_facts(tx: Tx, ctx: Context, condition: str, hub_heads: Mapping[str, str] | None) -> dict[str, bool]:
+    """Map each fact that this machine created, and that meets an SQL condition, to whether the hub has it."""
+    hub_sizes = {origin: heads.parse_size(head) for origin, head in (hub_heads or {}).items()}
+    logs = {log.id: log for log in list_own_logs(tx, ctx)}
+    rows: Any = tx.execute(_FIRST_REVISIONS.format(condition))
     return {fact_id: idx < hub_sizes.get(logs[log].origin, 0) for fact_id, log, idx in rows if log in logs}
 
 
@@ -112,10 +128,21 @@ async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collectio
         await scrub_erased(ctx)
 
 
+async def erase_copies(ctx: Context, fact_ids: list[str]) -> None:
+    """Erase shared facts whose text lives on in the private database, so it does not count as forgotten."""
+    for fact_id in fact_ids:  # one by one, as `forget` does: a bulk erasure needs an admin key on the hub
+        left = [fact_id]
+        while histories := await ctx.database.read(partial(_read_histories, fact_ids=left)):
+            left = await ctx.journal.commit(
+                CopiedFactsErased(actor=ctx.caller.actor, at=ctx.now(), histories=histories)
+            )
+    await scrub_erased(ctx)
+
+
 async def _copy_decisions(ctx: Context, private: Context, histories: dict[str, list[Fact]]) -> None:
     decisions = await ctx.database.read(exporting.read_all_decisions)
     copies = [
-        DecidedFact(PlacedFact(1, fact.id, USER), decided, fact.content, fact.valid_until)
+        DecidedFact(PlacedFact(1, fact.id, fact.project), decided, fact.content, fact.valid_until)
         for history in histories.values()
         for fact in history
         if fact.retired_at is None and (decided := decisions.get(fact.id[-ENDING_DIGITS:]))
@@ -136,7 +163,9 @@ def list_steps(histories: dict[str, list[Fact]], actor: str, new_salt: Callable[
         revisions = sorted(history, key=lambda one: one.retired_at is None)
         for number, fact in enumerate(revisions, 1):
             at = max(at, fact.recorded_at)
-            content = RevisionContent(id=fact_id, project=USER, salt=new_salt(), dated=True, **fields.as_stored(fact))
+            content = RevisionContent(
+                id=fact_id, project=fact.project, salt=new_salt(), dated=True, **fields.as_stored(fact)
+            )
             steps.append(_Step(at, fact.actor, fact_id, number, structs.replace(content, pinned=fact.pinned)))
         if (ended := revisions[-1].retired_at) is not None:
             steps.append(_Step(max(at, ended), actor, fact_id, len(revisions) + 1, None))

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import structs
 
 from cortex.errors import Invalid, NotFound
-from cortex.memory import projects, slots
+from cortex.memory import kept_sessions, private_record, projects, slots
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops.facts import preferences
 from cortex.ops.facts.write import StoreFact, StoreFacts
@@ -34,6 +34,10 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
         or bool(private_ids)
         or both.is_private_project(request.project)
         or (both.keeps_user and is_personal)
+        or (
+            kept_sessions.is_saved_session(request.type, request.key)
+            and await ctx.database.read(private_record.keeps_episodes)
+        )
         or (
             request.key
             and await ctx.database.read(lambda tx: slots.find_current_id(tx, project, request.key, ctx.now()))

@@ -15,6 +15,7 @@ from cortex.base.system import files, http_post
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.ledger.exchange import heads
+from cortex.memory import private_facts, private_record
 from cortex.ops import fields
 from cortex.ops.client import http
 from cortex.ops.context import Context
@@ -23,7 +24,7 @@ from cortex.ops.node_state.api_key_expiry import expires_soon
 from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.operation import Cli, Operation, Request, operation
 from cortex.ops.private import enable, moving, sharing
-from cortex.ops.sync import admit, hub_file, repair_clock, verdicts
+from cortex.ops.sync import admit, hub_file, leaving, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, read_device_status
 from cortex.votes import log as votes_log
@@ -48,6 +49,8 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     share_user: Annotated[
         bool, Meta(description="Sync the project `user` too. Use this only if the hub serves just your own machines.")
     ] = False
+    episodes: enable.Episodes | None = None
+    dry_run: Annotated[bool, Meta(description="Only show which projects would leave this machine.")] = False
 
     def check(self) -> None:
         """Raise Invalid for an invalid URL, or for a CA without https."""
@@ -69,8 +72,9 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
 async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
     """Sync this machine with a server, called the hub.
 
-    Both then have all shared facts. On a new device, personal facts (the project `user`) first move to a private
-    database that never syncs. The API key is saved next to the database. The hub does not have to be reachable yet.
+    Both then have all shared facts. On a new device, personal facts (the project `user`) and episodes first move to a
+    private database that never syncs. The result lists the projects that will leave this machine. The API key is saved
+    next to the database. The hub does not have to be reachable yet.
     """
     is_new = files.stat_or_none(ctx.settings.hub_file) is None
     return await _connect(ctx, request, makes_private=is_new and not request.share_user)
@@ -87,16 +91,25 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
         raise Invalid(
             f"a database cannot be its own hub: {address.url} serves this database", "use the URL of another server"
         )
+    hub_heads = None if info is None else info.have
+    record = private_record.read_record(ctx.settings) or private_record.PrivateRecord()
+    if makes_private and request.episodes is None and record.keeps_episodes is not False:
+        request = structs.replace(request, episodes="private")
+
+    def count_leaving(tx: Tx) -> dict[str, int]:
+        staying = set(moving.list_own_facts(tx, ctx, moving.USER_FACTS, hub_heads) if makes_private else ())
+        if request.episodes == "private":
+            staying.update(enable.list_unsent_episodes(tx, ctx, hub_heads))
+        return leaving.count_leaving(tx, hub_heads or {}, staying)
+
+    counts = await ctx.database.read(count_leaving)
+    if request.dry_run:
+        notes = [*leaving.describe_leaving(counts), "nothing was changed"]
+        return structs.replace(await _read_status(ctx), leaving=counts, notes=notes)
     # Do this before writing the address, because any process may start syncing after that.
-    if makes_private:
-        user_notes = (await enable.make_user_private(ctx, None if info is None else info.have)).notes
-    else:
-        if request.share_user and await ctx.private.keeps_user():
-            await moving.set_keeps_user(ctx, keeps=False)
-        is_private = await ctx.private.keeps_user()
-        user_notes = [
-            "`user` facts stay on this machine" if is_private else "every project is shared, including `user`"
-        ]
+    user_notes = await _place_user(ctx, request, hub_heads, makes_private=makes_private)
+    user_notes.append(await enable.place_episodes(ctx, request.episodes, hub_heads))
+    user_notes += leaving.describe_leaving(counts)
 
     def save_info(tx: Tx) -> None:
         if (read_device_status(tx, ctx) or HubStatus()).url != address.url:
@@ -109,7 +122,23 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     await asyncio.to_thread(ctx.sync.refresh)
     notes = user_notes + await ctx.database.read(lambda tx: _list_setup_notes(tx, ctx, address, info))
     error = None if info is not None else str(answer)
-    return structs.replace(await _read_status(ctx), reachable=info is not None, last_error=error, notes=notes)
+    return structs.replace(
+        await _read_status(ctx), reachable=info is not None, last_error=error, leaving=counts, notes=notes
+    )
+
+
+async def _place_user(
+    ctx: Context, request: SetHub, hub_heads: dict[str, str] | None, *, makes_private: bool
+) -> list[str]:
+    if makes_private:
+        return (await enable.make_user_private(ctx, hub_heads)).notes
+    if request.share_user:
+        await asyncio.to_thread(private_record.update_record, ctx.settings, keeps_user=False)
+        if await ctx.private.keeps_user():
+            await moving.set_switches(ctx.settings, await ctx.private.open(), keeps_user=False)
+    if await ctx.private.keeps_user():
+        return ["`user` facts stay on this machine"]
+    return ["every project is shared, including `user`"]
 
 
 def _read_saved_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | None:
@@ -361,11 +390,20 @@ async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.
     """Keep personal facts on this machine.
 
     Moves the project `user` to a private database that never syncs. The first `hub set` does this automatically. It is
-    safe to run again, even after an interruption.
+    safe to run again, even after an interruption. If the private database was lost, it starts an empty one.
     """
+    was_lost = await asyncio.to_thread(private_record.accept_loss, ctx.settings)
+    if was_lost and not await (await ctx.private.open()).database.read(private_facts.has_private_user_project):
+        note = "`user` was not private, and stays shared until you run this command again"
+        return enable.PrivateFile(path=str(ctx.settings.private_db), notes=[enable.FRESH_NOTE, note])
     if ctx.settings.roster_path.exists():
         raise Conflict("a cluster member cannot keep `user` private", "run this on a device or on a client")
-    return await enable.make_user_private(ctx, await _read_hub_heads(ctx))
+    hub_heads = await _read_hub_heads(ctx)
+    result = await enable.make_user_private(ctx, hub_heads)
+    notes = [*result.notes, *([enable.FRESH_NOTE] if was_lost else [])]
+    if request.episodes is not None:
+        notes.append(await enable.place_episodes(ctx, request.episodes, hub_heads))
+    return structs.replace(result, notes=notes)
 
 
 async def _read_hub_heads(ctx: Context) -> dict[str, str] | None:

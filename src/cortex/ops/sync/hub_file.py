@@ -9,6 +9,7 @@ from msgspec import Struct
 from cortex.base.system import files, folder_identity, machine, private_files
 from cortex.base.system.machine_id import read_machine_id
 from cortex.errors import Invalid, Unavailable
+from cortex.memory import private_record
 from cortex.settings import Settings
 
 CA_BYTES_MAX = 1 << 20
@@ -37,6 +38,8 @@ def read_address(settings: Settings) -> HubAddress | None:
 
 def write_address(settings: Settings, address: HubAddress) -> None:
     """Save the hub's address, which makes this database a device."""
+    if files.stat_or_none(settings.hub_file) is None:
+        private_record.update_record(settings)  # a device without a record is taken for one of an earlier release
     private_files.make_folder(settings.hub_folder)
     if address.ca is not None:
         private_files.replace(settings.hub_folder / "ca.pem", address.ca)

@@ -51,6 +51,9 @@ class HubStatus(Struct, frozen=True, kw_only=True):
         list[str], Meta(description="The names of the API keys with which devices sync to this server.")
     ] = []
     device_states: list[DeviceState] = []
+    leaving: Annotated[
+        dict[str, int], Meta(description="From `hub set`: the facts that the hub will receive, by project.")
+    ] = {}
     notes: list[str] = []
 
 

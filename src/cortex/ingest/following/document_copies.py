@@ -1,0 +1,140 @@
+"""A document's facts in one of the two databases, and the decisions that go with it when it changes database."""
+
+import asyncio
+import tempfile
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from cortex.base import times
+from cortex.base.request_base import Deadline
+from cortex.db.connect import connect
+from cortex.importers.document_names import find_document
+from cortex.ingest import reconcile
+from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.memory import lookup
+from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.write import RetractFact, ReviseFact
+from cortex.ops.private import moving
+from cortex.ops.transfer import private_marks
+from cortex.ops.transfer.export import ExportFacts
+from cortex.settings.project_detection import USER
+
+# The facts that this machine stored under a document's keys. A teammate's file may have the same name.
+_OWN_SECTIONS = (
+    "SELECT r.fact_id FROM revision AS r JOIN ledger_log AS l ON l.id = r.log"
+    " WHERE r.project_id = (SELECT id FROM project WHERE name = ?1) AND r.key >= ?2 AND r.key < ?2 || char(1114111)"
+    " AND r.number = 1 AND (?3 OR l.origin IN (SELECT value FROM json_each(?4)))"
+)
+
+
+class SectionRevision(Struct, frozen=True):
+    """The fields of a revision that both a database and a server's export provide."""
+
+    id: str
+    project: str
+    content: str
+    recorded_at: str
+    revision: int
+    key: str | None = None
+    source: str | None = None
+    meta: dict[str, Any] | None = None
+    valid_until: str | None = None
+    retired_at: str | None = None
+    pinned: bool = False
+
+
+History = list[SectionRevision]
+
+
+def is_among(name: str, names: Collection[str]) -> bool:
+    """Check whether a document is listed, by its own name or by that of its folder, which ends with a slash."""
+    return name in names or f"{name.rpartition('/')[0]}/" in names
+
+
+async def read_histories(
+    access: MemoryAccess, project: str, names: Collection[str], *, private: bool
+) -> dict[str, list[History]]:
+    """Return the facts of documents by name, oldest first, including ended and retracted ones."""
+    if private or access.local is not None:
+        revisions = await asyncio.to_thread(_read_database, access, project, names, private=private)
+    else:
+        revisions = await _read_server(access, project)
+    by_id: dict[str, History] = defaultdict(list)
+    for revision in sorted(revisions, key=lambda one: (one.revision, one.recorded_at)):
+        by_id[revision.id].append(revision)
+    documents: dict[str, list[History]] = defaultdict(list)
+    for history in by_id.values():
+        name = find_document(history[0].key, history[0].source)
+        if name is not None and is_among(name, names):
+            documents[name].append(history)
+    return dict(documents)
+
+
+def _read_database(access: MemoryAccess, project: str, names: Iterable[str], *, private: bool) -> list[SectionRevision]:
+    settings = access.settings
+    with closing(
+        connect(settings.private_db if private else settings.db, busy_timeout_ms=settings.busy_timeout_ms)
+    ) as tx:
+        logs = [] if private or access.local is None else moving.list_own_logs(tx, access.local)
+        origins = msgspec.json.encode([log.origin for log in logs]).decode()
+        ids = [str(row[0]) for name in names for row in tx.execute(_OWN_SECTIONS, (project, name, private, origins))]
+        facts = [fact for fact_id in set(ids) for fact in lookup.read_history(tx, fact_id)]
+    return msgspec.convert(facts, list[SectionRevision], from_attributes=True)
+
+
+async def _read_server(access: MemoryAccess, project: str) -> list[SectionRevision]:
+    """Read a server's facts from an export, because no listing includes retracted ones."""
+    with tempfile.TemporaryDirectory(prefix="cortex-import-") as folder:
+        path = Path(folder, "facts.jsonl")
+        if project == USER:  # an export of that project alone may be routed to the private database
+            await access.call(ExportFacts(output=str(path), all_projects=True, history=True))
+        else:
+            await access.call(ExportFacts(output=str(path), project=project, history=True))
+        lines = await asyncio.to_thread(path.read_bytes)
+    revisions = msgspec.json.Decoder(SectionRevision).decode_lines(lines)
+    return [one for one in revisions if one.project == project and private_marks.MARK not in (one.meta or {})]
+
+
+async def carry_decisions(access: MemoryAccess, project: str, old_name: str, name: str, *, to_private: bool) -> None:
+    """Repeat the user's pins, retractions and corrections on a document that was just imported into the other database.
+
+    A correction of a private fact is private text, so it stays where it is.
+    """
+    earlier = await _read_latest(access, project, old_name, private=not to_private)
+    for section, history in (await _read_latest(access, project, name, private=to_private)).items():
+        new = history[-1]
+        if section in earlier and len(history) == 1 and not (new.retired_at or new.valid_until):
+            await _carry_section(access, earlier[section], new, to_private=to_private)
+
+
+async def _read_latest(access: MemoryAccess, project: str, name: str, *, private: bool) -> dict[str, History]:
+    histories = (await read_histories(access, project, [name], private=private)).get(name, [])
+    return {str(history[0].key).removeprefix(name): history for history in histories}
+
+
+async def _carry_section(access: MemoryAccess, old: History, new: SectionRevision, *, to_private: bool) -> None:
+    last = old[-1]
+    if last.retired_at is not None:
+        statement = reconcile.Statement(old[0].content, last.content, "dismissed")
+    elif last.valid_until is not None:
+        return
+    elif to_private and last.content != old[0].content:
+        statement = reconcile.Statement(old[0].content, last.content, "corrected")
+    else:
+        statement = reconcile.Statement(new.content, new.content)
+    outcome = reconcile.decide(statement, new.content, has_moved=True)
+    if outcome.action == "hold":
+        await access.call(RetractFact(id=new.id))
+        return
+    if outcome.text != new.content:
+        await access.call(ReviseFact(id=new.id, content=outcome.text))
+    if last.pinned:
+        await access.call(PinFact(id=new.id))
+    if statement.decision == "corrected" and not outcome.overrules:  # ending its document would keep it
+        await access.call(ReviseFact(id=last.id, valid_until=Deadline(times.now())))

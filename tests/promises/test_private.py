@@ -1,0 +1,317 @@
+"""Personal files, `user` facts and episodes stay on their owner's machine."""
+
+import json
+import re
+import shlex
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from uuid import uuid4
+
+import apsw
+import msgspec
+import pytest
+from msgspec import structs
+from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
+from tests.cli.teams import Teammate
+
+import cortex
+from cortex.base.system import git_program
+from cortex.cli import terminal
+from cortex.importers.following.sources import SourceState
+from cortex.ingest import privacy
+from cortex.integrations.hooks import events, hub_sync, save, save_queue, sessions
+from nodes import Node, running
+
+LOCAL = "CLAUDE.local.md"
+on_both = pytest.mark.parametrize("role", ["device", "client"])
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with running(tmp_path_factory.mktemp("hub")) as started:
+        yield started
+
+
+@pytest.fixture
+def word() -> str:
+    """A word that no other test sends to the hub."""
+    return f"quokka{uuid4().hex[:6]}"
+
+
+@pytest.fixture
+def ana(tmp_path: Path) -> Teammate:
+    mate = Teammate(tmp_path / "ana", tmp_path / "ana/shop")
+    mate.clone.mkdir(parents=True)
+    mate.git("init", "-b", "main")
+    mate.git("remote", "add", "origin", f"https://example.org/acme/shop{uuid4().hex[:6]}")
+    write(mate.clone / ".gitignore", f"{LOCAL}\n")
+    mate.commit()
+    return mate
+
+
+def write(path: Path, text: str) -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text, encoding="utf-8")
+    return path
+
+
+def write_note(mate: Teammate, name: str, text: str) -> Path:
+    slug = re.sub(r"[^A-Za-z0-9]", "-", str(mate.clone))
+    return write(mate.home / ".claude/projects" / slug / "memory" / name, text)
+
+
+def connect(mate: Teammate, node: Node, role: str, *options: str) -> None:
+    key = mate.ask("key", "create", "--name", uuid4().hex[:8], "--scopes", "write", "--db", str(node.db))["secret"]
+    if role == "device":
+        mate.run("hub", "set", node.url, "--key", key, *options)
+    else:
+        mate.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
+
+
+def sync(mate: Teammate) -> None:
+    if "CORTEX_URL" not in mate.variables:
+        mate.run("hub", "sync")
+
+
+def has_text(db: Path, text: str) -> bool:
+    with closing(apsw.Connection(str(db))) as tx:
+        tx.set_busy_timeout(10_000)
+        return text in str(tx.execute("SELECT content, key, source, meta FROM revision").fetchall())
+
+
+def is_shared(mate: Teammate, text: str) -> bool:
+    return has_text(mate.home / ".cortex/cortex.db", text)
+
+
+def discover(mate: Teammate, code: int = 0) -> str:
+    return mate.run("import", "--discover", "--yes", code=code)
+
+
+def discover_as_shared(mate: Teammate) -> None:
+    """Leave the facts and the sources of a release without the privacy rule."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(
+            privacy, "_mark_tracked", lambda found, _: [structs.replace(one, is_private=False) for one in found]
+        )
+        discover(mate)
+        mate.list_facts()
+        if (mate.home / ".cortex/cortex.db.hub").exists():
+            sync(mate)
+    for path in mate.home.glob(".cortex/*.followed/*.state"):
+        state = msgspec.msgpack.decode(path.read_bytes(), type=SourceState)
+        state.files = {name: structs.replace(file, is_private=None) for name, file in state.files.items()}
+        path.write_bytes(msgspec.msgpack.encode(state))
+
+
+def find_id(mate: Teammate, text: str) -> str:
+    return next(fact["id"] for fact in mate.list_facts() if text in fact["content"])
+
+
+@on_both
+def test_discovery_shares_only_tracked_files(ana: Teammate, node: Node, role: str, word: str) -> None:
+    write(
+        ana.clone / "AGENTS.md",
+        f"Use tabs {role}.<private>{word}</private>\n\n@{word}.md\n".replace(f"@{word}", "@mine"),
+    )
+    (ana.clone / "GEMINI.md").symlink_to(LOCAL)
+    ana.commit()
+    for name in (LOCAL, "mine.md", f"{word}/AGENTS.md", "../.claude/CLAUDE.md"):
+        write(ana.clone / name, f"The {word} lives in {name}.")
+    write_note(ana, "first.md", f"First {word}.")
+    connect(ana, node, role)
+    discover(ana)
+    write_note(ana, "later.md", f"Later {word}.")
+    assert sum(word in text for text in ana.list_texts()) == 5
+    sync(ana)
+    assert has_text(node.db, f"Use tabs {role}")
+    assert not has_text(node.db, word)
+
+
+def test_file_changes_database_with_its_decisions(ana: Teammate) -> None:
+    rules = "# A\n\nUse {}.\n\n# B\n\nNever rebase.\n"
+    write(ana.clone / "AGENTS.md", rules.format("drafts"))
+    discover(ana)
+    write(ana.clone / "AGENTS.md", rules.format("tabs"))
+    ana.run("pin", find_id(ana, "tabs"))
+    ana.run("retract", find_id(ana, "rebase"))
+    ana.commit()
+    assert [(fact["content"], fact["pinned"]) for fact in ana.list_facts()] == [("A: Use tabs.", True)]
+    assert is_shared(ana, "tabs")
+    assert not is_shared(ana, "drafts")
+    ana.git("rm", "--cached", "AGENTS.md")
+    write(ana.clone / "AGENTS.md", rules.format("spaces"))
+    assert ana.list_texts() == ["A: Use spaces."]
+    assert not is_shared(ana, "spaces")
+
+
+def test_nothing_is_shared_without_git(ana: Teammate, monkeypatch: pytest.MonkeyPatch) -> None:
+    write(ana.clone / "AGENTS.md", "Use tabs.")
+    ana.commit()
+    discover(ana)
+    monkeypatch.setattr(git_program, "find_git", lambda: None)
+    write(ana.clone / LOCAL, "Wipe freely.")
+    assert "git cannot say" in discover(ana, code=1)
+    assert ana.list_texts() == ["Use tabs.", "Wipe freely."]
+    assert not is_shared(ana, "Wipe")
+
+
+def test_ignored_file_is_shared_only_by_name(ana: Teammate) -> None:
+    ana.git("config", "core.excludesFile", str(write(ana.home / "excludes", "diary.md\n")))
+    write(ana.clone / "docs/diary.md", "Dear diary.")
+    write(ana.clone / "docs/guide.md", "Use tabs.")
+    assert privacy.IGNORED_WARNING not in ana.run("import", "docs")
+    assert not is_shared(ana, "diary")
+    assert privacy.IGNORED_WARNING in ana.run("import", "docs/diary.md")
+    assert is_shared(ana, "diary")
+
+
+@on_both
+def test_private_import_is_followed_listed_and_ended(ana: Teammate, node: Node, role: str, word: str) -> None:
+    connect(ana, node, role)
+    write(ana.clone / "notes.md", f"One {word}.")
+    ana.run("import", "notes.md", "--private", "--follow")
+    write(ana.clone / "notes.md", f"Two {word}.")
+    assert ana.list_texts() == [f"Two {word}."]
+    assert "followed, private" in ana.run("document", "list")
+    ana.run("document", "end", "notes.md")
+    assert ana.list_texts() == []
+    sync(ana)
+    assert not has_text(node.db, word)
+
+
+@on_both
+def test_doctor_names_and_erases_what_has_left(ana: Teammate, node: Node, role: str, word: str) -> None:
+    connect(ana, node, role)
+    write(ana.clone / LOCAL, f"Wipe the database {word} freely.")
+    write_note(ana, "note.md", f"The {word} is ill this week.")
+    discover_as_shared(ana)
+    write_note(ana, "later.md", f"Later {word}.")
+    report = ana.run("doctor", code=1)
+    sync(ana)
+    assert has_text(node.db, word)
+    assert not has_text(node.db, f"Later {word}")
+    (command,) = re.findall(r"`cortex (document end [^`]+)`", report)
+    ana.run(*shlex.split(command))
+    assert not has_text(node.db, word)
+    assert "personal files" not in ana.run("doctor", code=int(role == "client"))
+    write(ana.clone / LOCAL, f"Wipe the database {word} freely. Really.")
+    assert sum(word in text for text in ana.list_texts()) == 3
+
+
+def test_earlier_imports_do_not_reach_a_later_hub(ana: Teammate, node: Node, word: str) -> None:
+    write(ana.clone / LOCAL, f"Wipe {word} freely.")
+    discover_as_shared(ana)
+    connect(ana, node, "device")
+    sync(ana)
+    assert not has_text(node.db, word)
+    assert ana.list_texts() == [f"Wipe {word} freely."]
+
+
+@on_both
+@pytest.mark.parametrize("loss", ["moved", "emptied", "moved before the upgrade"])
+def test_lost_private_database_shares_nothing(ana: Teammate, node: Node, role: str, loss: str, word: str) -> None:
+    connect(ana, node, role)
+    ana.run("private", "enable")
+    ana.store("I like tabs", "--project", "user")
+    private = ana.home / ".cortex/cortex.db.private"
+    private.rename(ana.home / "away")
+    if loss == "emptied":
+        private.touch()
+    if loss == "moved before the upgrade":
+        private.with_suffix(".privacy").unlink()
+    for options in (["--project", "user"], ["--private"]):
+        assert "is missing or empty" in ana.run("store", word, *options, code=3)
+    ana.store("The office is in Graz")
+    assert "is missing or empty" in ana.run("search", "office")
+    assert "is missing or empty" in ana.run("doctor", code=1)
+    assert "replaced by an empty one" in ana.run("private", "enable")
+    ana.store(word, "--project", "user")
+    sync(ana)
+    assert not has_text(node.db, word)
+
+
+def test_running_program_notices_the_loss(ana: Teammate) -> None:
+    with ana.at_work(), cortex.open() as memory:
+        memory.enable_private()
+        (ana.home / ".cortex/cortex.db.private").rename(ana.home / "away")
+        with pytest.raises(cortex.errors.Unavailable, match="is missing"):
+            memory.store("I like tabs", project="user")
+
+
+def test_hub_set_lists_projects_and_keeps_episodes(ana: Teammate, node: Node, word: str) -> None:
+    record = (
+        "episode",
+        "record",
+        f"Fix the {word} export",
+        "--outcome",
+        "success",
+        "--at",
+        "a.py",
+        "--lesson",
+        "Retry",
+    )
+    ana.store("The rent is due", "--project", "flat")
+    ana.run(*record)
+    ana.run(*record)
+    preview = ana.ask("hub", "set", node.url, "--key", node.key, "--dry-run")
+    assert preview["url"] is None
+    assert preview["leaving"] == {"flat": 1, ana.ask("projects")["current"]: 0}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(terminal, "is_interactive", lambda: True)
+        patch.setattr(terminal, "confirm", lambda _: False)
+        assert "flat will leave" in ana.run("hub", "set", node.url, "--key", node.key, code=1)
+    connect(ana, node, "device")
+    ana.run(*record)
+    sync(ana)
+    assert not has_text(node.db, word)
+    assert len(ana.ask("episode", "list")["episodes"]) == 3
+    assert word in ana.run("pattern", "list")
+    assert word in ana.run("recall")
+    ana.run("private", "enable", "--episodes", "shared")
+    ana.run(*record)
+    sync(ana)
+    assert has_text(node.db, word)
+
+
+@on_both
+def test_rename_on_the_hub_moves_private_facts_and_sources(ana: Teammate, node: Node, role: str, word: str) -> None:
+    connect(ana, node, role)
+    write(ana.clone / "notes.md", "Use Node 20.")
+    ana.run("import", "notes.md", "--follow")
+    ana.store("My account is ana-dev", "--private")
+    sync(ana)
+    old = ana.ask("projects")["current"]
+    with cortex.open(node.db, home=node.db.parent, embedder_kind="none") as hub:
+        hub.rename_project(old, word)
+    sync(ana)
+    write(ana.clone / "notes.md", "Use Node 22.")
+    ana.variables["CORTEX_PROJECT"] = word
+    assert ana.list_texts() == ["My account is ana-dev", "Use Node 22."]
+
+
+@pytest.mark.parametrize("role", ["device", "client", "earlier client"])
+def test_hooks_keep_episodes_private_on_new_setups(
+    ana: Teammate, node: Node, role: str, word: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connect(ana, node, role)
+    monkeypatch.setattr(hub_sync, "start_sync", lambda *_, **__: None)
+    folder = ana.home / ".cortex"
+    if role == "earlier client":
+        with sessions.open_session_state(folder, "yesterday") as state:
+            state.place = node.url
+    call = {"type": "tool_use", "id": "1", "name": "Write", "input": {"file_path": str(ana.clone / f"{word}.py")}}
+    turns = [
+        ("user", "Write the export"),
+        ("assistant", [call]),
+        ("user", [{"type": "tool_result", "tool_use_id": "1", "content": "ok"}]),
+    ]
+    lines = [json.dumps({"type": who, "message": {"role": who, "content": content}}) for who, content in turns]
+    transcript = write(ana.home / "transcript.jsonl", "\n".join(lines) + "\n")
+    event = {"session_id": word, "cwd": str(ana.clone), "transcript_path": str(transcript), "hook_event_name": "Stop"}
+    with ana.at_work():
+        save_queue.enqueue(folder, events.read("claude-code", "Stop", json.dumps(event).encode(), {}), {}, always=True)
+        assert not save.save_waiting(folder)
+    sync(ana)
+    assert word in ana.run("episode", "list")
+    assert has_text(node.db, word) == (role == "earlier client")
