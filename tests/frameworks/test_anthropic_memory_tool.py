@@ -193,3 +193,13 @@ def test_erase_removes_earlier_versions_of_a_renamed_file(local: SyncCortex, tmp
     tool.call({"command": "delete", "path": "/memories/trips"})
 
     assert [False, False] == [is_on_disk(tmp_path, word) for word in ("quokka", "wombat")]
+
+
+def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_path: Path) -> None:
+    tool = CortexMemoryTool(local, user="ana")
+    create(tool, A, "quokka")
+    tool.call({"command": "delete", "path": A})
+
+    CortexMemoryTool(local, user="ana", erase=True).call({"command": "delete", "path": A})
+
+    assert not is_on_disk(tmp_path, "quokka")

@@ -331,3 +331,12 @@ def test_a_random_id_is_not_a_secret(local: SyncCortex) -> None:
             store.put(("users",), "ana", {"user_id": RANDOM_ID, field: RANDOM_ID})
 
     assert [{"user_id": RANDOM_ID}] == [item.value for item in store.search(("users",))]
+
+
+def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_path: Path) -> None:
+    CortexStore(local).put(ANA, "k", {"text": "quokka"})
+    CortexStore(local).delete(ANA, "k")
+
+    CortexStore(local, erase=True).delete(ANA, "k")
+
+    assert not is_on_disk(tmp_path, "quokka")

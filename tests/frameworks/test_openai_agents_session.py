@@ -180,3 +180,13 @@ def test_erase_leaves_no_trace(local: SyncCortex, tmp_path: Path) -> None:
     assert [True, True, False] == [is_on_disk(tmp_path, word) for word in words]
     asyncio.run(session.clear_session())
     assert [False] * 3 == [is_on_disk(tmp_path, word) for word in words]
+
+
+def test_erasing_clear_covers_an_earlier_plain_pop(local: SyncCortex, tmp_path: Path) -> None:
+    session = CortexSession("ana", local)
+    asyncio.run(session.add_items([say("quokka")]))
+    asyncio.run(session.pop_item())
+
+    asyncio.run(CortexSession("ana", local, erase=True).clear_session())
+
+    assert not is_on_disk(tmp_path, "quokka")

@@ -212,8 +212,8 @@ async def _check_copies(
     is_local = ctx.caller.grant.key is None
     traces = [plan.unchecked] if plan.unchecked else []
     if is_local:
-        left = await asyncio.to_thread(erase_files.clean_files, ctx.settings, plan)
-        traces += [f"{path} may still contain the text" for path in left]
+        left = await asyncio.to_thread(erase_files.clean_files, ctx.settings, plan.text, plan.projects)
+        traces += erasure_notes.describe_files(left)
     copies = await asyncio.to_thread(kept_copies.list_kept_copies, ctx.settings)
     if copies := [one for one in copies if one.made_at is None or one.made_at >= plan.first_recorded_at]:
         traces.append(erasure_notes.describe_kept_copies(copies, is_local=is_local))

@@ -9,7 +9,7 @@ import msgspec
 from cortex.base.system import files
 from cortex.errors import Unavailable
 from cortex.memory import text_lines
-from cortex.memory.erasure_plan import ErasurePlan, ForgottenText
+from cortex.memory.erasure_plan import ForgottenText
 from cortex.settings import Settings, state_files
 from cortex.settings.project_detection import USER
 
@@ -17,7 +17,7 @@ from cortex.settings.project_detection import USER
 CLEANED_BY_ID = ("database", "private database", "vote receipts", "vector graphs", "activity record", "followed state")
 
 
-def clean_files(settings: Settings, plan: ErasurePlan) -> list[Path]:
+def clean_files(settings: Settings, text: ForgottenText, projects: set[str]) -> list[Path]:
     """Clean the other files that can hold a fact's text, and return those that may still have it."""
     left = []
     for row in state_files.STATE_FILES:
@@ -26,8 +26,8 @@ def clean_files(settings: Settings, plan: ErasurePlan) -> list[Path]:
         for path in _list_files(settings, row):
             try:
                 if row.name == "save queue":
-                    _clean_queue_entry(settings, path, plan)
-                if _has_text(path, plan.text):
+                    _clean_queue_entry(settings, path, text, projects)
+                if _has_text(path, text):
                     left.append(path)
             except FileNotFoundError:
                 continue
@@ -45,7 +45,7 @@ def _has_text(path: Path, text: ForgottenText) -> bool:
     return text.occurs_in(path.read_text("utf-8", "replace").replace("\\n", "\n"))
 
 
-def _clean_queue_entry(settings: Settings, path: Path, plan: ErasurePlan) -> None:
+def _clean_queue_entry(settings: Settings, path: Path, text: ForgottenText, projects: set[str]) -> None:
     """Remove the forgotten sentences from a rule or session that waits to be saved to the same project."""
     if path.suffix != ".json":  # another process is saving it
         return
@@ -55,11 +55,9 @@ def _clean_queue_entry(settings: Settings, path: Path, plan: ErasurePlan) -> Non
         return
     flags = entry.get("flags", {})
     database = str(state_files.locate_shared_database(settings))
-    if flags.get("db", database) != database or plan.projects.isdisjoint((flags.get("project"), USER)):
+    if flags.get("db", database) != database or projects.isdisjoint((flags.get("project"), USER)):
         return
-    cleaned = entry | {
-        name: _remove_text(entry[name], plan.text) for name in entry.keys() & {"text", "prompt", "answer"}
-    }
+    cleaned = entry | {name: _remove_text(entry[name], text) for name in entry.keys() & {"text", "prompt", "answer"}}
     if cleaned.get("text") == "":
         path.unlink()
     elif cleaned != entry:

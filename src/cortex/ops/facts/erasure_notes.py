@@ -1,6 +1,7 @@
 """The notes with which `forget` says what else it erased, and where the text remains."""
 
 from collections.abc import Collection, Sequence
+from pathlib import Path
 from typing import Any
 
 from msgspec import structs
@@ -46,6 +47,22 @@ def drop_copies(result: Any, erased: Collection[str]) -> Any:
     is_clear = result.state == "erased" and not (copies or result.traces_left)
     state = "scrubbed" if is_clear else result.state
     return structs.replace(result, copies=copies, note=note.replace(".  ", ". ").strip(), state=state)
+
+
+def add_copies(result: Any, fact_ids: list[str], paths: list[Path]) -> Any:
+    """Add the private facts and local files that still have the text to a server's result."""
+    if not (fact_ids or paths):
+        return result
+    copies = [*result.copies, *fact_ids]
+    notes = [_describe_copies(copies)] if copies else []
+    note = ". ".join([*notes, *describe_files(paths), drop_copies(result, set(result.copies)).note])
+    return structs.replace(
+        result, state="erased", copies=copies, note=note, traces_left=result.traces_left or bool(paths)
+    )
+
+
+def describe_files(paths: list[Path]) -> list[str]:
+    return [f"{path} may still contain the text" for path in paths]
 
 
 def format_ids(fact_ids: Sequence[str]) -> str:

@@ -1,5 +1,6 @@
 """Erasures and bulk retractions across the shared and the private database. A statement's history can span both."""
 
+import asyncio
 import hashlib
 from collections.abc import Collection
 from contextlib import suppress
@@ -11,11 +12,14 @@ from msgspec import structs
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory import histories
+from cortex.memory import forgotten_lines, histories, import_marks
 from cortex.memory.changes import bulk_erase
-from cortex.memory.model import ForgetReceipt
-from cortex.ops.facts import erasure_notes
-from cortex.ops.facts.read import ShowFact
+from cortex.memory.erasure_plan import ForgottenText
+from cortex.memory.import_marks import FilePart
+from cortex.memory.model import Fact, ForgetReceipt
+from cortex.ops import fields
+from cortex.ops.facts import erase_files, erasure_notes
+from cortex.ops.facts.read import ReadHistory, ShowFact
 from cortex.ops.facts.selection import PREVIEW_FACTS, FactSelector
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.journal import Command
@@ -43,7 +47,7 @@ class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgot
 async def forget(both: BothFiles, request: ForgetFact) -> Any:
     """Erase a statement. If it was shared, or reached the hub before it became private, erase it in both databases."""
     fact_id = await both.resolve_private(request.id)
-    receipt = await (both.shared if fact_id is None else both.private)(request)
+    receipt = await (_erase_shared(both, request, [request.id]) if fact_id is None else both.private(request))
     receipts = [receipt]
     if fact_id is not None and not both.is_remote:
         for erased_id in receipt.erased:
@@ -51,6 +55,46 @@ async def forget(both: BothFiles, request: ForgetFact) -> Any:
                 receipts.append(await both.shared(ForgetFact(id=erased_id)))
     linked = await _forget_linked(both, {receipt.id, *receipt.erased})
     return _merge_results(receipt, [*receipts, *linked], [one.id for one in linked])
+
+
+async def _erase_shared(both: BothFiles, request: Any, names: list[str]) -> Any:
+    """Run an erasure on the shared database. A server cannot reach this machine's files, so clean those here."""
+    if not both.is_remote:
+        return await both.shared(request)
+    ctx = both.ctx
+    revisions: list[Fact] = []
+    for name in names:
+        with suppress(NotFound):  # the erasure reports it
+            history = await both.shared(ReadHistory(id=name))
+            revisions += history.revisions
+            for version in history.versions if isinstance(request, ForgetFact) else ():
+                revisions += (await both.shared(ReadHistory(id=version.id))).revisions
+    result = await both.shared(request)
+    parts = [
+        (one.id, FilePart(one.content, one.key, one.source, fields.as_stored(one)["meta"], one.thread, one.seq))
+        for one in revisions
+    ]
+    text = ForgottenText(part for _, part in parts)
+
+    def mark(tx: Tx) -> None:
+        secret = import_marks.derive_secret(ctx.node_key)
+        for fact_id, part in parts:
+            if secret and part.list_files():
+                forgotten_lines.store_marks(tx, secret, fact_id, [part])
+
+    await ctx.database.write(mark)
+    left = await asyncio.to_thread(erase_files.clean_files, ctx.settings, text, {one.project for one in revisions})
+    return erasure_notes.add_copies(
+        result, await ctx.database.read(lambda tx: text.find_facts(tx, ctx.reach, ())), left
+    )
+
+
+async def _confirm(both: BothFiles, run: Run, request: Any, preview: Any) -> Any:
+    confirmed = structs.replace(request, yes=True, if_digest=preview.digest)
+    # Reading a server's facts takes a request each, so a large selection is read only if it came from files.
+    if run is both.shared and hasattr(preview, "erased") and (preview.files or preview.facts <= PREVIEW_FACTS):
+        return await _erase_shared(both, confirmed, preview.erased)
+    return await run(confirmed)
 
 
 def _find_linked(tx: Tx, fact_ids: Collection[str]) -> tuple[list[str], list[str]]:
@@ -113,10 +157,7 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
     previews = [one for one in previews if one[2].facts] or previews[-1:]
     if request.yes and not both.is_remote and "Retract" not in type(request).__name__:
         await _forget_shared_copies(both, request)
-    results = [
-        await run(structs.replace(part, yes=True, if_digest=preview.digest)) if request.yes else preview
-        for run, part, preview in previews
-    ]
+    results = [await _confirm(both, run, part, preview) if request.yes else preview for run, part, preview in previews]
     newest = sorted((fact for one in results for fact in one.newest), key=lambda fact: fact.recorded_at, reverse=True)
     count = sum(one.facts for one in results)
     main = structs.replace(results[0], facts=count, digest=digest, newest=newest[:PREVIEW_FACTS])

@@ -1,4 +1,4 @@
-"""Removes a forgotten lesson from the shared episode that quotes it."""
+"""Removes a forgotten lesson from the episode that quotes it."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -18,7 +18,7 @@ from cortex.ops.facts import erasure_notes
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ForgetFact, StoreFact
-from cortex.ops.private.files import BothFiles
+from cortex.ops.private.files import BothFiles, Run
 
 
 async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]], both: BothFiles, request: Any) -> Any:
@@ -31,14 +31,15 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
         if lesson.id not in remaining:
             by_session.setdefault((lesson.project, lesson.session_key), []).append(lesson)
     for link, lesson in shared.items():
-        if await _read_revisions(both, lesson.id) is None:
+        if await _read_revisions(both.shared, lesson.id) is None:
             await both.ctx.database.write(partial(captured.remove_shared_lesson, lesson=link))
             by_session.setdefault((lesson.project, lesson.session_key), []).append(lesson)
     notes: dict[str, str] = {}
     failure = None
     for (project, key), lessons in by_session.items():
         try:
-            notes |= await _rewrite_episodes(both, project, key, [lesson.text for lesson in lessons])
+            for run in (both.private, both.shared):
+                notes |= await _rewrite_episodes(run, project, key, [lesson.text for lesson in lessons])
         except CortexError as error:
             failure = error
             error.message = f"forgot {shorten_id(lessons[0].id)}, but its episode may still quote it: {error.message}"
@@ -65,17 +66,17 @@ async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLess
         return {}
     lessons = {}
     for link in links:
-        if (revisions := await _read_revisions(both, link.shared_id)) is not None:
+        if (revisions := await _read_revisions(both.shared, link.shared_id)) is not None:
             project = revisions[-1].project
             text = await _find_first_wording(both, link, project, revisions[0].content)
             lessons[link] = CapturedLesson(link.shared_id, project, link.session_key, text)
     return lessons
 
 
-async def _read_revisions(both: BothFiles, fact_id: str) -> list[Fact] | None:
-    """Read the history of a shared fact. Return None if it is erased or not accessible."""
+async def _read_revisions(run: Run, fact_id: str) -> list[Fact] | None:
+    """Read the history of a fact. Return None if it is erased or not accessible."""
     try:
-        revisions: list[Fact] = (await both.shared(ReadHistory(id=fact_id))).revisions
+        revisions: list[Fact] = (await run(ReadHistory(id=fact_id))).revisions
     except NotFound:
         return None
     return revisions
@@ -94,36 +95,38 @@ async def _find_first_wording(both: BothFiles, link: SharedLesson, project: str,
 
     if await is_original(shared_text):
         return shared_text
-    for episode in await _list_episodes(both, project, link.session_key):
-        for revision in await _read_revisions(both, episode.id) or ():
-            for sentence in find_lessons(revision.content.replace("“", "\n").replace("”", "\n")):
+    for run in (both.private, both.shared):
+        for episode in await _list_episodes(run, project, link.session_key):
+            texts = (one.content for one in await _read_revisions(run, episode.id) or ())
+            unquoted = (text.replace("“", "\n").replace("”", "\n") for text in texts)
+            for sentence in (sentence for text in unquoted for sentence in find_lessons(text)):
                 if await is_original(sentence):
                     return sentence
     return shared_text
 
 
-async def _list_episodes(both: BothFiles, project: str, key: str) -> list[Fact]:
-    page: FactPage = await both.shared(ListFacts(project=project, types=[kept_sessions.TYPE], key=key, every=True))
+async def _list_episodes(run: Run, project: str, key: str) -> list[Fact]:
+    page: FactPage = await run(ListFacts(project=project, types=[kept_sessions.TYPE], key=key, every=True))
     return page.facts
 
 
-async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: list[str]) -> dict[str, str]:
+async def _rewrite_episodes(run: Run, project: str, key: str, lessons: list[str]) -> dict[str, str]:
     """Replace each episode that quotes a lesson with a clean copy, and return a note for each erased id.
 
     A revision would leave the quote in the episode's history.
     """
     notes = {}
-    for episode in await _list_episodes(both, project, key):
-        revisions: list[Fact] = (await both.shared(ReadHistory(id=episode.id))).revisions
+    for episode in await _list_episodes(run, project, key):
+        revisions: list[Fact] = (await run(ReadHistory(id=episode.id))).revisions
         texts = [[one.content, one.meta] for one in revisions]
         if _remove_quotes(texts, lessons) == texts:
             continue
         fields = {name: getattr(episode, name) for name in FACT_FIELDS}
         fields |= _remove_quotes({"content": episode.content, "meta": episode.meta}, lessons)
-        await both.shared(ForgetFact(id=episode.id))
-        stored = await both.shared(StoreFact(**fields, project=project, compare=False))
+        await run(ForgetFact(id=episode.id))
+        stored = await run(StoreFact(**fields, project=project, compare=False))
         if episode.pinned:
-            await both.shared(PinFact(id=stored.id))
+            await run(PinFact(id=stored.id))
         notes[episode.id] = (
             f"The episode {shorten_id(episode.id)} quoted the lesson, so it was replaced by {shorten_id(stored.id)}, "
             "which does "
