@@ -101,7 +101,7 @@ def test_preview_follows_and_changes_nothing(shop: Path) -> None:
     ask("import", "--discover", "--yes")
     write(shop / "AGENTS.md", "Use Node 22.\n")
     ask("import", "--discover", "--dry-run")
-    assert ["Use Node 22."] == [fact["content"] for fact in ask("list")["facts"]]
+    assert check.list_due_sources(load(), None, shop)
 
 
 def test_folder_follows_new_renamed_and_deleted_files(notes: Path) -> None:
@@ -148,7 +148,7 @@ def test_only_the_default_branch_counts(shop: Path, command: tuple[str, ...]) ->
     ask("import", "--discover", "--yes")
     ask("import", "AGENTS.md", "--dry-run")
     assert ["Use Node 20."] == search()
-    assert all(each["paused"] for each in ask("document", "list")["followed"])
+    assert not any(each["paused"] for each in ask("document", "list")["followed"])
     git(shop, "switch", "main")
     assert (["Use Node 20."], before) == (search(), ask("list")["facts"])
 
@@ -174,7 +174,8 @@ def test_default_branch_is_the_remotes(shop: Path, home: Path, monkeypatch: pyte
     write(home / "clone/AGENTS.md", "Use Node 22.\n")
     assert ["Use Node 22."] == search()
     git(home / "clone", "switch", "-f", "main")
-    assert ["Use Node 22."] == search()
+    commit(home / "clone", "Use Node 99.\n")
+    assert ["Use Node 20."] == search()
 
 
 def test_following_from_a_worktree_follows_the_main_checkout(

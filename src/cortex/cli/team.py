@@ -189,7 +189,7 @@ def _update(settings: Settings, source: FollowedSource) -> TeamUpdate:
     async def call(request: Request[Any]) -> Any:
         return await asyncio.to_thread(call_operation, settings, request)
 
-    return asyncio.run(refresh.update_from_clone(call, source))
+    return asyncio.run(refresh.update_from_clone(call, source, sources.read_state(settings, source)))
 
 
 def _catch_up(settings: Settings, source: FollowedSource | None) -> list[str]:

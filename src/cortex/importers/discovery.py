@@ -140,7 +140,7 @@ def find_vanished_documents(
             continue
         if here.root in path.parents:
             within = path.relative_to(trees[0])
-            is_discoverable, places = _classify_path(within.as_posix()) is not None, [tree / within for tree in trees]
+            is_discoverable, places = classify_path(within.as_posix()) is not None, [tree / within for tree in trees]
         else:
             is_discoverable, places = _is_user_file(path, here.home), [path]
         if is_discoverable and (str(path) in skipped_paths or all(map(files.is_missing, places))):
@@ -196,7 +196,7 @@ def _get_client_folder(home: Path, client: str) -> Path:
 
 def _find_project_files(root: Path, project: str, skipped: list[SkippedFile]) -> Iterator[Discovered]:
     for path in _walk_files(root, skipped):
-        kind = _classify_path(path.relative_to(root).as_posix())
+        kind = classify_path(path.relative_to(root).as_posix())
         if kind is None:
             continue
         if path.is_symlink() and (reason := _find_symlink_problem(project_detection.resolve_path(path), root)):
@@ -216,11 +216,11 @@ def _find_symlink_problem(target: Path, root: Path) -> str | None:
         return "it is a symlink to a file outside the project"
     within = target.relative_to(root).as_posix()
     return (
-        None if _classify_path(within) else f"it is a symlink to {within}, which is not a rule file or decision record"
+        None if classify_path(within) else f"it is a symlink to {within}, which is not a rule file or decision record"
     )
 
 
-def _classify_path(within: str) -> str | None:
+def classify_path(within: str) -> str | None:
     """Return the kind of file at a project-relative path, or None if discovery ignores it."""
     if within.lower() == "readme.md":
         return _README

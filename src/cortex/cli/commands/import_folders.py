@@ -15,9 +15,8 @@ from cortex.cli.load_settings import load
 from cortex.cli.output import imports
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.errors import Invalid
-from cortex.importers.notes.decisions import is_record_name
 from cortex.importers.sources.collect import STANDARD_INPUT
-from cortex.importers.sources.folders import FolderListing, is_markdown, is_read_with_siblings
+from cortex.importers.sources.folders import FolderListing
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.imports.import_sources import sum_reports
 
@@ -46,6 +45,8 @@ def confirm_plan(paths: Sequence[str], *, ask: bool) -> bool:
 
 def watch_paths(request: ImportFiles, options: Globals) -> int:
     """Import files and folders, then import their changes until the process is stopped."""
+    from cortex.ingest.following.files import stands_alone  # other imports do not need this module
+
     if request.dry_run or request.name or not STANDARD_INPUT.isdisjoint(request.paths):
         raise Invalid("cannot combine --watch with standard input, --name or --dry-run", "omit one of them")
     settings = load(options).settings
@@ -64,10 +65,8 @@ def watch_paths(request: ImportFiles, options: Globals) -> int:
             raise Invalid(f"cannot read the folder {missing[0]}", "restore it, or mount its disk")
         present = [str(path) for path in list_files() if path in changed and os.access(path, os.F_OK)]
         # Import the whole folder if a file was deleted, depends on others, or might be a settings file.
-        can_import_singly = len(present) == len(changed) <= limits.IMPORT_FILES_MAX and all(map(is_markdown, present))
+        can_import_singly = len(present) == len(changed) <= limits.IMPORT_FILES_MAX and all(map(stands_alone, changed))
         can_import_singly = can_import_singly and all(map(str.isprintable, present))
-        can_import_singly = can_import_singly and not any(is_record_name(path.as_posix()) for path in changed)
-        can_import_singly = can_import_singly and not any(map(is_read_with_siblings, changed))
         report = call_operation(settings, structs.replace(request, paths=present) if can_import_singly else request)
         changed_files = [file for file in report.files if file.stored or file.revised or file.ended or file.failed]
         if changed_files:

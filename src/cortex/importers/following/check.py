@@ -17,34 +17,32 @@ from cortex.importers.following.stamps import STAMPS_VERSION, Stamps
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
-STALLED_NOTE = "the team's facts may be outdated, because they cannot be updated; `cortex document list` says why"
 
+def list_changed_sources(settings: Settings, projects: Collection[str] | None) -> list[FollowedSource]:
+    """Return the changed sources of these projects (None means all).
 
-def list_due_sources(settings: Settings, projects: Collection[str] | None, folder: Path | None) -> list[FollowedSource]:
-    """Return the changed sources of these projects (None means all), for a caller in `folder`.
-
-    Return none if this process cannot write. It then reads what was last imported. The clients' notes are left to
-    the hooks, since an option of the hooks is the user's consent to read them.
+    The clients' notes are left to the hooks, since an option of the hooks is the user's consent to read them.
     """
     try:
         listed = select_sources(sources.list_sources(settings), projects)
-        changed = [source for source in listed if source.kind != "notes" and not is_current(settings, source)]
-        if not (changed and is_writable(settings)):
-            return []
-        located = [_follow_move(settings, source, folder) for source in changed]
     except Unavailable:  # `document list` and `doctor` report a damaged list
+        return []
+    return [source for source in listed if source.kind != "notes" and not is_current(settings, source)]
+
+
+def select_due(settings: Settings, changed: list[FollowedSource], folder: Path | None) -> list[FollowedSource]:
+    """Return the changed sources that this process can import now, for a caller in `folder`."""
+    if not (changed and is_writable(settings)):
+        return []
+    try:
+        located = [_follow_move(settings, source, folder) for source in changed]
+    except Unavailable:  # the list cannot be written, so the sources stay changed
         return []
     return [source for source in located if explain_pause(source) is None]
 
 
-def list_stalled_notes(settings: Settings, projects: Collection[str] | None) -> list[str]:
-    """Return a note for the reader if the last update of a team memory failed as a whole."""
-    with suppress(Unavailable):  # `document list` and `doctor` report a damaged list
-        for source in select_sources(sources.list_sources(settings), projects):
-            # The problems of single files have paths relative to the repository.
-            if source.kind == "team" and any(map(os.path.isabs, sources.read_state(settings, source).problems)):
-                return [STALLED_NOTE]
-    return []
+def list_due_sources(settings: Settings, projects: Collection[str] | None, folder: Path | None) -> list[FollowedSource]:
+    return select_due(settings, list_changed_sources(settings, projects), folder)
 
 
 def select_sources(listed: list[FollowedSource], projects: Collection[str] | None) -> list[FollowedSource]:
@@ -87,11 +85,11 @@ def explain_pause(source: FollowedSource) -> str | None:
             return "its folder was replaced by an empty one, so its disk may not be mounted"
     except OSError as error:
         return f"its folder cannot be read ({error.strerror})"
-    if not (source.repository or _has_become_repository(source)):
+    if (root := locate_repository(source)) is None:
         return None
     from cortex.importers.following import checkouts  # not needed while nothing changes
 
-    if reason := checkouts.explain_wrong_state(Path(source.repository or source.base), source.branch):
+    if reason := checkouts.explain_unreadable(root, source.branch):
         return reason
     if source.clone_project:
         known = {fold_case(source.clone_project), fold_case(source.project)}
@@ -104,6 +102,10 @@ def explain_pause(source: FollowedSource) -> str | None:
 def locate_container(source: FollowedSource) -> Path:
     """Return the folder that must be present for a missing file to count as deleted."""
     return Path(source.repository or (Path(source.path).parent if source.kind == "file" else source.path))
+
+
+def locate_repository(source: FollowedSource) -> Path | None:
+    return Path(source.repository or source.base) if source.repository or _has_become_repository(source) else None
 
 
 def _has_become_repository(source: FollowedSource) -> bool:

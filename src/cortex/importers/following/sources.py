@@ -52,6 +52,8 @@ class FollowedSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     first_project: str = ""
     # The inode of the folder that holds the files. An empty folder with another inode is a mount point.
     inode: int = 0
+    # The path in `repository` before its last move, which may never be committed.
+    moved_from: str = ""
     # The documents that the user stopped following.
     excluded: tuple[str, ...] = ()
     # The personal documents that an earlier release imported as shared. `doctor` reports them until they are erased.
@@ -76,6 +78,12 @@ class SourceState(Struct):
 
     files: dict[str, FollowedFile] = {}
     problems: dict[str, str] = {}
+    # The documents or team files whose facts may be outdated because of these problems.
+    outdated: list[str] = []
+    # The commit that the files were read from, unless they came from the working tree.
+    commit: str = ""
+    # Former default branches that the remote no longer has.
+    retired: list[str] = []
 
 
 def locate_folder(settings: Settings) -> Path:
@@ -150,18 +158,18 @@ def expire_imports(settings: Settings) -> None:
     """Make the next check import every followed file again, because the database was created or replaced."""
     with suppress(OSError, Unavailable):  # `doctor` reports a damaged list
         for source in list_sources(settings):
-            known = read_state(settings, source).files
-            unstamped = {name: structs.replace(file, stamp=0) for name, file in known.items()}
-            write_state(settings, source, SourceState(unstamped))
+            state = read_state(settings, source)
+            unstamped = {name: structs.replace(file, stamp=0) for name, file in state.files.items()}
+            write_state(settings, source, structs.replace(state, files=unstamped, problems={}, outdated=[]))
             expire_source(settings, source)
 
 
 def erase_team_problems(settings: Settings) -> None:
     """Erase the reports on team files until the next import, because a file's name repeats the start of its text."""
     for source in list_sources(settings):
-        if source.kind == "team" and read_state(settings, source).problems:
+        if source.kind == "team" and (state := read_state(settings, source)).problems:
             expire_source(settings, source)
-            locate_record(settings, source, "state").unlink(missing_ok=True)
+            write_state(settings, source, SourceState(retired=state.retired))
 
 
 def locate_record(settings: Settings, source: FollowedSource, suffix: Literal["stamps", "state", "lock"]) -> Path:

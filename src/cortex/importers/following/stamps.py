@@ -84,6 +84,11 @@ class Stamps(Struct):
                     return False
         return True
 
+    def has_changed(self, path: str) -> bool:
+        """Check whether a file has certainly changed since it was stamped."""
+        folder, name = os.path.split(os.fsencode(path))
+        return self.files.get(folder, {}).get(name, UNSETTLED) not in {UNSETTLED, _read_stamp(os.fsencode(path))}
+
     def list_edited(self, before: "Stamps") -> list[str] | None:
         """Return the files whose stamps differ from `before`, or None if any file or folder came or went."""
         if self.describe_layout() != before.describe_layout():

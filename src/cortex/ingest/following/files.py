@@ -31,7 +31,8 @@ from cortex.importers.sources import folders
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import FolderListing, SkippedFile
 from cortex.ingest import privacy
-from cortex.ingest.following import destinations, shared_versions
+from cortex.ingest.following import destinations, moves, shared_versions
+from cortex.ingest.following.file_views import BranchView, DiskView, open_view
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.ingest.imports.import_sources import ImportTarget, sum_reports
@@ -52,21 +53,60 @@ _CHECKOUT_SECONDS = 0.05
 
 _SYMLINK = "it is a symbolic link, and a followed file of a repository cannot be one"
 _NESTED = "it is in a repository of its own: follow it there"
+_MISSING = (
+    "it was deleted, or moved to an unknown place: follow its new path, and run `cortex document end` on this one"
+)
 EXPORT_REFUSAL = "it is an export of Cortex, which can carry pins and review decisions: import it without following it"
 
 
 async def import_path(run: SourceRun) -> ImportReport:
     """Import what changed in a followed file or folder."""
-    source, path = run.source, Path(run.source.path)
-    request = msgspec.convert(source.options | {"paths": [source.path]}, ImportFiles)
-    target = _ChangedFiles(run)
-    (run.stamps.add_file if source.kind == "file" else run.stamps.add_folder)(path)
-    if source.repository and resolve_path(path) != path:
-        return await target.finish([report_unread(escape_name(source.path), "", error=_SYMLINK)], [])
-    if files.is_missing(path):
-        return await target.finish([], [])
+    async with open_view(run) as view:
+        fate = await asyncio.to_thread(_locate_source, run, view)
+        return await _import_path(run, view, fate)
+
+
+def _locate_source(run: SourceRun, view: DiskView) -> moves.Fate | None:
+    """Make a source's files available in the view. If it has none, return what became of them."""
+    if _prepare_files(run, view) or run.is_requested:
+        return None
+    if (fate := moves.follow_move(run, view.commit)) == "moved":
+        _prepare_files(run, view)
+    return fate
+
+
+def _prepare_files(run: SourceRun, view: DiskView) -> bool:
+    """Stamp a source's files, and copy them if necessary. Return False if it seems to have gone."""
+    path = Path(run.source.path)
+    (run.stamps.add_file if run.source.kind == "file" else run.stamps.add_folder)(path)
+    if run.source.repository and resolve_path(path) != path:
+        return True
+    if run.source.kind == "folder" and not files.is_missing(path):
+        _stamp_folder(run.stamps, path)
+    if isinstance(view, BranchView):
+        view.copy_path(path)
+    if files.is_missing(view.locate(path)):
+        return bool(run.state.problems)
+    # A pull that moves a folder leaves the folder behind if it has untracked files.
+    known = [view.locate(Path(file.path)) for file in run.state.files.values()]
+    return run.source.kind == "file" or not any(map(files.is_missing, known))
+
+
+async def _import_path(run: SourceRun, view: DiskView, fate: moves.Fate | None) -> ImportReport:
+    source = run.source
+    shown = escape_name(source.path)
+    path = view.locate(Path(source.path))
+    request = msgspec.convert(source.options | {"paths": [str(path)]}, ImportFiles)
+    target = _ChangedFiles(run, view)
+    if source.repository and any(resolve_path(each) != each for each in (path, Path(source.path))):
+        return await target.finish([report_unread(shown, "", error=_SYMLINK)], [])
+    if files.is_missing(path) or fate == "scattered":
+        if source.kind == "folder" and fate != "deleted":  # its facts stay until git confirms the deletion
+            run.state.problems[shown] = _MISSING
+        report = await target.finish([], [])
+        run.state.problems.setdefault(shown, _MISSING)
+        return report
     if source.kind == "folder":
-        await asyncio.to_thread(_stamp_folder, run.stamps, path)
         request = structs.replace(request, paths=target.narrow_to_edits() or request.paths)
     report = await target.import_changes(request)
     return structs.replace(await target.finish(report.files, report.passed_over), pending=report.pending)
@@ -74,13 +114,18 @@ async def import_path(run: SourceRun) -> ImportReport:
 
 async def import_rules(run: SourceRun) -> ImportReport:
     """Import what changed among the files that discovery finds, including new ones."""
-    discovered, skipped = await asyncio.to_thread(_discover_rules, run)
+    async with open_view(run) as view:
+        return await _import_rules(run, view)
+
+
+async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
+    discovered, skipped = await asyncio.to_thread(_discover_rules, run, view)
     discovered = destinations.select_importable(run, discovered, skipped)
-    target, reports = _ChangedFiles(run), []
-    target.included = {str(each.path) for each in discovered if each.imported_by}
+    target, reports = _ChangedFiles(run, view), []
+    target.included = {str(view.locate(each.path)) for each in discovered if each.imported_by}
     get_batch_key = attrgetter("format", "is_private")
     for (form, is_private), group in itertools.groupby(sorted(discovered, key=get_batch_key), get_batch_key):
-        paths = [str(each.path) for each in group]
+        paths = [str(view.locate(each.path)) for each in group]
         for start in range(0, len(paths), limits.IMPORT_FILES_MAX):
             batch = paths[start : start + limits.IMPORT_FILES_MAX]
             request = ImportFiles(
@@ -93,14 +138,16 @@ async def import_rules(run: SourceRun) -> ImportReport:
 class _ChangedFiles:
     """An import target that passes on only the files that changed, and that the source may import."""
 
-    def __init__(self, run: SourceRun) -> None:
+    def __init__(self, run: SourceRun, view: DiskView) -> None:
+        self._view = view
+        self._endings: list[FileImported] = []
         self.included: Collection[str] = ()
         self._run, self._source = run, run.source
         self._seen: set[str] = set()
         self._is_shared: bool | None = None
         # A file that is followed more specifically is imported with that source's options.
         self._others = [
-            Path(other.path)
+            view.locate(Path(other.path))
             for other in sources.list_sources(run.access.settings)
             if other.id != run.source.id and other.project == run.source.project and other.kind in {"file", "folder"}
             if run.source.kind == "rules" or Path(run.source.path) in Path(other.path).parents
@@ -111,12 +158,10 @@ class _ChangedFiles:
         run = self._run
         before = sources.read_record(sources.locate_record(run.access.settings, run.source, "stamps"), Stamps)
         # Stamps expire if a file failed, and that file must be tried again.
-        if before is None or before.expires_at or run.is_requested or "name" in run.source.options:
+        if before is None or before.expires_at or self._view.commit or run.is_requested or "name" in run.source.options:
             return []
         edited, known = run.stamps.list_edited(before) or [], {file.path for file in run.state.files.values()}
-        if not 0 < len(edited) <= _STEP_FILES or not all(
-            path in known and _stands_alone(Path(path)) for path in edited
-        ):
+        if not 0 < len(edited) <= _STEP_FILES or not all(path in known and stands_alone(Path(path)) for path in edited):
             return []
         self._seen.update(run.state.files)
         return edited
@@ -125,7 +170,7 @@ class _ChangedFiles:
         def adapt(target: ImportTarget, naming: NamingContext) -> tuple[ImportTarget, NamingContext]:
             self._target, self._request = target, request
             IMPORT_ADAPTER.set(None)  # the dry runs that compare versions are ordinary imports
-            return self, build_naming(self._source, shared=bool(naming.whose))
+            return self, self._view.adapt_naming(build_naming(self._source, shared=bool(naming.whose)))
 
         token = IMPORT_ADAPTER.set(adapt)
         try:
@@ -141,6 +186,9 @@ class _ChangedFiles:
         nested = await asyncio.to_thread(self._find_nested, changed)
         reports |= {file.name: report_skipped(file.path, _NESTED) for file in changed if file.name in nested}
         changed = [file for file in changed if file.name not in nested]
+        if any(file.name not in self._run.state.files for file in changed):
+            # A moved file continues its history only if its former document has ended.
+            await self._end_gone(only_missing=True)
         for start in range(0, len(changed), _STEP_FILES):
             if not self._run.may_continue():
                 break
@@ -168,26 +216,38 @@ class _ChangedFiles:
 
     async def finish(self, reports: list[FileImported], skipped: list[SkippedFile]) -> ImportReport:
         """Record the failures, and end the documents whose files were deleted or are skipped now."""
-        state, source = self._run.state, self._source
-        state.problems |= {each.path: each.reason for each in skipped if each.unread}
-        state.problems |= {report.path: _describe_failure(report) for report in reports if report.failed}
+        state = self._run.state
+        show = self._view.show
+        state.problems |= {show(each.path): show(each.reason) for each in skipped if each.unread}
+        state.problems |= {show(report.path): show(_describe_failure(report)) for report in reports if report.failed}
+        await self._end_gone(only_missing=False)
+        for name, file in state.files.items():
+            if file.path in state.problems:
+                state.files[name] = structs.replace(file, stamp=UNSETTLED)
+        return sum_reports(self._source.project, [*reports, *self._endings], skipped, dry_run=False)
+
+    async def _end_gone(self, *, only_missing: bool) -> None:
+        state = self._run.state
         failed = set(map(Path, state.problems))
         gone = [
             name
             for name, file in state.files.items()
-            if name not in self._seen and name not in source.excluded and not self._is_in_other_worktree(file)
+            if name not in self._seen and name not in self._source.excluded and not self._is_in_other_worktree(file)
             if failed.isdisjoint((Path(file.path), *Path(file.path).parents))
+            if not only_missing or self._is_missing(Path(file.path))
         ]
         for start in range(0, len(gone), _STEP_FILES):
             if not self._run.may_continue():
                 break
             for ended in await destinations.end_documents(self._run, gone[start : start + _STEP_FILES]):
                 path = state.files.pop(ended.name).path
-                reports += [report_unread(path, "markdown", ended=ended.facts)] if ended.facts else []
-        for name, file in state.files.items():
-            if file.path in state.problems:
-                state.files[name] = structs.replace(file, stamp=UNSETTLED)
-        return sum_reports(source.project, reports, skipped, dry_run=False)
+                if ended.facts:
+                    self._endings.append(report_unread(path, "markdown", ended=ended.facts))
+
+    def _is_missing(self, path: Path) -> bool:
+        # After the whole project has moved, a later batch may still bring the document. Archives have no member paths.
+        is_inside = path.is_relative_to(self._source.repository or self._source.path)
+        return is_inside and ".zip/" not in path.as_posix().lower() and files.is_missing(self._view.locate(path))
 
     def _is_in_other_worktree(self, file: FollowedFile) -> bool:
         """Check whether the first import took the file from a linked worktree, which still has it."""
@@ -214,17 +274,21 @@ class _ChangedFiles:
         top = Path(self._source.path)
         is_root = cache(lambda folder: top in folder.parents and os.access(folder / ".git", os.F_OK))
         listed = changed if self._source.kind == "folder" else ()
-        return {file.name for file in listed if any(map(is_root, Path(file.path).parents))}
+        return {file.name for file in listed if any(map(is_root, Path(self._view.show(file.path)).parents))}
 
     def _has_changed(self, file: SourceFile) -> bool:
         before, stamp = self._run.state.files.get(file.name), self._stamp(file)
         if before is None or bool(before.is_private) != self._request.private:
             return True
-        return stamp == UNSETTLED or (before.stamp, before.format) != (stamp, file.format)
+        return stamp == UNSETTLED or (before.stamp, before.format, before.path) != (
+            stamp,
+            file.format,
+            self._view.show(file.shown),
+        )
 
     def _stamp(self, file: SourceFile) -> int:
         # A member of an archive is a temporary copy. The archive itself is stamped.
-        return self._run.stamps.add_file(file.path) if escape_name(file.path) == file.shown else UNSETTLED
+        return self._view.stamp(file.path) if escape_name(file.path) == file.shown else UNSETTLED
 
     async def _import_step(self, step: Sequence[SourceFile]) -> dict[str, FileImported]:
         run, known = self._run, self._run.state.files
@@ -234,7 +298,9 @@ class _ChangedFiles:
         if is_shared := await self._check_shared():
             versions = {file.name: known[file.name].version for file in allowed if file.name in known}
             request = structs.replace(self._request, project=self._source.project)
-            refused |= await shared_versions.find_outdated(run.access.call, request, allowed, versions)
+            refused |= await shared_versions.find_outdated(
+                run.access.call, request, allowed, versions, self._view.commit or "HEAD"
+            )
             allowed = [file for file in step if file.name not in refused]
         if (reports := await self._import_allowed(allowed)) is None:
             return {}
@@ -246,7 +312,7 @@ class _ChangedFiles:
             if not await destinations.leave_other_database(run, file, reports[file.name], self._request):
                 continue
             known[file.name] = FollowedFile(
-                path=file.shown,
+                path=self._view.show(file.shown),
                 stamp=UNSETTLED if reports[file.name].failed else stamps[file.name],
                 format=file.format,
                 version=shared_versions.format_version(documents.get(file.name)),
@@ -263,13 +329,13 @@ class _ChangedFiles:
         run, known = self._run, self._run.state.files
         with ExitStack() as stack:
             copies = list(allowed)
-            if self._source.repository and not run.is_requested:
+            if self._source.repository and not (run.is_requested or self._view.commit):
                 folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="cortex-import-")))
                 copies = await asyncio.to_thread(_copy_documents, allowed, folder)
                 if not run.may_continue():
                     return None
             if new := {
-                file.name: FollowedFile(path=file.shown, is_private=self._request.private)
+                file.name: FollowedFile(path=self._view.show(file.shown), is_private=self._request.private)
                 for file in allowed
                 if file.name not in known
             }:
@@ -292,7 +358,8 @@ class _ChangedFiles:
         return {file.name: EXPORT_REFUSAL for file in step if is_export(file, self._request)}
 
 
-def _stands_alone(path: Path) -> bool:
+def stands_alone(path: Path) -> bool:
+    """Check whether an edited file can be imported without the rest of its folder."""
     return folders.is_markdown(path.name) and not (
         folders.is_read_with_siblings(path) or is_record_name(path.as_posix())
     )
@@ -358,7 +425,7 @@ def _stamp_folder(stamps: Stamps, root: Path) -> None:
             raise TooLarge(f"the folder has more than {FOLLOWED_FILES_MAX} files", "follow some of its subfolders")
 
 
-def _discover_rules(run: SourceRun) -> tuple[list[Discovered], list[SkippedFile]]:
+def _discover_rules(run: SourceRun, view: DiskView) -> tuple[list[Discovered], list[SkippedFile]]:
     source, stamps, root = run.source, run.stamps, Path(run.source.path)
     # A client's notes are outside of the project's folder, which is then in the options.
     project_root = Path(str(source.options.get("root", root)))
@@ -385,6 +452,9 @@ def _discover_rules(run: SourceRun) -> tuple[list[Discovered], list[SkippedFile]
         discovered += _keep_unlisted(run, listed)
     for path in map(Path, listed):
         _stamp_rule_file(stamps, path, naming.home)
+    if isinstance(view, BranchView):
+        discovered, more = view.discover(naming, [Path(path) for path in listed])
+        skipped = [each for each in more if Path(each.path).is_relative_to(root)]
     return discovered, skipped
 
 

@@ -22,6 +22,7 @@ from cortex.settings.project_detection import USER
 # The maximum number of modified files that are read to find out whether their facts are outdated.
 CHANGED_FILES_MAX = 100
 _PROBLEMS_SHOWN = 10
+_PAUSE_HINT = "its facts may be outdated until that is resolved; `cortex document end PATH` stops following it"
 
 
 def list_followed(settings: Settings, project: str | None) -> tuple[list[FollowedPath], set[str]]:
@@ -57,7 +58,7 @@ def diagnose_followed(settings: Settings) -> list[Check]:
     hint = "its earlier facts stay until you fix the file; see `cortex document list`"
     checks = [Check(name=name, ok=False, found=problem, hint=hint) for problem in problems]
     checks += [
-        Check(name=name, ok=True, found=f"{each.path} is paused: {each.paused}", hint="")
+        Check(name=name, ok=False, found=f"{each.path} is paused: {each.paused}", hint=_PAUSE_HINT)
         for each in paths
         if each.paused
     ][:_PROBLEMS_SHOWN]
@@ -84,12 +85,12 @@ async def find_changed_files(access: MemoryAccess, project: str, folder: Path) -
     # A server is not sent the files. Their names come from its documents, which anyone on the team can choose.
     return [
         escape_name(str(path))
-        for name, path in modified[:CHANGED_FILES_MAX]
-        if access.local is None or await _has_new_text(access, name, path, project)
+        for document, path in modified[:CHANGED_FILES_MAX]
+        if access.local is None or await _has_new_text(access, document, path, project)
     ]
 
 
-def _find_modified(listed: list[ImportedDocument], naming: NamingContext) -> list[tuple[str, Path]]:
+def _find_modified(listed: list[ImportedDocument], naming: NamingContext) -> list[tuple[ImportedDocument, Path]]:
     modified = []
     for document in listed:
         path = document_names.find_path(document.name, naming)
@@ -98,15 +99,21 @@ def _find_modified(listed: list[ImportedDocument], naming: NamingContext) -> lis
         except (OSError, ValueError):
             continue
         if path is not None and times.to_stored(datetime.fromtimestamp(seconds, UTC)) > document.changed_at:
-            modified.append((document.name, path))
+            modified.append((document, path))
     return modified
 
 
-async def _has_new_text(access: MemoryAccess, name: str, path: Path, project: str) -> bool:
+async def _has_new_text(access: MemoryAccess, document: ImportedDocument, path: Path, project: str) -> bool:
     # Discovery takes only the decisions from a README.
     for form in (None, "decisions") if path.name.lower() == "readme.md" else (None,):
         request = ImportFiles(
-            paths=[str(path)], name=name, format=form, project=project, end_missing=True, dry_run=True
+            paths=[str(path)],
+            name=document.name,
+            private=document.private,
+            format=form,
+            project=project,
+            end_missing=True,
+            dry_run=True,
         )
         report = await access.call(request)
         if report.complete and not (report.stored or report.revised or report.ended):

@@ -9,14 +9,18 @@ import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
+from pathlib import Path
+
+from msgspec import structs
 
 from cortex.base.system import file_lock
 from cortex.errors import CortexError, Forbidden, Unauthenticated, Unavailable
 from cortex.importers.following import check, sources
-from cortex.importers.following.sources import FollowedSource, SourceState
+from cortex.importers.following.sources import FollowedSource
 from cortex.importers.following.stamps import Stamps
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.memory.team import TEAM_FOLDER
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.permissions import EVERYTHING
@@ -38,17 +42,22 @@ _IMPORTERS = {
 _log = logging.getLogger(__name__)
 
 
-async def refresh_sources(access: MemoryAccess, due: Sequence[FollowedSource], seconds: float = math.inf) -> bool:
-    """Import sources again. Return False if time ran out or the memory was unavailable. They then stay due."""
-    deadline, is_complete = time.monotonic() + seconds, True
+async def refresh_sources(
+    access: MemoryAccess, due: Sequence[FollowedSource], seconds: float = math.inf
+) -> list[FollowedSource]:
+    """Import sources again. Return those that stay due, because time ran out or the memory could not be written."""
+    deadline = time.monotonic() + seconds
+    left = []
     for source in due:
         try:
-            is_complete &= await _refresh_source(access, source, deadline)
-        except (Forbidden, Unauthenticated, PermissionError):
-            continue  # a caller that may not write reads the last import
+            is_complete = await _refresh_source(access, source, deadline)
+        except (Forbidden, Unauthenticated):
+            is_complete = source.kind == "team"  # the teammates who may write keep a server's team memory current
         except (Unavailable, OSError):
             is_complete = False
-    return is_complete
+        if not is_complete:
+            left.append(source)
+    return left
 
 
 async def _refresh_source(access: MemoryAccess, source: FollowedSource, deadline: float) -> bool:
@@ -68,7 +77,7 @@ async def _refresh_source(access: MemoryAccess, source: FollowedSource, deadline
             except Exception as error:  # noqa: BLE001  # one source must not stop every search; `doctor` reports it
                 if not isinstance(error, CortexError):
                     _log.exception("cannot import a followed source")
-                run.state.problems[escape_name(latest.path)] = str(error) or type(error).__name__
+                run.state.problems[escape_name(run.source.path)] = str(error) or type(error).__name__
         return run.is_complete
 
 
@@ -92,16 +101,27 @@ def begin_run(access: MemoryAccess, source: FollowedSource, deadline: float = ma
     settings = access.settings
     if access.local is not None:
         access = build_local_access(access.local, source)
-    state = SourceState(sources.read_state(settings, source).files)
+    state = structs.replace(sources.read_state(settings, source), problems={}, outdated=[])
     run = SourceRun(access, source, state, Stamps(only_rules=source.kind == "rules"), deadline)
     with suspend_following():
         yield run
+    state.outdated += _list_failed(run)
     run.save_state()
     # The files of a commit never change, so only a failure of a team memory as a whole is worth retrying.
     if state.problems and (source.kind != "team" or escape_name(source.path) in state.problems):
         run.stamps.expire_after(RETRY_SECONDS)
     if run.is_complete:
         check.mark_current(settings, source, run.stamps)
+
+
+def _list_failed(run: SourceRun) -> list[str]:
+    """List the known documents that a run could not bring up to date."""
+    state = run.state
+    if escape_name(run.source.path) in state.problems:
+        return [TEAM_FOLDER] if run.source.kind == "team" else list(state.files)
+    if not (failed := set(map(Path, state.problems))):
+        return []
+    return [name for name, file in state.files.items() if failed & {Path(file.path), *Path(file.path).parents}]
 
 
 def build_local_access(ctx: Context, source: FollowedSource) -> MemoryAccess:

@@ -42,7 +42,7 @@ async def has_other_checkouts(access: MemoryAccess, source: FollowedSource) -> b
 
 
 async def read_documents(call: RequestRunner, project: str | None) -> dict[str, ImportedDocument]:
-    return {document.name: document for document in await documents.list_all(call, project)}
+    return {document.name: document for document in await documents.list_all(call, project) if not document.private}
 
 
 def format_version(document: ImportedDocument | None) -> str:
@@ -50,20 +50,28 @@ def format_version(document: ImportedDocument | None) -> str:
 
 
 async def find_outdated(
-    call: RequestRunner, request: ImportFiles, files: Sequence[SourceFile], versions: Mapping[str, str]
+    call: RequestRunner,
+    request: ImportFiles,
+    files: Sequence[SourceFile],
+    versions: Mapping[str, str],
+    revision: str = "HEAD",
 ) -> dict[str, str]:
     """Find the files that must not be imported, and return the reason by document name.
 
     `versions` are the documents' versions after this checkout's last import. If a document has changed since, the file
-    replaces it only if git shows that the file is newer.
+    replaces it only if git shows that the file is newer. The files are those of `revision`.
     """
     stored = await read_documents(call, request.project)
     suspects = [file for file in files if format_version(stored.get(file.name)) != versions.get(file.name, "")]
-    return {file.name: OUTDATED for file in suspects if not await _is_newer(call, request, file, stored.get(file.name))}
+    return {
+        file.name: OUTDATED
+        for file in suspects
+        if not await _is_newer(call, request, file, stored.get(file.name), revision)
+    }
 
 
 async def _is_newer(
-    call: RequestRunner, request: ImportFiles, file: SourceFile, stored: ImportedDocument | None
+    call: RequestRunner, request: ImportFiles, file: SourceFile, stored: ImportedDocument | None, revision: str
 ) -> bool:
     async def matches_memory(path: Path) -> bool:
         changes = {"paths": [str(path)], "name": file.name, "format": file.format, "dry_run": True, "end_missing": True}
@@ -71,7 +79,7 @@ async def _is_newer(
         return not (report.stored or report.revised or report.ended or any(each.error for each in report.files))
 
     path = Path(file.path)
-    commits = await asyncio.to_thread(_list_commits, path)
+    commits = await asyncio.to_thread(_list_commits, path, revision)
     if not commits or await matches_memory(path):  # a file that git does not track has no versions to compare
         return True
     if stored is not None and await asyncio.to_thread(_read_publication_time, path) > stored.changed_at:
@@ -88,9 +96,9 @@ async def _is_newer(
     return False
 
 
-def _list_commits(path: Path) -> list[str]:
-    """List the last commits that changed a file in the checked-out history."""
-    log = ("--literal-pathspecs", "rev-list", f"-{VERSIONS_COMPARED_MAX}", "HEAD", "--", path.name)
+def _list_commits(path: Path, revision: str) -> list[str]:
+    """List the last commits that changed a file in the history of a revision."""
+    log = ("--literal-pathspecs", "rev-list", f"-{VERSIONS_COMPARED_MAX}", revision, "--", path.name)
     return (checkouts.run_git(path.parent, *log) or b"").decode().split()
 
 

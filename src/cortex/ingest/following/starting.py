@@ -50,7 +50,7 @@ async def follow_source(access: MemoryAccess, source: FollowedSource) -> ImportR
     """Follow a source, and import all its files now.
 
     A source in a linked worktree is followed in the main checkout. Its first import reads it where it is, on any
-    branch. Once it is followed, only the main checkout on its default branch changes its facts.
+    branch. Once it is followed, only the default branch changes its facts.
     """
     settings = access.settings
     main = locate_in_main(source)
@@ -127,11 +127,11 @@ def explain_wrong_checkout(source: FollowedSource) -> str | None:
         return None
     if (main := checkouts.find_main_checkout(Path(source.repository))) != Path(source.repository):
         return f"this is a linked worktree, and only the main checkout {escape_name(str(main))} counts"
-    return check.explain_pause(source)
+    return check.explain_pause(source) or checkouts.explain_wrong_state(Path(source.repository), source.branch)
 
 
 def describe_replacement(reason: str) -> str:
-    return f"{reason}; the files of the main checkout on its default branch will replace this import"
+    return f"{reason}; the files of the default branch will replace this import"
 
 
 def _describe_path(argument: str, naming: NamingContext, actor: str) -> FollowedSource:

@@ -16,6 +16,7 @@ from cortex.base.system.invocation import make_absolute
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
+from cortex.ingest.following.outdated import UNFINISHED_NOTE, OutdatedFiles, find_outdated
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Caller, Context
 from cortex.settings import Settings
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
 
 # A read waits this long for changed files to be imported. The next one continues the import.
 REFRESH_SECONDS = 10
-UNFINISHED_NOTE = "some followed files changed and are not imported yet, so their facts may be outdated"
 
 
 @dataclass(frozen=True)
@@ -69,31 +69,43 @@ async def run_steps(call: FollowedCall, operation: str, request: Any) -> Any:
     return await _STEPS.get(operation, _read_facts)(call, request)
 
 
-async def _refresh(call: FollowedCall, projects: Collection[str] | None) -> bool:
-    """Import the changed files of these projects. Return False if some are left."""
+async def _refresh(call: FollowedCall, projects: Collection[str] | None, *, may_wait: bool = True) -> OutdatedFiles:
+    """Import the changed files of these projects, and return those that are still outdated."""
     grant = call.caller.grant
-    if not grant.allows("write"):
-        return True
-    due = await asyncio.to_thread(check.list_due_sources, call.settings, projects, call.folder)
-    if not (due := [source for source in due if grant.reach.includes(source.project)]):
-        return True
-    from cortex.ingest.following import refresh
+    left = await asyncio.to_thread(check.list_changed_sources, call.settings, projects)
+    left = [source for source in left if grant.reach.includes(source.project)]
+    unfinished = []
+    may_import = left and may_wait and grant.allows("write")
+    if may_import and (due := await asyncio.to_thread(check.select_due, call.settings, left, call.folder)):
+        from cortex.ingest.following import refresh
 
-    return await refresh.refresh_sources(call.access, due, REFRESH_SECONDS)
+        unfinished = await refresh.refresh_sources(call.access, due, REFRESH_SECONDS)
+        done = {source.id for source in due if source not in unfinished}
+        left = [source for source in left if source.id not in done]
+    found = await asyncio.to_thread(find_outdated, call.settings, projects, left)
+    if grant.key is not None:  # the notes may be about private files or other projects
+        found.notes.clear()
+    if unfinished and UNFINISHED_NOTE not in found.notes:
+        found.notes.append(UNFINISHED_NOTE)
+    return found
 
 
 async def _read_facts(call: FollowedCall, request: Any) -> Any:
-    if getattr(request, "prompt", None) is not None:  # the prompt hook has no time to wait
-        return await call.proceed(request)
-    projects = call.list_projects(request)
-    notes = [] if await _refresh(call, projects) else [UNFINISHED_NOTE]
-    if call.caller.grant.key is None:
-        notes += await asyncio.to_thread(check.list_stalled_notes, call.settings, projects)
+    is_prompt_hook = getattr(request, "prompt", None) is not None
+    found = await _refresh(call, call.list_projects(request), may_wait=not is_prompt_hook)
     with suspend_following():  # an operation may consist of many reads
-        result = await call.proceed(request)
-    if not (notes and hasattr(result, "notes")):
+        result = found.mark_facts(await call.proceed(request))
+    if not (found.notes and hasattr(result, "notes")):
         return result
-    return structs.replace(result, notes=list(dict.fromkeys((*result.notes, *notes))))
+    return structs.replace(result, notes=list(dict.fromkeys((*result.notes, *found.notes))))
+
+
+async def _recall(call: FollowedCall, request: Any) -> Any:
+    found = await _refresh(call, call.list_projects(request))
+    briefing = await call.proceed(request)
+    if not (found.documents or found.notes):
+        return briefing
+    return found.mark_briefing(briefing, has_query=bool((request.query or "").strip()))
 
 
 async def _forget(call: FollowedCall, request: Any) -> Any:
@@ -198,6 +210,7 @@ async def _delete_project(call: FollowedCall, request: Any) -> Any:
 
 # Any other operation that arrives here reads facts.
 _STEPS: dict[str, Callable[[FollowedCall, Any], Awaitable[Any]]] = {
+    "memory.recall": _recall,
     "fact.forget": _forget,
     "fact.forget_many": _forget,
     "fact.forget_tagged": _forget,

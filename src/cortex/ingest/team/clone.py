@@ -1,5 +1,6 @@
 """Reading team files from the default branch of a remote, as of the last fetch. No remote is contacted."""
 
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -8,6 +9,7 @@ from cortex.code.trees import git_layout
 from cortex.code.trees.git import Git
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge, Unavailable
 from cortex.importers import conflict_copies
+from cortex.importers.following import checkouts
 from cortex.importers.items import sanitize_label
 from cortex.ingest.team import files
 from cortex.ingest.team.files import TEAM_BYTES_MAX, TEAM_FILES_MAX, TeamFile
@@ -15,7 +17,6 @@ from cortex.ingest.team.model import TeamVersion
 from cortex.memory.team import TEAM_FOLDER
 from cortex.settings import known_folders, project_detection
 
-_DEFAULT_BRANCHES = ("main", "master", "trunk")
 _REGULAR_FILES = ("100644", "100755")
 # A forced update is looked for in this many earlier positions of the branch.
 _REFLOG_ENTRIES_MAX = 10
@@ -90,7 +91,7 @@ def find_agreed_remote(git: Git, agreed: TeamRemote) -> TeamRemote:
     return same[0]
 
 
-def find_default_branch(git: Git, remote: TeamRemote) -> ReviewedBranch | None:
+def find_default_branch(git: Git, remote: TeamRemote, retired: Collection[str] = ()) -> ReviewedBranch | None:
     """Return the remote's default branch, or None if none of its branches was fetched. Never guess a feature branch."""
     prefix = f"refs/remotes/{remote.name}/"
     listing = git.run("for-each-ref", "--format=%(refname) %(objectname) %(symref)", prefix)
@@ -99,14 +100,17 @@ def find_default_branch(git: Git, remote: TeamRemote) -> ReviewedBranch | None:
     if not branches:
         _require_refspec(git, remote)
         return None
+    retired = checkouts.list_retired(git.folders.common, remote.name, retired)
+    branches = {name: one for name, one in branches.items() if one.reference.removeprefix(prefix) not in retired}
     if "HEAD" in branches and branches["HEAD"].reference.startswith(prefix):
         return branches["HEAD"]
-    if (named := _read_local_head(git, remote)) in branches:
+    if (named := checkouts.read_local_head(git.folders.common, remote.name)) in branches:
         return branches[named]
-    usual = [branches[name] for name in _DEFAULT_BRANCHES if name in branches]
+    usual = [branches[name] for name in checkouts.USUAL_DEFAULTS if name in branches]
     if len(usual) != 1:
         raise NotFound(
-            f"the default branch of {remote.name!r} is unknown", f"run `git remote set-head {remote.name} --auto`"
+            f"the default branch of {remote.name!r} is unknown",
+            f"run `git fetch`, then `git remote set-head {remote.name} --auto`",
         )
     return usual[0]
 
@@ -206,13 +210,6 @@ def _require_refspec(git: Git, remote: TeamRemote) -> None:
 def _name_repository(git: Git, url: str) -> str:
     base = git_layout.find_repository_root(git.root, git.folders)
     return (project_detection.parse_remote_name(url, base) or files.derive_file_id(url)).lower()
-
-
-def _read_local_head(git: Git, remote: TeamRemote) -> str:
-    """Return the default branch of a bare remote on this machine, or ""."""
-    folder = git.root / git.read_config()[f"remote.{remote.name}.url"].removeprefix("file://")
-    is_local = not str(folder).startswith(("//", "\\\\")) and git_layout.is_bare(folder)
-    return git_layout.read_text(folder / "HEAD").removeprefix("ref: refs/heads/") if is_local else ""
 
 
 def _list_missing_blobs(git: Git, commit: str) -> set[str]:

@@ -10,7 +10,8 @@ from msgspec import structs
 
 from cortex.code.trees.git import Git
 from cortex.errors import Conflict, RevisionConflict, Unavailable
-from cortex.importers.following.sources import FollowedSource
+from cortex.importers.following import checkouts
+from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.ingest.team import clone, origins
 from cortex.ingest.team.clone import ReviewedBranch, TeamRemote
 from cortex.ingest.team.files import TEAM_FILES_MAX
@@ -26,19 +27,21 @@ _ATTEMPTS_MAX = 3
 _BEHIND = "the facts were already updated from a newer clone; run `git fetch`"
 
 
-async def update_from_clone(call: Call, source: FollowedSource, watch: Watch = lambda _path: None) -> TeamUpdate:
+async def update_from_clone(
+    call: Call, source: FollowedSource, state: SourceState, watch: Watch = lambda _path: None
+) -> TeamUpdate:
     """Update the facts of a followed clone. `watch` gets each path whose change calls for another update."""
     for _ in range(_ATTEMPTS_MAX - 1):
         with suppress(RevisionConflict):
-            return await _update_once(call, source, watch)
-    return await _update_once(call, source, watch)
+            return await _update_once(call, source, state, watch)
+    return await _update_once(call, source, state, watch)
 
 
 def read_agreed_remote(source: FollowedSource) -> TeamRemote:
     return TeamRemote(str(source.options.get("name")), str(source.options.get("repository")))
 
 
-async def _update_once(call: Call, source: FollowedSource, watch: Watch) -> TeamUpdate:
+async def _update_once(call: Call, source: FollowedSource, state: SourceState, watch: Watch) -> TeamUpdate:
     with closing(clone.open_git(Path(source.path))) as git:
         common = git.folders.common
         for name in ("config", "packed-refs", "shallow", "reftable/tables.list"):
@@ -46,7 +49,8 @@ async def _update_once(call: Call, source: FollowedSource, watch: Watch) -> Team
         remote = await _run_git(clone.find_agreed_remote, git, read_agreed_remote(source))
         # Git changes a reference by renaming a file, which changes its folder.
         watch(common / "refs/remotes" / remote.name)
-        if (branch := await _run_git(clone.find_default_branch, git, remote)) is None:
+        state.retired = await _run_git(checkouts.list_retired, common, remote.name, state.retired)
+        if (branch := await _run_git(clone.find_default_branch, git, remote, state.retired)) is None:
             return TeamUpdate()
         watch(common / branch.reference)
         if clone.is_partial(git):  # it downloads trees and files after it has moved the branch

@@ -11,6 +11,7 @@ from cortex.base.system import invocation
 from cortex.errors import CortexError
 from cortex.importers.following import check
 from cortex.importers.following.sources import FollowedSource
+from cortex.ingest.following import outdated
 from cortex.integrations.hooks import error_log, save_queue
 from cortex.memory.project_location import locate_project
 from cortex.settings import Settings
@@ -26,15 +27,25 @@ def refresh_for_briefing(
     config: Settings, flags: dict[str, str], project: str, folder: Path, started: float | None
 ) -> list[str]:
     """Import the project's changed files. Return notes for the briefing if that failed or has not finished."""
-    return _wait_for_import(config, flags, project, folder, started) or check.list_stalled_notes(config, [project])
+    projects = (project, USER)
+    left = check.list_changed_sources(config, projects)
+    notes = []
+    if due := check.select_due(config, left, folder):
+        notes = _wait_for_import(config, flags, due, folder, started)
+    found = outdated.find_outdated(config, projects, left)
+    return [*notes, *(note for note in found.notes if not (notes and note == outdated.UNFINISHED_NOTE))]
+
+
+def find_outdated(config: Settings, project: str) -> outdated.OutdatedFiles:
+    """Find the outdated files without importing any, which would delay a prompt."""
+    projects = (project, USER)
+    return outdated.find_outdated(config, projects, check.list_changed_sources(config, projects))
 
 
 def _wait_for_import(
-    config: Settings, flags: dict[str, str], project: str, folder: Path, started: float | None
+    config: Settings, flags: dict[str, str], due: list[FollowedSource], folder: Path, started: float | None
 ) -> list[str]:
     """Import in another process, or in a thread of the resident process, so that the import can outlive the hook."""
-    if not (due := check.list_due_sources(config, (project, USER), folder)):
-        return []
     deadline = (started or time.monotonic()) + _WAITING_SHARE * limits.HOOK_SECONDS
     has_changes = not all(check.is_current(config, source, may_be_expired=True) for source in due)
     if not has_changes:  # a retry is not worth waiting for
@@ -72,7 +83,7 @@ def _import(config: Settings, due: list[FollowedSource], folder: Path) -> None:
 
     async def refresh_all() -> None:
         async with open_access(config, folder) as access:
-            if not await refresh.refresh_sources(access, due):
+            if await refresh.refresh_sources(access, due):
                 error_log.write_line(config.home, "some followed files were not imported; the next search tries again")
 
     try:

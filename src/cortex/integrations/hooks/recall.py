@@ -66,14 +66,20 @@ def answer_start(
         return []
     budget = min(config.recall_tokens, limits.HOOK_RECALL_TOKENS)
     location = locate_project(config, event.folder)
+    outdated = None
     if may_follow_files(config):
         from cortex.integrations.hooks import followed_files  # most memories follow no files
 
-        notes = [*notes, *followed_files.refresh_for_briefing(config, flags, location.name, event.folder, started)]
+        if doubts := followed_files.refresh_for_briefing(config, flags, location.name, event.folder, started):
+            notes = [*notes, *doubts]
+            outdated = followed_files.find_outdated(config, location.name)
     activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     found = _select_with_unsaved(config, event, query, unsaved) if unsaved else _select(config, event, query)
     anchored = read_anchored(config, event.folder)
+    if outdated is not None:
+        found = outdated.mark_facts(found)
+        anchored = outdated.mark_facts(anchored)
     links = Arrangement(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
     )
@@ -130,6 +136,10 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     found = _select(config, event, HookQuery(project=project, prompt=prompt, loosely=loosely))
     if not found.facts:
         return []
+    if any(fact.source or fact.meta for fact in found.facts) and may_follow_files(config):
+        from cortex.integrations.hooks import followed_files  # most prompts show no imported fact
+
+        found = followed_files.find_outdated(config, project).mark_facts(found)
     found = _attach_anchors(config, event, found, [])
     checksums = {fact.id: _compute_checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
     with sessions.open_session_state(settings.home(), event.session) as state:

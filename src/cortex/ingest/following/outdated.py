@@ -1,0 +1,119 @@
+"""Marks the facts of followed files that could not be brought up to date. Hooks import this module."""
+
+from collections.abc import Collection, Sequence
+from typing import Any
+
+from msgspec import Struct, structs
+
+from cortex.base import times
+from cortex.errors import Unavailable
+from cortex.importers.following import check, sources
+from cortex.importers.following.sources import FollowedSource
+from cortex.importers.following.stamps import Stamps
+from cortex.memory.model import POSSIBLY_OUTDATED, TEAM_META_KEY, Fact
+from cortex.memory.team import TEAM_FOLDER
+from cortex.settings import Settings
+
+UNFINISHED_NOTE = "some followed files changed and are not imported yet, so their facts may be outdated"
+FAILED_NOTE = "some followed files cannot be imported, so their facts may be outdated; `cortex document list` says why"
+TEAM_NOTE = "the team's facts may be outdated, because they cannot be updated; `cortex document list` says why"
+
+
+class _Failures(Struct):
+    """The part of a SourceState that every read needs. Decoding it skips the list of files."""
+
+    outdated: list[str] = []
+
+
+class OutdatedFiles(Struct):
+    """The projects and names of the documents whose facts may be outdated, and notes that say why."""
+
+    documents: set[tuple[str, str]] = set()
+    notes: list[str] = []
+
+    def add(self, source: FollowedSource, names: Collection[str], note: str) -> None:
+        self.documents.update((source.project, name) for name in names if name not in source.excluded)
+        if names and note not in self.notes:
+            self.notes.append(note)
+
+    def mark_fact(self, fact: Fact) -> Fact:
+        if not self.documents or POSSIBLY_OUTDATED in fact.caveats:
+            return fact
+        if self.documents.isdisjoint((fact.project, name) for name in _list_origins(fact)):
+            return fact
+        return structs.replace(fact, caveats=[*fact.caveats, POSSIBLY_OUTDATED])
+
+    def mark_facts(self, value: Any) -> Any:
+        """Return a copy of a response in which the outdated facts are marked, wherever they are."""
+        if not self.documents:
+            return value
+        if isinstance(value, Fact):
+            return self.mark_fact(value)
+        if isinstance(value, list):
+            return list(map(self.mark_facts, value))
+        if isinstance(value, Struct):
+            return structs.replace(value, **{name: self.mark_facts(one) for name, one in structs.asdict(value).items()})
+        return value
+
+    def mark_briefing(self, briefing: Any, *, has_query: bool) -> Any:
+        """Write a briefing again, since the marks and notes count towards its token budget."""
+        from cortex.memory.recall import arranging, briefings  # other reads do not need them
+
+        facts = [self.mark_fact(briefings.restore_fact(fact)) for fact in briefing.facts]
+        if not (self.notes or any(fact.caveats for fact in facts)):
+            return briefing
+        later = {fact.id: fact.later for fact in briefing.facts if fact.later}
+        repeats = {fact.id: fact.repeats for fact in briefing.facts}
+        marked = briefings.build_briefing(
+            facts,
+            max_tokens=briefing.max_tokens,
+            now=times.now(),
+            apart={fact.id for fact in briefing.facts if not fact.vouched},
+            notes=list(dict.fromkeys((*briefing.notes, *self.notes))),
+            links=arranging.Arrangement(facts=facts, later=later, repeats=repeats),
+            unread=None if has_query else briefing.omitted,
+        )
+        omitted = marked.omitted + briefing.omitted if has_query else marked.omitted
+        return structs.replace(marked, omitted=omitted, period=briefing.period)
+
+
+def find_outdated(
+    settings: Settings, projects: Collection[str] | None, left: Sequence[FollowedSource]
+) -> OutdatedFiles:
+    """Find what failed in the last imports, and what changed in the sources that are `left` without an import."""
+    try:
+        listed = check.select_sources(sources.list_sources(settings), projects)
+    except Unavailable:
+        return OutdatedFiles(notes=[FAILED_NOTE])
+    outdated = OutdatedFiles()
+    left_ids = {source.id for source in left}
+    for source in listed:
+        note = TEAM_NOTE if source.kind == "team" else FAILED_NOTE
+        failures = sources.read_record(sources.locate_record(settings, source, "state"), _Failures) or _Failures()
+        outdated.add(source, failures.outdated, note)
+        if source.id not in left_ids:
+            continue
+        if check.explain_pause(source):
+            names = [TEAM_FOLDER] if source.kind == "team" else list(sources.read_state(settings, source).files)
+            outdated.add(source, names, note)
+        else:
+            outdated.add(source, _list_edited(settings, source), UNFINISHED_NOTE)
+    return outdated
+
+
+def _list_edited(settings: Settings, source: FollowedSource) -> list[str]:
+    stamps = sources.read_record(sources.locate_record(settings, source, "stamps"), Stamps) or Stamps()
+    return [name for name, file in sources.read_state(settings, source).files.items() if stamps.has_changed(file.path)]
+
+
+def _list_origins(fact: Fact) -> list[str]:
+    """List the names of the files that a fact may come from. TEAM_FOLDER stands for all team files."""
+    from cortex.memory import import_marks  # files are rarely outdated
+
+    source = fact.source or ""
+    state = (fact.meta or {}).get(TEAM_META_KEY)
+    path = str(state.get("path")) if isinstance(state, dict) else source
+    if path.startswith(f"{TEAM_FOLDER}/"):
+        return [TEAM_FOLDER, path]
+    places = [source.rpartition("#")[0], source.rpartition(":")[0], (fact.key or "").partition("#")[0]]
+    return [source, fact.thread or "", *places, *import_marks.list_files(fact.meta)]
