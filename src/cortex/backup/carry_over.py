@@ -1,27 +1,39 @@
 """The restore step that reapplies the revocations, retractions and erasures made since the backup.
 
-The backup is the schema `main`, and the database that it replaces is attached as `replaced`. Each step succeeds or
-fails independently, so that the readable parts of a damaged database are still used.
+The backup is the schema `main`, and the readable content of the database that it replaces is attached as `replaced`.
+`later_changes` decides which changes to facts still apply.
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import closing
 from functools import partial
-from pathlib import Path
 from typing import Annotated, Any
 
-import apsw
 from msgspec import Meta, Struct, structs
 
 from cortex.app import get_default_actor
+from cortex.backup.later_changes import LaterChanges, Removal, Side
 from cortex.base import ids, times
+from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
-from cortex.db.connect import Tx, connect, query_integer, query_value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import CortexError
+from cortex.ingest.imports.import_changes import FileChangesImported, ImportedChange
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import change_order, change_versions, erasure, lookup, projects
-from cortex.memory.changes import bulk_erase, facts
+from cortex.memory import (
+    change_order,
+    change_versions,
+    erasure,
+    forgotten_lines,
+    histories,
+    lookup,
+    pins,
+    private_record,
+    projects,
+    replacements,
+)
+from cortex.memory.changes import bulk_erase, bulk_insert, facts
+from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
@@ -31,17 +43,27 @@ from cortex.ops.private import moving
 from cortex.ops.sync import hub
 from cortex.retrieval.index import full_text
 from cortex.settings import Settings
+from cortex.settings.project_detection import USER
 from cortex.votes import checkpoint_signing as votes_signing
 from cortex.votes import events
 from cortex.votes import log as logs
 from cortex.votes.events import Event, KeyChanged, TrustSet
 from cortex.votes.keys.keyring import sign
 
+_LATER_REVISION = (
+    "SELECT 1 FROM replaced.transactions AS o WHERE o.kind = 'revise' AND o.subject IN (SELECT id FROM main.fact)"
+    " AND o.rev NOT IN (SELECT rev FROM main.transactions WHERE subject = o.subject AND rev IS NOT NULL)"
+)
+_NEWER_RETRACTION = (
+    "SELECT 1 FROM replaced.revision WHERE fact_id NOT IN (SELECT id FROM main.fact) GROUP BY fact_id"
+    " HAVING count(retired_at) = count(*)"
+)
+
 
 class CarriedChange(Struct, frozen=True):
     """A revocation, retraction or erasure from the replaced database that still applies after the restore."""
 
-    kind: Annotated[str, Meta(description="api_key, trust, key, forget, retract, end or hub.")]
+    kind: Annotated[str, Meta(description="api_key, trust, key, forget, retract, end, keep or hub.")]
     subject: str
     what: str
 
@@ -61,73 +83,124 @@ class Dropped(Struct, frozen=True, kw_only=True):
 class CarryOver:
     """Applies the replaced database's changes to a copy of the backup, and records them for the report."""
 
-    def __init__(self, settings: Settings, *, restore_forgotten: bool, shared: Path | None = None) -> None:
-        """When restoring a private database, pass the shared database of the same backup as `shared`."""
-        self._shared = shared
-        self._settings, self.restore_forgotten = settings, restore_forgotten
+    def __init__(self, settings: Settings, tx: Tx, later: LaterChanges, side: Side) -> None:
+        self._settings = settings
+        self._tx = tx
+        self._later = later
+        self._side = side
+        self._moved: dict[str, list[Fact]] = {}
+        self._erasures: list[str] = []
+        self._removals: list[Removal] = []
+        self._halves: list[str] = []
+        self._dismissed: list[str] = []
         self.changes: list[CarriedChange] = []
         self.dropped: Dropped | None = Dropped()
         # Each warning explains why the restore has, or may have, brought back revoked or forgotten data.
         self.warnings: list[str] = []
         self.problems: list[str] = []
-        self.votes_origin: str | None = None
 
-    def apply(self, tx: Tx, replaced: Path) -> None:
-        """Apply the changes to the backup's copy `tx`. The database `replaced` is only read."""
-        self.changes, self.warnings, self.problems, self.dropped = [], [], [], None
-        self.votes_origin = log.origin if (log := logs.read_state(tx)) else None
-        steps: dict[str, Callable[[Tx], Iterator[CarriedChange]]] = {"revoked API keys": _revoke_api_keys}
-        steps["revoked agents"] = self._revoke_agents
-        steps["the hub"] = self._unset_hub
-        if not self.restore_forgotten:
-            steps |= {"forgotten facts": self._erase_facts, "retracted facts": self._retract_facts}
-        try:
-            restore_diff.attach_replaced(tx, replaced)
-        except apsw.Error:
-            self._warn_of_api_keys(tx)
-            return
-        moved: dict[str, list[Fact]] = {}
-        self._try_step(tx, "facts that became private", lambda: moved.update(self._repeat_moves(tx)))
-        self._try_step(tx, "the count of newer facts", partial(self._count_dropped, tx, moved))
-        for name, step in steps.items():
-            if not self._try_step(tx, name, partial(self._collect_changes, step, tx)) and step is _revoke_api_keys:
-                self._warn_of_api_keys(tx)
-        tx.execute("COMMIT")
+    def repeat_moves(self) -> None:
+        """Copy the facts that became private after the backup into the private database, and keep `user` private.
 
-    def _collect_changes(self, step: Callable[[Tx], Iterator[CarriedChange]], tx: Tx) -> None:
-        self.changes += list(step(tx))
+        The restore erases them from the shared database, so they would otherwise be lost.
+        """
+        shared = self._later.shared.backup
+        if shared is not None:
+            self._moved = {one: lookup.read_history(shared, one) for one in self._later.list_moved()}
+        if steps := moving.list_steps(self._moved, get_default_actor(self._settings), random_bytes.take_random_block):
+            self._record_change(self._tx, moving.FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps).apply)
+        switches = set() if self._side.current is None else private_record.read_switches(self._side.current)
+        is_unknown = self._side.current is None or "hub_state" in self._side.lost
+        if is_unknown and any(history[-1].project == USER for history in self._moved.values()):
+            switches.add("keeps_user")
+        private_record.write_switches(self._tx, **dict.fromkeys(switches, True))
 
-    def _try_step(self, tx: Tx, name: str, step: Callable[[], None]) -> bool:
+    def decide_changes(self) -> None:
+        """Choose the changes to facts. Call this for both databases before `apply` changes either."""
+        self._erasures = self._later.list_erasures(self._side)
+        erased = set(self._erasures)
+        self._removals = [one for one in self._later.list_removals(self._side) if one.fact_id not in erased]
+        self._halves = self._later.list_other_halves(self._side)
+        self._dismissed = self._side.list_dismissed_entries()
+        self._warn_of_lost_decisions()
+
+    def apply(self, *, has_hub: bool, restore_forgotten: bool) -> None:
+        """Change the backup's copy. `has_hub` says whether this machine has a hub after the restore."""
+        tx = self._tx
+        if self._side.current is not None:
+            self.changes += self._keep_other_halves(tx)
+            self._count_dropped(tx, self._moved)
+            self.changes += _revoke_api_keys(tx)
+            self._carry_agent_revocations(tx)
+            self._warn_of_lost_revocations()
+            if not has_hub and hub_state.read_info(tx) is not None:
+                hub.forget_hub(tx)
+                self.changes.append(HUB_UNSET)
+        if not restore_forgotten:
+            self.changes += self._erase_facts(tx)
+            self.changes += [self._remove_fact(tx, removal) for removal in self._removals]
+            for fact_id in self._dismissed:
+                self._keep_dismissed_entry(tx, fact_id)
+
+    def _carry_agent_revocations(self, tx: Tx) -> None:
         try:
             with tx:
-                step()
-        except (apsw.CorruptError, apsw.NotADBError, apsw.SQLError, UnicodeDecodeError, CortexError) as error:
-            self.problems.append(f"cannot carry over {name} from the replaced database: {error}")
-            return False
-        return True
+                self.changes += list(self._revoke_agents(tx))
+        except CortexError as error:  # The comparison that follows lists the revocations to repeat.
+            self.problems.append(f"cannot carry over revoked agents from the replaced database: {error}")
 
-    def _warn_of_api_keys(self, tx: Tx) -> None:
-        if names := [str(name) for (name,) in tx.execute("SELECT name FROM main.api_key WHERE revoked_at IS NULL")]:
+    def _warn_of_lost_revocations(self) -> None:
+        lost = self._side.lost
+        names = [str(name) for (name,) in self._tx.execute("SELECT name FROM main.api_key WHERE revoked_at IS NULL")]
+        if names and "api_key" in lost:
             self.warnings.append(
                 f"cannot tell whether these API keys were revoked since the backup: {', '.join(names)};"
                 " check them, and run `cortex key revoke NAME`"
             )
+        if lost & {"vote_log", "vote_ledger", "vote_key"} and logs.read_state(self._tx) is not None:
+            self.warnings.append(
+                "cannot tell whether agents or their keys were revoked since the backup; check `cortex agent list`"
+            )
 
-    def _repeat_moves(self, tx: Tx) -> dict[str, list[Fact]]:
-        """Copy the facts that became private after the backup into the private database.
+    def _warn_of_lost_decisions(self) -> None:
+        """Warn if a damaged table may have held a removal that no other table records."""
+        side = self._side
+        unknown = []
+        if side.is_unreadable:
+            unknown.append("facts were forgotten")
+        if "transactions" in side.lost and ("revision" in side.lost or query_value(self._tx, _NEWER_RETRACTION)):
+            unknown.append("facts were retracted")
+        elif "revision" in side.lost and query_value(self._tx, _LATER_REVISION):
+            unknown.append("revised facts were ended")
+        if "forgotten_part" in side.lost and not all(map(side.survives, self._erasures)):
+            unknown.append("lines of imported files were forgotten")
+        self.warnings += [
+            f"cannot tell which {what} since the backup, because {self._settings.db} was damaged; they may be back"
+            for what in unknown
+        ]
+        if doubtful := [one for one in self._later.doubtful.difference(self._erasures) if side.survives(one)]:
+            self.warnings.append(
+                f"restored {format_count(len(doubtful), 'fact')} that may have been forgotten instead of made"
+                " private; check `cortex list --project user` and `cortex episode list`"
+            )
 
-        The restore erases them from the shared database, so they would otherwise be lost.
-        """
-        if self._shared is None:
-            return {}
-        newer = tx.execute("SELECT id FROM replaced.fact EXCEPT SELECT id FROM main.fact").fetchall()
-        with closing(connect(self._shared, busy_timeout_ms=self._settings.busy_timeout_ms)) as shared:
-            histories = {str(one): history for (one,) in newer if (history := lookup.read_history(shared, str(one)))}
-        if steps := moving.list_steps(histories, get_default_actor(self._settings), random_bytes.take_random_block):
-            self._record_change(tx, moving.FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps).apply)
-        return histories
+    def _keep_other_halves(self, tx: Tx) -> Iterator[CarriedChange]:
+        for fact_id in self._halves:
+            assert self._side.current is not None, "the newer facts come from the replaced database"
+            try:
+                fact = lookup.get_current(self._side.current, fact_id)
+            except CortexError:
+                self.warnings.append(f"cannot read fact {fact_id}, which replaced a fact of the other database")
+                continue
+            fact = self._adapt_copy(tx, fact)
+            self._record_change(tx, partial(_copy_fact, fact=fact, earlier_id=fact_id))
+            what = f"fact {fact.id} is kept, because it took the place of a fact in the other database"
+            yield CarriedChange("keep", fact.id, what)
 
     def _count_dropped(self, tx: Tx, moved: dict[str, list[Fact]]) -> None:
+        if self._side.lost & {"revision", "ledger_log", "api_key", "hub_state"}:
+            self.dropped = None
+            return
         # Imported here because only a restore over an existing database needs it.
         from cortex.ledger.exchange.heads import parse_size
 
@@ -140,7 +213,7 @@ class CarryOver:
             " FROM replaced.revision AS o JOIN replaced.ledger_log AS l ON l.id = o.log"
             " WHERE NOT EXISTS (SELECT 1 FROM main.revision WHERE rev = o.rev)"
         ).fetchall()
-        rows = [row[:-1] for row in rows if row[-1] > len(moved.get(row[0], ()))]
+        rows = [row[:-1] for row in rows if row[-1] > len(moved.get(row[0], ())) and row[0] not in self._halves]
         retractions: Any = tx.execute(
             "SELECT o.fact_id, l.origin, o.retired_idx FROM replaced.revision AS o"
             " JOIN replaced.ledger_log AS l ON l.id = o.retired_log WHERE o.fact_id NOT IN (SELECT id FROM main.fact)"
@@ -183,54 +256,87 @@ class CarryOver:
                 yield CarriedChange("trust", old.agent, f"agent {old.agent} stays {old.trust}")
             journal.EventsOrdered(at=at, events=(sign(event, admin),)).apply(tx, log)
 
-    def _unset_hub(self, tx: Tx) -> Iterator[CarriedChange]:
-        if hub_state.read_info(tx) is not None and not self._settings.hub_file.exists():
-            hub.forget_hub(tx)
-            yield HUB_UNSET
-
     def _erase_facts(self, tx: Tx) -> Iterator[CarriedChange]:
-        if tx.table_exists("replaced", "forgotten_part"):
-            tx.execute("INSERT OR IGNORE INTO main.forgotten_part SELECT * FROM replaced.forgotten_part")
-        rows: Any = tx.execute(
-            "SELECT o.id FROM replaced.fact AS o CROSS JOIN main.fact AS n ON n.id = o.id"
-            " WHERE o.erased_at IS NOT NULL AND n.erased_at IS NULL ORDER BY o.id"
-        )
-        erased = [fact_id for (fact_id,) in rows]
-        erased += _add_forgotten_ids(tx)
+        erased = self._erasures
+        if self._side.current is not None:
+            marks: Any = self._side.current.execute("SELECT mark, fact_id FROM forgotten_part")
+            kept = (row for row in marks if row[1] not in self._later.unshared)
+            tx.executemany("INSERT OR IGNORE INTO main.forgotten_part VALUES (?, ?)", kept)
+        if "forgotten_part" in self._side.lost:
+            forgotten_lines.mark_forgotten(tx, NodeKey(self._settings.node_key_path), erased)
         bulk_erase.drop_segments(tx, erased)
         for fact_id in erased:
+            project = _ensure_fact_row(tx, fact_id)
             self._record_change(tx, partial(facts.erase, fact_id=fact_id))
-            yield CarriedChange("forget", fact_id, f"fact {fact_id} stays forgotten")
+            what = f"fact {fact_id} stays forgotten"
+            if shared_id := self._later.shares.get(fact_id):
+                link = partial(histories.record_share, private_id=fact_id, shared_id=shared_id, project=project)
+                self._record_change(tx, link)
+                what = f"fact {fact_id} stays shared as {shared_id}"
+            elif self._side is self._later.shared and self._later.is_private(fact_id):
+                what = f"fact {fact_id} stays private"
+            yield CarriedChange("forget", fact_id, what)
+        if self._side is self._later.private:
+            for fact_id in self._side.erased.difference(self._later.shares):
+                if histories.find_shared_id(tx, fact_id) is not None:
+                    project = _ensure_fact_row(tx, fact_id)
+                    self._record_change(
+                        tx, partial(histories.record_share_forgotten, private_id=fact_id, project=project)
+                    )
         if erased:
             hub_state.drop_forgotten(tx)
             full_text.sweep_leftovers(tx)
             erasure.mark_scrubbed(tx, erased, times.now())
 
-    def _retract_facts(self, tx: Tx) -> Iterator[CarriedChange]:
-        """Reapply retractions, and end the facts that ended after the backup, such as a deleted document's sections."""
-        rows: Any = tx.execute(
-            "SELECT n.fact_id, o.retired_at, o.valid_until FROM main.revision AS n CROSS JOIN replaced.revision AS o"
-            " ON o.fact_id = n.fact_id"
-            " AND o.number = (SELECT max(number) FROM replaced.revision WHERE fact_id = n.fact_id)"
-            " WHERE n.retired_at IS NULL AND (o.retired_at IS NOT NULL OR o.valid_until <= ? AND n.valid_until IS NULL"
-            " AND o.valid_until > n.valid_from AND o.recorded_at > n.recorded_at)",
-            (times.now(),),
-        ).fetchall()
-        for fact_id, retired_at, valid_until in rows:
-            if retired_at is not None:
-                self._record_change(tx, partial(facts.retract, fact_id=fact_id, if_revision=None))
-                yield CarriedChange("retract", fact_id, f"fact {fact_id} stays retracted")
-                continue
-            fact = structs.replace(lookup.get_current(tx, fact_id), valid_until=valid_until)
-            new = RevisionContent(
-                id=fact_id,
-                project=fact.project,
-                **fields.as_stored(fact),
-                salt=random_bytes.take_random_block(),
-                dated=True,
-            )
-            self._record_change(tx, partial(facts.revise, new=new, if_revision=None))
-            yield CarriedChange("end", fact_id, f"fact {fact_id} stays ended")
+    def _remove_fact(self, tx: Tx, removal: Removal) -> CarriedChange:
+        """Retract or end a fact. An import's change is recorded as such, or it would count as a user's decision."""
+        fact = structs.replace(lookup.get_current(tx, removal.fact_id), valid_until=removal.until)
+        if removal.link is not None:
+            fact = structs.replace(fact, meta={**(fact.meta or {}), replacements.REPLACED_BY: removal.link})
+            if fact.pinned and self._side.survives(removal.link):
+                self._record_change(tx, partial(pins.add_pin, fact_id=removal.link, project=fact.project))
+        if removal.is_imported:
+            change = ImportedChange(_build_revision(fact), fact.revision, retract=removal.until is None)
+            self._record_change(tx, partial(_apply_as_import, change=change))
+        elif removal.until is None:
+            entry = self._read_last_entry(fact.id)
+            if entry is not None and entry.recorded_at > fact.recorded_at:
+                change = ImportedChange(_build_revision(structs.replace(entry, project=fact.project)), fact.revision)
+                self._record_change(tx, partial(_apply_as_import, change=change))
+            self._record_change(tx, partial(facts.retract, fact_id=fact.id, if_revision=None))
+        else:
+            self._record_change(tx, partial(facts.revise, new=_build_revision(fact), if_revision=None))
+        if removal.until is None:
+            return CarriedChange("retract", fact.id, f"fact {fact.id} stays retracted")
+        return CarriedChange("end", fact.id, f"fact {fact.id} stays ended")
+
+    def _keep_dismissed_entry(self, tx: Tx, fact_id: str) -> None:
+        """Copy a retracted entry of a file as it was imported, and retract the copy."""
+        entry = self._read_last_entry(fact_id)
+        if entry is None or self._side.current is None:
+            return
+        copy = self._adapt_copy(tx, entry)
+        self._record_change(tx, partial(_apply_as_import, change=ImportedChange(_build_revision(copy))))
+        if not self._side.survives(copy.id):
+            return  # It is a duplicate of another fact in the backup.
+        self._record_change(tx, partial(facts.retract, fact_id=copy.id, if_revision=None))
+        versions = histories.list_versions(self._side.current, fact_id)
+        earlier = [one for one in versions[: versions.index(fact_id)] if self._side.survives(one)]
+        for other in {*earlier[-1:], fact_id} - {copy.id}:
+            self._record_change(tx, partial(histories.join, earlier_id=other, later_id=copy.id, project=copy.project))
+
+    def _read_last_entry(self, fact_id: str) -> Fact | None:
+        """Return the last revision that an import wrote of a fact. The next import compares with it."""
+        current = self._side.current
+        if current is None or not (numbers := self._side.list_imported_numbers(fact_id)):
+            return None
+        return next((one for one in lookup.read_history(current, fact_id) if one.revision == numbers[-1]), None)
+
+    def _adapt_copy(self, tx: Tx, fact: Fact) -> Fact:
+        """Prepare a newer fact for the backup. Another node may have it, and one id cannot begin in two logs."""
+        if self._settings.hub_file.exists() or any(map(change_order.is_merged, filter(None, (tx, self._side.current)))):
+            fact = structs.replace(fact, id=ids.uuid7(times.to_micros(times.now())))
+        return structs.replace(fact, project=self._side.former_projects.get(fact.project, fact.project))
 
     def _record_change(self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object]) -> None:
         at, actor = times.now(), get_default_actor(self._settings)
@@ -248,18 +354,37 @@ class CarryOver:
             settle_own_entries(tx, state.id, log.opened.size)
 
 
-def _add_forgotten_ids(tx: Tx) -> list[str]:
-    """Add the ids of forgotten facts that the backup lacks.
+def _build_revision(fact: Fact) -> RevisionContent:
+    salt = random_bytes.take_random_block()
+    return RevisionContent(id=fact.id, project=fact.project, **fields.as_stored(fact), salt=salt, dated=True)
 
-    Once these ids are marked as erased, neither a newer backup nor a peer can bring the facts back.
+
+def _copy_fact(tx: Tx, log: chain.LogAppender, fact: Fact, earlier_id: str) -> None:
+    bulk_insert.insert_unchecked(tx, log, _build_revision(fact))
+    histories.join(tx, log, earlier_id, fact.id, fact.project)
+    if fact.pinned:
+        pins.add_pin(tx, log, fact.id, fact.project)
+
+
+def _apply_as_import(tx: Tx, log: chain.LogAppender, change: ImportedChange) -> None:
+    run = ImportRun(
+        id=ids.uuid7(times.to_micros(log.ts)), project=change.new.project, name="", format="ended", digest=b"",
+        salt=random_bytes.take_random_block(), position=0, stored=0, duplicates=0, skipped=0, finished=True,
+    )  # fmt: skip
+    FileChangesImported(actor=log.actor, at=log.ts, run=run, changes=(change,)).apply(tx, log)
+
+
+def _ensure_fact_row(tx: Tx, fact_id: str) -> str:
+    """Add the id of a forgotten fact if the backup lacks it, and return its project.
+
+    Once the id is marked as erased, neither a newer backup nor a peer can bring the fact back.
     """
-    rows: Any = tx.execute(
-        "SELECT o.id, p.name FROM replaced.fact AS o JOIN replaced.project AS p ON p.id = o.project_id"
-        " WHERE o.erased_at IS NOT NULL AND o.id NOT IN (SELECT id FROM main.fact) ORDER BY o.id"
-    ).fetchall()
-    for fact_id, project in rows:
-        tx.execute(facts.INSERT_FACT, (fact_id, projects.find_or_create(tx, project)))
-    return [fact_id for fact_id, _ in rows]
+    query = "SELECT p.name FROM {0}.fact AS f JOIN {0}.project AS p ON p.id = f.project_id WHERE f.id = ?1"
+    if (project := query_value(tx, query.format("main"), (fact_id,))) is None:
+        in_ledger = "SELECT project FROM replaced.transactions WHERE subject = ?1 AND kind = 'erase'"
+        project = query_value(tx, f"{query.format('replaced')} UNION ALL {in_ledger}", (fact_id,)) or USER
+        tx.execute(facts.INSERT_FACT, (fact_id, projects.find_or_create(tx, str(project))))
+    return str(project)
 
 
 def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
@@ -276,9 +401,8 @@ def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
         f"INSERT OR IGNORE INTO main.api_key ({columns})"
         f" SELECT {columns} FROM replaced.api_key WHERE revoked_at NOT NULL"
     )
-    if query_value(tx, "SELECT 1 FROM pragma_table_info('api_key', 'replaced') WHERE name = 'expires_at'"):
-        tx.execute(
-            "UPDATE main.api_key AS n SET expires_at = o.expires_at FROM replaced.api_key AS o"
-            " WHERE o.hash = n.hash AND o.expires_at < coalesce(n.expires_at, '~')"
-        )
+    tx.execute(
+        "UPDATE main.api_key AS n SET expires_at = o.expires_at FROM replaced.api_key AS o"
+        " WHERE o.hash = n.hash AND o.expires_at < coalesce(n.expires_at, '~')"
+    )
     return (CarriedChange("api_key", name, f"the API key {name} stays revoked") for (name,) in revoked)

@@ -13,23 +13,17 @@ from typing import BinaryIO
 import apsw
 
 from cortex.backup.work_folder import make_work_folder
-from cortex.base.system.files import UNFINISHED
 from cortex.db import backup, migrate
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
-from cortex.errors import Unavailable
-from cortex.ops.node.private_backups import pack_private_file
+from cortex.ops.node.private_backups import create_container, pack_personal_files
 from cortex.ops.node_state.code_files import add_work_files
-from cortex.settings import CONFIG_FILE, SETTINGS, Settings, value_types
+from cortex.settings import SETTINGS, Settings, state_files, value_types
 
 DATABASE = "database"
 RECEIPTS = ".receipts"
-IN_HOME = (CONFIG_FILE, "admin", "agents", "custody")
-# `<db>.cluster` is excluded, because a member's identity and etcd's data must never be rolled back. A restored member
-# joins the cluster again.
-BESIDE_DATABASE = ("folders", "hub/hub.json", "hub/ca.pem")
 # The keys that cluster members share are stored next to the node key.
-MEMBER_KEYS = ("node_key.votes", "node_key.cluster")
+MEMBER_KEYS = tuple(one.replace("<key>", "node_key") for one in state_files.get_state_file("signing key").patterns[1:])
 PATH_SETTINGS = tuple(one for one in SETTINGS if one.kind is value_types.PATH and one.name != "home")
 # Only keys and certificates are backed up. Each machine provides its own models, programs and mounted secrets.
 _LOCAL_SETTINGS = {"db", "embedder_folder", "etcd_bin", "cluster_secret_file"}
@@ -48,8 +42,9 @@ class BackupContent:
 
     def _add_side_files(self, copy: Tx) -> None:
         settings = self._settings
-        add_work_files(settings, self.workspace_errors, copy)
-        self.private_error = pack_private_file(settings.private_db, copy, settings.busy_timeout_ms)
+        if settings.url is None:
+            add_work_files(settings, self.workspace_errors, copy)
+        self.private_error = pack_personal_files(settings, copy)
 
     def read_entries(self) -> Generator[tuple[str, Path | BinaryIO]]:
         """Yield the receipts, then the database, then the keys.
@@ -82,7 +77,8 @@ def open_database(settings: Settings) -> Iterator[Tx]:
 
 @contextmanager
 def _copy_database(settings: Settings, extend: Callable[[Tx], None]) -> Iterator[BinaryIO]:
-    with open_database(settings) as source, make_work_folder(settings.db) as folder:
+    opening = open_database(settings) if settings.url is None else closing(create_container())
+    with opening as source, make_work_folder(settings.db) as folder:
         backup.check_integrity(source, source.filename)
         with backup.open_unnamed_copy(source, folder, extend) as copy:
             source.release_memory()
@@ -96,26 +92,7 @@ def get_setting_path(settings: Settings, name: str) -> Path | None:
 
 
 def _list_files(settings: Settings) -> Iterator[tuple[str, Path]]:
-    for name in IN_HOME:
-        yield from _walk_files(f"home/{name}", settings.home / name)
+    yield from state_files.list_entries(settings, "encrypted").items()
     for name in MEMBER_KEYS:
-        yield from _walk_files(f"setting/{name}", Path(str(get_setting_path(settings, name))))
-    for name in BESIDE_DATABASE:
-        yield from _walk_files(f"beside/{name}", Path(f"{settings.db}.{name}"))
-
-
-def _walk_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
-    if name.endswith((".lock", ".bak")) or UNFINISHED in path.name:
-        return
-    try:
-        if path.is_dir():
-            for child in sorted(path.iterdir()):
-                yield from _walk_files(f"{name}/{child.name}", child)
-        elif path.is_file():
-            if ":" in name or "\\" in name:
-                raise Unavailable(
-                    f"cannot back up {path}: its name has a colon or backslash", "rename or move the file"
-                )
-            yield name, path
-    except OSError as error:
-        raise Unavailable(f"cannot read {path}: {error.strerror}", "no backup was written") from None
+        if (path := get_setting_path(settings, name)) is not None and path.is_file():
+            yield f"setting/{name}", path

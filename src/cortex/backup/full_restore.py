@@ -1,7 +1,8 @@
 """Restore of a full backup, which installs its keys and settings and saves a copy of every file that it replaces."""
 
 import json
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 import apsw
@@ -11,60 +12,83 @@ from cortex.backup import full_backup
 from cortex.backup.archive import decrypt_files, read_chunks
 from cortex.backup.carry_over import HUB_UNSET
 from cortex.backup.encrypted_export import EXPORT_NAMES
-from cortex.backup.restore_database import Restored, restore
+from cortex.backup.restore_database import Part, Restored, RestoreOptions, commit_restore, stage_restore
+from cortex.backup.staging import Staging, open_staging
 from cortex.backup.storage import series
 from cortex.backup.storage.locations import Storage, open_location
-from cortex.backup.work_folder import make_work_folder
-from cortex.base import times
 from cortex.base.progress import Progress
-from cortex.base.system import files, private_files
-from cortex.db import migrate
-from cortex.db.connect import connect
-from cortex.errors import Corrupt, CortexError, Invalid, Unavailable
+from cortex.errors import Corrupt, CortexError, Invalid
+from cortex.ops.node import private_backups
 from cortex.ops.node_state import hub_state
-from cortex.settings import CONFIG_FILE, SETTINGS, Settings, toml_file
+from cortex.settings import CONFIG_FILE, SETTINGS, Settings, state_files, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX
+from cortex.votes.receipts import receipt_file
 
 _CONFIG = f"home/{CONFIG_FILE}"
 _HUB = "beside/hub/"
-_ROOTS = (
-    *(f"home/{name}" for name in full_backup.IN_HOME),
-    *(f"beside/{name}" for name in full_backup.BESIDE_DATABASE),
-)
 
 
 def restore_all(
-    settings: Settings, source: Path | str, passphrase: str, progress: Progress, *, restore_forgotten: bool = False
+    settings: Settings,
+    source: Path | str,
+    passphrase: str,
+    progress: Progress,
+    *,
+    restore_forgotten: bool = False,
+    only: Part | None = None,
 ) -> Restored:
-    """Decrypt a full backup, install its keys and settings, then restore the database as `restore` does.
+    """Decrypt a full backup, and restore its keys and settings together with the databases, as `restore` does.
 
-    `source` is a file or S3 object, or a folder or prefix, in which case the newest backup in it is used. If the
-    restore fails, the keys and settings are rolled back. It is safe to run again after a crash.
+    `source` is a file or S3 object, or a folder or prefix, in which case the newest backup in it is used. With `only`,
+    keys and settings stay as they are, except that a missing signing key is restored.
     """
-    _refuse_foreign_file(settings)
     storage, archive = open_location(settings, str(source))
     if archive is None:
         archive = series.find_newest(storage, "backup")
         source = storage.locate(archive)
-    try:
-        with make_work_folder(settings.db) as folder, ExitStack() as undo:
-            staged = unpack_archive(storage, archive, passphrase, folder, progress)
-            database = staged.pop(full_backup.DATABASE)
-            keeps_unset = _was_hub_unset(settings, staged)
-            staged = {name: path for name, path in staged.items() if not (keeps_unset and name.startswith(_HUB))}
-            carried = [name for name in full_backup.CARRIED_SETTINGS if f"setting/{name}" in staged]
-            unset = [name for name in carried if full_backup.get_setting_path(settings, name) is None]
-            settings = structs.replace(settings, **{name: settings.home / "keys" / name for name in unset})
-            count, changes = len(staged), _adapt_config(settings, staged, unset, folder)
-            saved_copies = [_install(path, _find_target_path(settings, name), undo) for name, path in staged.items()]
-            restored = restore(settings, database, progress, restore_forgotten=restore_forgotten)
-            undo.pop_all()
-    except OSError as error:
-        raise Unavailable(f"{error.filename or source}: {error.strerror}", "fix that, then restore again") from None
+    with open_staging(settings) as staging:
+        staged = unpack_archive(storage, archive, passphrase, staging.folder, progress)
+        database = staged.pop(full_backup.DATABASE)
+        if only is not None or _is_of_another_memory(staging, settings, database):
+            wanted = set() if settings.node_key_path.exists() else {"setting/node_key"}
+            staged = {name: path for name, path in staged.items() if name in wanted}
+        keeps_unset = _was_hub_unset(settings, staged)
+        staged = {name: path for name, path in staged.items() if not (keeps_unset and name.startswith(_HUB))}
+        carried = [name for name in full_backup.CARRIED_SETTINGS if f"setting/{name}" in staged]
+        unset = [name for name in carried if full_backup.get_setting_path(settings, name) is None]
+        settings = structs.replace(settings, **{name: settings.home / "keys" / name for name in unset})
+        count = len(staged)
+        changes = _adapt_config(settings, staged, unset, staging.folder)
+        receipts = {name: staged.pop(name) for name in list(staged) if name.endswith(full_backup.RECEIPTS)}
+        replaced = _stage_files(staging, settings, staged)
+        has_hub = f"{_HUB}hub.json" in staged or settings.hub_file.exists()
+        options = RestoreOptions(str(source), only, restore_forgotten, has_hub)
+        restored, erased = stage_restore(staging, settings, database, options, progress)
+        restored.warnings.extend(_drop_reasons(receipts, erased))
+        replaced += _stage_files(staging, settings, receipts)
+        commit_restore(staging, settings, restored, storage.locate(archive))
     if keeps_unset and HUB_UNSET not in restored.carried_over:
         restored = structs.replace(restored, carried_over=[HUB_UNSET, *restored.carried_over])
-    replaced = [str(path) for path in saved_copies if path is not None] + restored.files_before
-    return structs.replace(restored, source=str(source), files=count, files_before=replaced, settings_changed=changes)
+    replaced += restored.files_before
+    return structs.replace(restored, files=count, files_before=replaced, settings_changed=changes)
+
+
+def _is_of_another_memory(staging: Staging, settings: Settings, database: Path) -> bool:
+    """Check whether the backup's settings would switch this machine between a server and a local database."""
+    with staging.connect(database) as tx:
+        is_of_client = private_backups.is_private_only(tx)
+    return not is_of_client if settings.url is not None else is_of_client and settings.db.exists()
+
+
+def _drop_reasons(receipts: dict[str, Path], erased: set[str]) -> Iterator[str]:
+    """Remove the reasons of votes on erased facts, because they may quote them. Yield a warning for each failure."""
+    if not erased:
+        return
+    for name, path in receipts.items():
+        try:
+            receipt_file.drop_reasons(path, *erased)
+        except CortexError as error:
+            yield f"the receipts {name} may still contain reasons of votes on forgotten facts: {error.message}"
 
 
 def _was_hub_unset(settings: Settings, staged: dict[str, Path]) -> bool:
@@ -78,20 +102,7 @@ def _was_hub_unset(settings: Settings, staged: dict[str, Path]) -> bool:
         return False
     with suppress(CortexError, apsw.Error), full_backup.open_database(settings) as tx:
         return hub_state.read_info(tx) is None
-    return False
-
-
-def _refuse_foreign_file(settings: Settings) -> None:
-    """Raise Invalid if the database file belongs to another program.
-
-    Once a signing key is installed next to such a file, `restore` would mistake it for a damaged database.
-    """
-    if settings.db.exists() and not settings.node_key_path.exists():
-        with (
-            suppress(Corrupt, apsw.Error),
-            closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx,
-        ):
-            migrate.list_pending_migrations(tx, str(settings.db), migrate.load_migrations())
+    return True  # The database is damaged. Its facts must not leave for a hub that it may have left.
 
 
 def unpack_archive(storage: Storage, name: str, passphrase: str, folder: Path, progress: Progress) -> dict[str, Path]:
@@ -118,15 +129,14 @@ def _is_known_entry(name: str) -> bool:
         *(f"setting/{one}" for one in full_backup.CARRIED_SETTINGS + full_backup.MEMBER_KEYS),
     }:
         return True
-    plain = {"", ".", ".."}.isdisjoint(name.split("/")) and {"\\", ":", "\0"}.isdisjoint(name)
-    return plain and any(PurePosixPath(name).is_relative_to(root) for root in _ROOTS)
+    return state_files.is_entry(name, "encrypted")
 
 
 def _find_target_path(settings: Settings, name: str) -> Path:
     kind, _, rest = name.partition("/")
     if kind == "setting":
         return Path(str(full_backup.get_setting_path(settings, rest)))
-    return settings.home / rest if kind == "home" else Path(f"{settings.db}.{rest}")
+    return state_files.locate_entry(settings, name)
 
 
 def _adapt_config(settings: Settings, staged: dict[str, Path], unset: list[str], folder: Path) -> list[str]:
@@ -153,31 +163,22 @@ def _read_config(path: Path) -> dict[str, object]:
     return dict(toml_file.flatten(toml_file.parse(toml_file.read(path, SETTINGS_FILE_BYTES_MAX), path), tables))
 
 
-def _install(staged: Path, target: Path, undo: ExitStack) -> Path | None:
-    """Install a file with mode 0600. If it replaces a different file, return the path of the saved copy."""
-    target, saved_copy = target.resolve(), None
-    private_files.make_folder(target.parent)
-    if target.exists():
-        # A receipts file that has grown since the backup is not replaced, because `vote-ledger resubmit` needs the
-        # newer receipts.
-        may_grow = target.name.endswith(full_backup.RECEIPTS)
-        if (may_grow or target.stat().st_size == staged.stat().st_size) and _begins_with(target, staged):
-            return None
-        stamp = "".join(filter(str.isdigit, times.now()))
-        saved_copy = target.with_name(f"{target.name}.before-restore-{stamp}.bak")
-        _copy_file(target, saved_copy)
-        undo.callback(saved_copy.replace, target)
-    else:
-        undo.callback(target.unlink, missing_ok=True)
-    _copy_file(staged, target)
-    return saved_copy
+def _stage_files(staging: Staging, settings: Settings, staged: dict[str, Path]) -> list[str]:
+    """Stage the files that differ from this machine's. Return the paths at which the replaced files will be saved."""
+    saved = []
+    for name, path in staged.items():
+        target = _find_target_path(settings, name)
+        if target.exists():
+            # A receipts file that has grown since the backup is not replaced, because `vote-ledger resubmit` needs the
+            # newer receipts.
+            may_grow = target.name.endswith(full_backup.RECEIPTS)
+            if (may_grow or target.stat().st_size == path.stat().st_size) and _begins_with(target, path):
+                continue
+            saved.append(str(staging.save_file(target)))
+        staging.add_file(target, path)
+    return saved
 
 
 def _begins_with(path: Path, start: Path) -> bool:
     with path.open("rb") as file:
         return all(file.read(len(chunk)) == chunk for chunk in read_chunks(start))
-
-
-def _copy_file(source: Path, target: Path) -> None:
-    with files.replace_file(target) as file:
-        file.writelines(read_chunks(source))

@@ -1,45 +1,48 @@
-"""Restore of a database from a backup, even if the current database cannot be opened."""
+"""Restore of the databases from a backup, even if the current ones cannot be opened. See DESIGN.md."""
 
 import os
-import shutil
-from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
-from functools import partial
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, Literal, TypeAlias
 
 import apsw
+import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex.app import get_default_actor, open_app
+from cortex.app import get_default_actor
+from cortex.backup import staged_following
 from cortex.backup.carry_over import CarriedChange, CarryOver, Dropped
-from cortex.backup.work_folder import make_work_folder
+from cortex.backup.later_changes import LaterChanges, Side
+from cortex.backup.salvage import Salvaged, salvage_database
+from cortex.backup.staged_workspaces import stage_workspaces, unpack_workspaces
+from cortex.backup.staging import LockedDatabase, Staging, open_staging
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system.files import stat_or_none
-from cortex.db import backup, migrate, schema_check
-from cortex.db.connect import Tx, connect, create_file, enable_wal, query_value
-from cortex.db.replace import replace
+from cortex.db import backup, migrate
+from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, Unavailable
-from cortex.importers.following import sources
 from cortex.ledger import chain, checkpoint_signing, verified_state
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import counts
+from cortex.memory import counts, private_record
 from cortex.ops import journal
-from cortex.ops.node import restore_diff
-from cortex.ops.node.private_backups import unpack_private_file
+from cortex.ops.agents import signing
+from cortex.ops.node import private_backups, restore_diff
 from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
 from cortex.ops.verification import facts_log, runner, votes_log
 from cortex.ops.votes import log
 from cortex.retrieval.index import hnsw
-from cortex.settings import Settings
-from cortex.votes.receipts.comparison import drop_reasons
+from cortex.settings import Settings, kept_copies
+from cortex.votes import log as logs
 
-# The path of the replaced workspace database's saved copy, and a note about the workspace.
-_Installed = tuple[Path | None, str | None]
+# One of the two databases.
+Part: TypeAlias = Literal["shared", "private"]
+
+_PACKED_TABLES = ("packed_private_file", "packed_work_file", "packed_state_file")
 
 
 class Restored(Struct, frozen=True, kw_only=True):
@@ -87,6 +90,7 @@ class Restored(Struct, frozen=True, kw_only=True):
         Dropped | None, Meta(description="Counts of newer data that the backup lacks; null if unknown.")
     ] = None
     warnings: Annotated[list[str], Meta(description="Warnings about revoked or forgotten data that may be back.")] = []
+    notes: Annotated[list[str], Meta(description="Notes on followed files, and on parts that were not restored.")] = []
 
     @property
     def exit_code(self) -> int:
@@ -94,66 +98,99 @@ class Restored(Struct, frozen=True, kw_only=True):
         return 1 if self.warnings or self.workspace_errors or (self.private and self.private.exit_code) else 0
 
 
-def restore(settings: Settings, source: Path, progress: Progress, *, restore_forgotten: bool = False) -> Restored:
-    """Replace the database with a backup, verifying the ledgers before and after.
+@dataclass(frozen=True)
+class RestoreOptions:
+    """The caller's choices. `has_hub` says whether this machine has a hub after the restore."""
+
+    source: str
+    only: Part | None
+    restore_forgotten: bool
+    has_hub: bool
+
+
+@dataclass
+class _Database:
+    """One of the two databases. `copy` is its backup in the work folder, and `current` its content before."""
+
+    settings: Settings
+    copy: Path | None = None
+    is_restored: bool = False
+    votes_note: str | None = None
+    locked: LockedDatabase | None = None
+    current: Salvaged | None = None
+
+
+def restore(
+    settings: Settings, source: Path, progress: Progress, *, restore_forgotten: bool = False, only: Part | None = None
+) -> Restored:
+    """Replace the databases with a backup, or `only` one of them. A part that the backup lacks stays as it is.
 
     The backup is prepared in a temporary copy, which is migrated, verified and given a new log origin, so that no index
-    of the old origin is ever used twice. The copy's content then replaces the database's in one transaction, and the
-    old content is saved next to it. Other processes can keep using the database, and none of their commits is lost.
+    of the old origin is ever used twice. All parts then replace the current ones together, and the old content is saved
+    next to them. Other processes can keep using the databases, and none of their commits is lost.
 
-    Revocations are carried over. So are erasures and retractions, unless `restore_forgotten` is set. Raises Corrupt,
-    without changing anything, if the backup is damaged or was tampered with.
+    Revocations are carried over. So are erasures and retractions, unless `restore_forgotten` is set. A restore that
+    fails changes nothing. Raises Corrupt if the backup is damaged or was tampered with.
     """
-    return _restore(settings, source, progress, CarryOver(settings, restore_forgotten=restore_forgotten))
-
-
-def _restore(settings: Settings, source: Path, progress: Progress, carry: CarryOver) -> Restored:
     _check_source(settings, source)
-    restore_forgotten = carry.restore_forgotten
-    try:
+    options = RestoreOptions(str(source), only, restore_forgotten, settings.hub_file.exists())
+    with open_staging(settings) as staging:
+        restored, _ = stage_restore(staging, settings, source, options, progress)
+        commit_restore(staging, settings, restored, str(source.absolute()))
+    return restored
+
+
+def commit_restore(staging: Staging, settings: Settings, restored: Restored, location: str) -> None:
+    """Commit a staged restore. Also record the backup's `location`, so that `forget` can name it on a new machine."""
+    staging.commit()
+    if all(copy.path != location for copy in kept_copies.list_kept_copies(settings)):
+        kept_copies.record_backup(settings, location, None)
+    for part in filter(None, (restored, restored.private)):
+        hnsw.delete(Path(part.path))  # A graph that remains is never used, because the vector epoch has changed.
+
+
+def stage_restore(
+    staging: Staging, settings: Settings, source: Path, options: RestoreOptions, progress: Progress
+) -> tuple[Restored, set[str]]:
+    """Prepare the restore of an unencrypted backup. Return its report, and the ids of the facts that it erased."""
+    _refuse_foreign_file(settings)
+    with ExitStack() as keys:
+        keyed = structs.replace(settings, node_key=keys.enter_context(staging.borrow_key(settings.node_key_path)))
+        shared = _Database(keyed)
+        private = _Database(keyed.for_private_file())
+        copy = _copy_backup(staging, source, options.source)
+        with staging.connect(copy) as tx:
+            shared.copy = None if private_backups.is_private_only(tx) else copy
+            private.copy = private_backups.unpack_private_file(tx, staging.make_path("private"))
+            notes = _choose_parts(shared, private, options)
+            if private.is_restored and not settings.private_db.exists() and private_record.find_loss(settings):
+                notes.append("the private database was missing, so private facts forgotten since the backup are back")
+            state_files = private_backups.read_state_files(tx) if options.only is None else None
+            workspaces = unpack_workspaces(staging, tx, progress) if shared.is_restored and not options.only else []
+            for table in _PACKED_TABLES:
+                tx.execute(f"DROP TABLE IF EXISTS {table}")
+        for database in (shared, private):
+            _prepare_copy(staging, keys, database, options.source, progress)
+        staged_following.lock_sources(staging, settings)
+        for database in (shared, private):
+            _read_current(staging, database)
         with ExitStack() as stack:
-            copy, votes_note = _prepare_copy(stack, settings, source, progress)
-            private = _restore_private_file(settings, copy, progress, restore_forgotten=restore_forgotten)
-            installers = _unpack_work_files(settings, copy, progress, restore_forgotten=restore_forgotten)
-            saved_copy, was_intact = _install_database(settings, copy, carry)
-            installed, failures = _install_work_files(installers)
-        hnsw.delete(settings.db)  # The vector index belongs to the replaced database.
-        sources.expire_imports(settings)  # The backup may hold older versions of followed files.
-        with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as restored:
-            restored.execute("BEGIN")
-            report, new_state = _verify_logs(restored, settings, progress)
-            facts, is_member = counts.count(restored).facts, _describe_member(restored) is not None
-    except apsw.Error as error:
-        raise translate(error, str(settings.db)) from error
-    _refuse_tampered(report, settings.db)
-    # The owner chose this rollback, so make the saved verification state match the restored database.
-    save_error = verified_state.update(settings.home, settings.db, lambda _: new_state, replace_damaged=True)
-    diff = _compare_with_replaced(settings, saved_copy, was_intact=was_intact)
-    if is_member:  # The cluster still has all changes to agents, keys and rules, so none of them is undone.
-        diff = RestoreDiff(forgotten=diff.forgotten, forgotten_ids=diff.forgotten_ids, untold=diff.untold)
-    result = Restored(
-        path=str(settings.db),
-        source=str(source),
-        before=None if saved_copy is None else str(saved_copy),
-        origin=report.logs[-1].origin,
-        entries=sum(log.size for log in report.logs),
-        facts=facts,
-        forgotten=diff.forgotten,
-        forgotten_ids=diff.forgotten_ids,
-        undone=diff.undone,
-        undone_more=diff.undone_more,
-        untold=[*carry.problems, *diff.untold],
-        note=f"{save_error}: `cortex ledger verify` may report the restored database as a rollback"
-        if save_error
-        else None,
-        votes_note=votes_note,
-        workspaces=len(installed),
-        workspace_errors=failures,
-        private=private,
-        files_before=[str(path) for path, _ in installed if path is not None],
-        workspace_notes=[note for _, note in installed if note is not None],
+            sides = [_open_side(staging, stack, database) for database in (shared, private)]
+            later = LaterChanges(*sides, is_remote=settings.url is not None, switches=_guess_switches(settings))
+            notes += staged_following.stage_following(staging, settings, state_files, later)
+            reports, erased = _carry_over(staging, later, shared, private, options, progress)
+    staged = stage_workspaces(staging, settings, workspaces, restore_forgotten=options.restore_forgotten)
+    restored = structs.replace(
+        reports[0],
+        private=reports[1] if len(reports) > 1 else None,
+        notes=notes,
+        workspaces=len(staged),
+        files_before=[one.before for one in staged if one.before],
+        workspace_notes=[one.note for one in staged if one.note],
     )
-    return _report_carried(settings, result, carry, diff, restore_forgotten=restore_forgotten)
+    if not (options.restore_forgotten or all(one.is_complete for one in staged)):
+        restored.warnings.append("cannot tell which file versions were forgotten since the backup")
+    return restored, erased
 
 
 def _check_source(settings: Settings, source: Path) -> None:
@@ -165,17 +202,220 @@ def _check_source(settings: Settings, source: Path) -> None:
         raise Conflict(f"cannot restore {source} over itself", "pass the path of a backup")
 
 
-def _report_carried(
-    settings: Settings, restored: Restored, carry: CarryOver, diff: RestoreDiff, *, restore_forgotten: bool
-) -> Restored:
-    """Add the carried-over changes to the report.
+def _refuse_foreign_file(settings: Settings) -> None:
+    """Raise Invalid if the database may belong to another program: it is not recognized, and has no signing key."""
+    if settings.url is None and stat_or_none(settings.db) and not stat_or_none(settings.node_key_path):
+        with (
+            suppress(Corrupt, apsw.Error),
+            closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx,
+        ):
+            migrate.list_pending_migrations(tx, str(settings.db), migrate.load_migrations())
 
-    Also remove the reasons from vote receipts for erased facts, because restored receipts may quote those facts.
-    """
+
+def _copy_backup(staging: Staging, source: Path, name: str) -> Path:
+    copy = staging.make_path("shared")
+    with staging.connect(source) as origin:
+        try:
+            if not private_backups.is_private_only(origin):
+                migrate.list_pending_migrations(origin, name, migrate.load_migrations())
+                if not migrate.read_version(origin):
+                    raise Invalid(f"{name} is empty", "pass the path of a file created by `cortex backup`")
+            backup.check_integrity(origin, name)
+        except apsw.Error as error:
+            raise translate(error, name) from error
+        backup.copy_pages(origin, copy)
+    return copy
+
+
+def _choose_parts(shared: _Database, private: _Database, options: RestoreOptions) -> list[str]:
+    """Choose the databases to restore, and return a note for each that stays as it is."""
+    is_remote = shared.settings.url is not None
+    shared.is_restored = shared.copy is not None and options.only != "private" and not is_remote
+    private.is_restored = private.copy is not None and options.only != "shared"
+    if not (shared.is_restored or private.is_restored):
+        if is_remote:
+            raise Invalid(
+                "restoring shared facts needs a local database, but the settings specify a server",
+                "pass the database with --db",
+            )
+        raise Invalid(
+            f"{options.source} contains no {options.only} database",
+            "name an older backup; `cortex backup --list` lists them",
+        )
+    if is_remote:
+        return ["only the private facts were restored; the shared facts are on the server"]
+    if options.only is not None:
+        return []
+    if not private.is_restored and (loss := private_record.find_loss(shared.settings)):
+        return [f"{loss.message}, and is not in this backup; restore an older one with `--only private`"]
+    untouched = [one.settings.db for one in (shared, private) if not one.is_restored and one.settings.db.exists()]
+    return [f"{path} is not in the backup, and was left as it is" for path in untouched]
+
+
+def _prepare_copy(staging: Staging, keys: ExitStack, database: _Database, source: str, progress: Progress) -> None:
+    """Migrate and verify a database of the backup, and give it a new origin."""
+    if database.copy is None:
+        return
+    settings = database.settings
+    with staging.connect(database.copy) as copy:
+        copy.execute("PRAGMA journal_mode = DELETE; BEGIN IMMEDIATE").fetchall()
+        migrate.apply(copy, migrate.list_pending_migrations(copy, source, migrate.load_migrations()))
+        _refuse_tampered(_verify_logs(copy, settings, progress)[0], source)
+        if database.is_restored:
+            key = NodeKey(settings.node_key_path)
+            actor = get_default_actor(settings)
+            checkpoint_signing.begin_origin(copy, chain.find_active_log(copy), key, at=times.now(), actor=actor)
+            member_note = _prepare_member(staging.stack, settings, copy)
+            database.votes_note = member_note or _resume_votes(staging, keys, database, copy)
+            for index in ("revision_fts", "window_fts"):
+                copy.execute(f"INSERT INTO {index} ({index}) VALUES ('rebuild')")
+        copy.execute("COMMIT")
+
+
+def _resume_votes(staging: Staging, keys: ExitStack, database: _Database, copy: Tx) -> str | None:
+    """Resume the votes log with a staged admin key, because that may put an older key back in its place."""
+    votes = logs.read_state(copy)
+    if votes is None:
+        return None
+    path = signing.get_admin_key_file(database.settings, votes.origin).path
+    staged = keys.enter_context(staging.borrow_key(path))
+    database.settings = structs.replace(database.settings, admin_key=staged)
+    note = log.mark_restored(copy, database.settings, NodeKey(database.settings.node_key_path))
+    return str(note).replace(str(staged), str(path))
+
+
+def _read_current(staging: Staging, database: _Database) -> None:
+    """Take a snapshot of a database. If it will be replaced, also lock it, so that no later erasure is missed."""
+    path = database.settings.db
+    if database.settings.url is not None:
+        return
+    if database.is_restored and database.copy is not None:
+        database.locked = staging.lock_database(path, database.copy)
+    snapshot = database.locked.snapshot if database.locked else staging.take_snapshot(path)
+    if snapshot is not None:
+        database.current = salvage_database(staging, snapshot, path)
+
+
+def _open_side(staging: Staging, stack: ExitStack, database: _Database) -> Side:
+    side = Side(None, None, database.is_restored)
+    if database.current is not None:
+        side.current = stack.enter_context(staging.connect(database.current.path))
+        side.current.execute("BEGIN")
+        side.lost = database.current.lost
+    if database.copy is not None:
+        side.backup = stack.enter_context(staging.connect(database.copy))
+        if database.current is not None:
+            restore_diff.attach_replaced(side.backup, database.current.path)
+        side.backup.execute("BEGIN")
+    return side
+
+
+def _guess_switches(settings: Settings) -> set[str]:
+    """Return the switches of the private database that may be on, without reading it."""
+    record = private_record.read_record(settings)
+    if record is None:
+        return {"keeps_user"} if settings.private_db.exists() or private_record.find_loss(settings) else set()
+    return {name for name in ("keeps_user", "keeps_episodes") if getattr(record, name)}
+
+
+def _carry_over(
+    staging: Staging,
+    later: LaterChanges,
+    shared: _Database,
+    private: _Database,
+    options: RestoreOptions,
+    progress: Progress,
+) -> tuple[list[Restored], set[str]]:
+    """Apply the later changes to the copies, and stage them. Return their reports and the ids of the erased facts."""
+    parts = [
+        (database, side, CarryOver(database.settings, side.backup, later, side))
+        for database, side in ((private, later.private), (shared, later.shared))
+        if side.is_restored and side.backup is not None
+    ]
+    for database, _, carry in parts:
+        if database is private:
+            carry.repeat_moves()
+        if not options.restore_forgotten:
+            carry.decide_changes()
+    reports = []
+    for database, side, carry in reversed(parts):
+        carry.apply(has_hub=options.has_hub, restore_forgotten=options.restore_forgotten)
+        report = _stage_database(staging, database, side, options.source, progress)
+        diff = _compare_with_replaced(side, report, side.erased - later.unshared - later.doubtful)
+        reports.append(_report_carried(report, carry, diff, restore_forgotten=options.restore_forgotten))
+    return reports, {change.subject for *_, carry in parts for change in carry.changes if change.kind == "forget"}
+
+
+def _stage_database(staging: Staging, database: _Database, side: Side, source: str, progress: Progress) -> Restored:
+    """Finish a copy, verify it once more, and add it to the staging area."""
+    settings = database.settings
+    tx = side.backup
+    assert tx is not None, "a restored database is in the backup"
+    assert database.locked is not None, "a restored database is locked"
+    # Reset the commit token, so that commit recovery cannot match a token from the backup. Keep change_seq increasing,
+    # because other processes track it. Change the epoch to invalidate their cached vectors and results.
+    before: Any = side.current and query_value(side.current, "SELECT change_seq FROM file_state")
+    tx.execute(
+        "UPDATE file_state SET change_seq = max(change_seq, ?) + 1, commit_token = randomblob(12)", (before or 0,)
+    )
+    tx.execute("UPDATE vector_epoch SET epoch = randomblob(8)")
+    # The unused space of a page may still hold erased or private text.
+    tx.execute("COMMIT; PRAGMA temp_store = FILE; VACUUM main")
+    with staging.connect(database.locked.staged) as finished, finished:
+        report, state = _verify_logs(finished, settings, progress)
+    _refuse_tampered(report, source)
+    saved = staging.name_saved_copy(settings.db)
+    if database.current is None or not database.current.is_intact:
+        saved = settings.db.with_name(f"{settings.db.name}.damaged-{staging.stamp}")
+    staging.add_database(database.locked, saved)
+    return Restored(
+        path=str(settings.db),
+        source=source,
+        before=None if database.current is None else str(saved),
+        origin=report.logs[-1].origin,
+        entries=sum(log.size for log in report.logs),
+        facts=counts.count(tx).facts,
+        forgotten=0,
+        forgotten_ids=[],
+        undone=[],
+        undone_more=0,
+        untold=[],
+        note=_stage_verified_state(staging, settings, state),
+        votes_note=database.votes_note,
+    )
+
+
+def _stage_verified_state(staging: Staging, settings: Settings, state: verified_state.VerifiedState) -> str | None:
+    """Make the saved verification state match the restored database, because its owner chose this rollback."""
+    path = verified_state.get_state_path(settings.home, settings.db)
+    folder = next(parent for parent in path.parents if os.access(parent, os.F_OK))
+    if not (folder.is_dir() and os.access(folder, os.W_OK | os.X_OK)):
+        return (
+            f"cannot save the verified state in {path.parent}:"
+            " `cortex ledger verify` may report the restored database as a rollback"
+        )
+    staging.add_content(path, msgspec.json.encode(state))
+    return None
+
+
+def _compare_with_replaced(side: Side, report: Restored, erased: set[str]) -> RestoreDiff:
+    if side.backup is None or report.before is None:
+        return RestoreDiff(forgotten=0)
+    diff = restore_diff.compare(side.backup, Path(report.before), erased)
+    if _describe_member(side.backup) is not None:
+        # The cluster still has all changes to agents, keys and rules, so none of them is undone.
+        diff = RestoreDiff(forgotten=diff.forgotten, forgotten_ids=diff.forgotten_ids, untold=diff.untold)
+    if side.is_unreadable:
+        message = f"cannot check {report.before} for forgotten facts and revocations: it is damaged or was modified"
+        return structs.replace(diff, forgotten=None, untold=[message])
+    if side.lost:
+        message = f"cannot read these damaged tables of {report.before}: {', '.join(sorted(side.lost))}"
+        return structs.replace(diff, untold=[message, *diff.untold])
+    return diff
+
+
+def _report_carried(restored: Restored, carry: CarryOver, diff: RestoreDiff, *, restore_forgotten: bool) -> Restored:
     warnings = list(carry.warnings)
-    erased = [change.subject for change in carry.changes if change.kind == "forget"]
-    if erased and carry.votes_origin:
-        warnings += drop_reasons(settings.home, carry.votes_origin, *erased)
     if diff.revived:
         warnings.append(
             f"{format_count(diff.revived, 'revocation or rotation', 'revocations or rotations')} must be repeated"
@@ -185,82 +425,16 @@ def _report_carried(
     shown = carry.changes[: restore_diff.RESTORE_REPORTED_MAX]
     return structs.replace(
         restored,
+        forgotten=diff.forgotten,
+        forgotten_ids=diff.forgotten_ids,
+        undone=diff.undone,
+        undone_more=diff.undone_more,
+        untold=[*carry.problems, *diff.untold],
         carried_over=shown,
         carried_over_more=len(carry.changes) - len(shown),
         dropped=carry.dropped,
         warnings=warnings,
     )
-
-
-def _restore_private_file(
-    settings: Settings, copy: Path, progress: Progress, *, restore_forgotten: bool
-) -> Restored | None:
-    """Restore the private database in a backup. If the backup has none, leave the current one unchanged."""
-    unpacked = unpack_private_file(settings, copy)
-    if unpacked is None:
-        return None
-    private = settings.for_private_file()
-    return _restore(private, unpacked, progress, CarryOver(private, restore_forgotten=restore_forgotten, shared=copy))
-
-
-def _unpack_work_files(
-    settings: Settings, copy: Path, progress: Progress, *, restore_forgotten: bool
-) -> list[Callable[[], _Installed]]:
-    """Extract and check the backup's workspace databases. Return an installer function for each one."""
-    with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-        if not tx.table_exists("main", "packed_work_file"):
-            return []
-        # Imported here because only backups with workspaces need it.
-        from cortex.code.workspaces.backup import install_work_file, unpack_work_files
-
-        try:
-            unpacked = unpack_work_files(tx, copy.with_name("code"), progress)
-            tx.execute("DROP TABLE packed_work_file")
-        except OSError as error:
-            raise Unavailable(f"cannot write to {copy.parent}: {error.strerror}", "nothing was changed") from None
-    return [
-        partial(install_work_file, settings.code_folder, path, restore_forgotten=restore_forgotten) for path in unpacked
-    ]
-
-
-def _install_work_files(installers: list[Callable[[], _Installed]]) -> tuple[list[_Installed], list[str]]:
-    """Run the installers, and return their results and errors.
-
-    The database has already been replaced, so a failure must not stop the restore.
-    """
-    installed, failures = [], []
-    for install in installers:
-        try:
-            installed.append(install())
-        except (CortexError, OSError, apsw.Error) as error:
-            failures.append(str(error))
-    return installed, failures
-
-
-def _prepare_copy(stack: ExitStack, settings: Settings, source: Path, progress: Progress) -> tuple[Path, str | None]:
-    """Create a migrated, verified copy of the backup with a new origin, next to the database.
-
-    Return its path and a note on the state of its votes log. `stack` deletes the copy on exit.
-    """
-    path = stack.enter_context(make_work_folder(settings.db)) / "restored.db"
-    with closing(connect(source, busy_timeout_ms=settings.busy_timeout_ms)) as origin:
-        migrations = migrate.list_pending_migrations(origin, str(source), migrate.load_migrations())
-        if migrations and not migrate.read_version(origin):
-            raise Invalid(f"{source} is empty", "pass the path of a file created by `cortex backup`")
-        backup.check_integrity(origin, str(source))
-        backup.copy_to(origin, path)
-    with closing(connect(path, busy_timeout_ms=settings.busy_timeout_ms)) as copy:
-        copy.execute("BEGIN IMMEDIATE")
-        migrate.apply(copy, migrations)
-        report, _ = _verify_logs(copy, settings, progress)
-        _refuse_tampered(report, source)
-        key = NodeKey(settings.node_key_path)
-        checkpoint_signing.begin_origin(
-            copy, chain.find_active_log(copy), key, at=times.now(), actor=get_default_actor(settings)
-        )
-        votes_note = _prepare_member(stack, settings, copy) or log.mark_restored(copy, settings, key)
-        copy.execute("COMMIT")
-    return path, votes_note
 
 
 def _prepare_member(stack: ExitStack, settings: Settings, copy: Tx) -> str | None:
@@ -304,95 +478,7 @@ def _verify_logs(tx: Tx, settings: Settings, progress: Progress) -> tuple[Verifi
     return report, verified_state.VerifiedState(path=str(settings.db), logs=logs, votes=remembered)
 
 
-def _refuse_tampered(report: Verification, path: Path) -> None:
+def _refuse_tampered(report: Verification, path: str) -> None:
     if not report.ok:
         summary = "; ".join(f"{finding.code} {finding.what}" for finding in report.findings[:3])
         raise Corrupt(f"{path} failed verification: {summary}", "restore another backup")
-
-
-def _compare_with_replaced(settings: Settings, saved_copy: Path | None, *, was_intact: bool) -> RestoreDiff:
-    """Compare the restored database with the saved copy of the replaced one.
-
-    The restore has already succeeded, so errors are reported in the result instead of raised.
-    """
-    if saved_copy is None:
-        return RestoreDiff(forgotten=0)
-    if not was_intact:
-        # Opening a damaged database could modify it, so leave it untouched.
-        message = f"cannot check {saved_copy} for forgotten facts and revocations: it is damaged or was modified"
-        return RestoreDiff(forgotten=None, untold=[message])
-    try:
-        with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as restored:
-            return restore_diff.compare(restored, saved_copy)
-    except (apsw.Error, CortexError) as error:
-        return RestoreDiff(forgotten=None, untold=[f"cannot compare with {saved_copy}: {error}"])
-
-
-def _install_database(settings: Settings, copy: Path, carry: CarryOver) -> tuple[Path | None, bool]:
-    """Replace the database's content with that of `copy`.
-
-    Return the path where the old content was saved (None if there was no database), and whether it was intact.
-    """
-    stamp = "".join(char for char in times.now() if char.isdigit())
-    if stat_or_none(settings.db) is None:
-        _create_from_copy(settings, copy)
-        return None, True
-    saved_copy = settings.db.with_name(f"{settings.db.name}.before-restore-{stamp}.bak")
-    try:
-        _replace_content(settings, copy, saved_copy, carry)
-        return saved_copy, True
-    except (Corrupt, Invalid, apsw.CorruptError) as error:
-        # An unrecognized file with no signing key next to it may belong to another program, so do not move it.
-        if isinstance(error, Invalid) and stat_or_none(settings.node_key_path) is None:
-            raise
-        saved_copy = settings.db.with_name(f"{settings.db.name}.damaged-{stamp}")
-        _carry_from_damaged(settings, copy, carry)
-        for ending in ("", "-wal", "-shm"):
-            part = Path(f"{settings.db}{ending}")
-            if stat_or_none(part) is not None:
-                part.rename(f"{saved_copy}{ending}")
-        _create_from_copy(settings, copy)
-    return saved_copy, False
-
-
-def _carry_over_changes(settings: Settings, copy: Path, replaced: Path, carry: CarryOver) -> None:
-    with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-        carry.apply(tx, replaced)
-
-
-def _carry_from_damaged(settings: Settings, copy: Path, carry: CarryOver) -> None:
-    """Carry over changes from a copy of the damaged database, so that the original stays untouched."""
-    readable = copy.with_name("damaged.db")
-    with suppress(OSError):  # If copying fails, `carry` reports that the database is unreadable.
-        for ending in ("", "-wal"):
-            shutil.copyfile(f"{settings.db}{ending}", f"{readable}{ending}")
-    _carry_over_changes(settings, copy, readable, carry)
-
-
-def _replace_content(settings: Settings, copy: Path, saved_copy: Path, carry: CarryOver) -> None:
-    """Replace the content of an intact database, saving the old content to `saved_copy` under the write lock."""
-    open_app(settings, face="cli", create=False).close()  # Opening migrates it to the current schema.
-    with (
-        closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as target,
-        closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as reader,
-    ):
-        if changed := schema_check.find_differences(target, migrate.load_migrations()):
-            raise Corrupt(
-                f"{settings.db} has a modified schema: {'; '.join(changed[:3])}", "the file will be moved aside"
-            )
-
-        def save_old_content() -> None:  # Runs under the write lock, so that no revocation is missed.
-            backup.copy_to(reader, saved_copy)
-            _carry_over_changes(settings, copy, saved_copy, carry)
-
-        replace(target, copy, save_old_content)
-
-
-def _create_from_copy(settings: Settings, copy: Path) -> None:
-    create_file(settings.db)
-    with (
-        closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as target,
-        closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as origin,
-    ):
-        enable_wal(target, settings.busy_timeout_ms)
-        backup.overwrite(target, origin)

@@ -13,14 +13,17 @@ from cortex.backup.full_backup import BackupContent, open_database
 from cortex.backup.storage import series
 from cortex.backup.storage.folder import FolderStorage
 from cortex.backup.storage.locations import Storage, open_location, write_verified
+from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.base.system.files import is_folder_path, is_url, stat_or_none
 from cortex.db.backup import read_memory_id
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger.node_key import NodeKey
+from cortex.memory import private_record
 from cortex.ops.node import backup_status
+from cortex.ops.node.private_backups import PRIVATE_ONLY_NOTE
 from cortex.ops.node_state.code_files import has_only_code
-from cortex.settings import Settings
+from cortex.settings import Settings, kept_copies
 
 
 class FullBackup(Struct, frozen=True, kw_only=True):
@@ -37,6 +40,7 @@ class FullBackup(Struct, frozen=True, kw_only=True):
     deleted: list[str] = []
     workspace_errors: list[str] = []
     private_error: str | None = None
+    note: str | None = None
 
     def list_errors(self) -> list[str]:
         return [*self.workspace_errors, *filter(None, [self.private_error])]
@@ -63,11 +67,14 @@ class StorageListing(Struct, frozen=True):
 def back_up_all(settings: Settings, target: Path | str, passphrase: str, progress: Progress) -> FullBackup:
     """Write a backup to the new file or object `target`, or as the next numbered backup in a folder or prefix.
 
-    The database may be in use. Its unencrypted copy is never written to the target.
+    The database may be in use. Its unencrypted copy is never written to the target. A server's client backs up
+    its private facts, keys and settings.
     """
-    if has_only_code(settings):
+    if settings.url is not None:
+        private_record.refuse_loss(settings)
+    elif has_only_code(settings):
         open_app(settings, face="cli", create=True).close()
-    if stat_or_none(settings.db) is None:
+    elif stat_or_none(settings.db) is None:
         raise Unavailable(f"database not found: {settings.db}", "check --db, or run `cortex init` to create one")
     target = str(target)
     if not is_url(target) and not is_folder_path(target):
@@ -92,6 +99,7 @@ def list_storage(settings: Settings, location: str) -> StorageListing:
 def _write_backup(
     settings: Settings, storage: Storage, name: str | None, passphrase: str, progress: Progress
 ) -> FullBackup:
+    began_at = times.now()
     writer = None
     if name is None:
         writer = _identify_node(settings)
@@ -102,12 +110,15 @@ def _write_backup(
         chunks = encrypt_files(entries, passphrase, progress, low_memory=settings.edge_mode == "on")
         size = write_verified(storage, name, chunks)
     path = storage.locate(name)
+    kept_copies.record_backup(settings, path, began_at)
     # If this backup is incomplete, keep all older ones: only they have an intact copy of the missing part.
     keep = 0 if content.workspace_errors or content.private_error else settings.backup_keep
     try:
         deleted = series.delete_old_backups(storage, writer, keep) if writer else []
     except CortexError as error:
         raise type(error)(f"{path} was written, but {error.message}", error.hint) from None
+    if deleted:
+        kept_copies.record_backup(settings, path, began_at, [storage.locate(one) for one in deleted])
     return FullBackup(
         path=path,
         bytes=size,
@@ -116,6 +127,7 @@ def _write_backup(
         deleted=deleted,
         workspace_errors=content.workspace_errors,
         private_error=content.private_error,
+        note=None if settings.url is None else PRIVATE_ONLY_NOTE,
     )
 
 
@@ -125,7 +137,7 @@ def _identify_node(settings: Settings) -> str:
     A restored database keeps its id and continues its series. A new database gets a new id, even with the old key.
     """
     # Open the database first, so that a missing key is never created next to another program's file.
-    with open_database(settings) as tx:
+    with open_database(settings if settings.url is None else settings.for_private_file()) as tx:
         identity = NodeKey(settings.node_key_path).vkey("cortex/backup") + read_memory_id(tx)
     return hashlib.sha256(identity.encode()).hexdigest()[:8]
 

@@ -1,6 +1,5 @@
 """Restore of a single code workspace from any kind of backup."""
 
-from contextlib import closing
 from pathlib import Path
 
 import apsw
@@ -8,12 +7,12 @@ from msgspec import Struct
 
 from cortex.backup import full_backup
 from cortex.backup.full_restore import unpack_archive
+from cortex.backup.staged_workspaces import stage_workspaces, unpack_workspaces
+from cortex.backup.staging import open_staging
 from cortex.backup.storage import series
 from cortex.backup.storage.locations import open_location
 from cortex.backup.work_folder import make_work_folder
 from cortex.base.progress import Progress
-from cortex.code.workspaces.backup import install_work_file, unpack_work_files
-from cortex.db.connect import connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import NotFound, Unavailable
 from cortex.settings import Settings
@@ -26,6 +25,12 @@ class RestoredWorkspace(Struct, frozen=True, kw_only=True):
     source: str
     before: str | None
     note: str | None
+    complete: bool = True
+
+    @property
+    def exit_code(self) -> int:
+        """1 if the replaced workspace was too damaged to tell which file versions were forgotten."""
+        return 0 if self.complete else 1
 
 
 def restore_workspace(
@@ -65,14 +70,13 @@ def _search_archives(
 def _install_workspace(
     settings: Settings, database: Path, source: str, workspace: str, progress: Progress
 ) -> RestoredWorkspace | None:
-    with (
-        closing(connect(database, busy_timeout_ms=settings.busy_timeout_ms)) as tx,
-        make_work_folder(settings.db) as folder,
-    ):
-        if not tx.table_exists("main", "packed_work_file"):
+    with open_staging(settings) as staging:
+        with staging.connect(database) as tx:
+            unpacked = unpack_workspaces(staging, tx, progress, only=workspace)[:1]
+        if not unpacked:
             return None
-        for path in unpack_work_files(tx, folder / "code", progress, only=workspace):
-            done = install_work_file(settings.code_folder, path)
-            before = None if done.kept is None else str(done.kept)
-            return RestoredWorkspace(workspace=path.name, source=source, before=before, note=done.note)
-    return None
+        (staged,) = stage_workspaces(staging, settings, unpacked, restore_forgotten=False)
+        staging.commit()
+    return RestoredWorkspace(
+        workspace=unpacked[0].name, source=source, before=staged.before, note=staged.note, complete=staged.is_complete
+    )

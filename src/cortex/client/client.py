@@ -191,6 +191,12 @@ class Client:
 
     async def _route(self, checked: Any, *, progress: Progress, emit: Emit | None, private: Context | None) -> Struct:
         """Run a valid request on the server, on the private database, or on both."""
+        if self._may_route and BY_REQUEST[type(checked)].name == "node.backup":
+            from cortex.client import backups  # only a backup needs it
+
+            return await backups.back_up(
+                self._settings, checked, partial(self._call_node, progress=progress, emit=emit)
+            )
         if self._may_route and isinstance(checked, EnablePrivate):
             return await self._enable_private(checked)
         if self._may_route and (loss := private_record.find_loss(self._settings)):

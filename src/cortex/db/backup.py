@@ -20,6 +20,8 @@ _JOURNAL_MODE_OFFSET, _ROLLBACK_JOURNAL = 18, b"\1\1"
 # Only backups have these tables. They store the workspace databases and the private database as chunks.
 PACKED_WORK_FILES = "CREATE TABLE packed_work_file (workspace TEXT NOT NULL, data BLOB NOT NULL) STRICT"
 PACKED_PRIVATE_FILE = "CREATE TABLE packed_private_file (data BLOB NOT NULL) STRICT"
+# This one stores small state files, such as the list of followed files.
+PACKED_STATE_FILES = "CREATE TABLE packed_state_file (name TEXT NOT NULL, data BLOB NOT NULL) STRICT"
 
 
 def read_memory_id(tx: Tx) -> str:
@@ -35,6 +37,13 @@ def copy_to(tx: Tx, target: Path, extend: Callable[[Tx], None] | None = None) ->
     """
     with create_file_at(target) as temporary:
         _copy(tx, temporary, extend)
+
+
+def copy_pages(tx: Tx, target: Path) -> None:
+    """Like `copy_to`, but copy damaged pages too."""
+    with create_file_at(target) as temporary, closing(apsw.Connection(str(temporary))) as copy:
+        overwrite(copy, tx)
+        copy.execute(_SINGLE_FILE).fetchall()
 
 
 def _copy(source: Tx, temporary: Path, extend: Callable[[Tx], None] | None) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import apsw
 
-from cortex.db.backup import PACKED_PRIVATE_FILE, PACKED_WORK_FILES
+from cortex.db.backup import PACKED_PRIVATE_FILE, PACKED_STATE_FILES, PACKED_WORK_FILES
 from cortex.db.connect import Tx
 from cortex.db.migrate import Migration, apply
 
@@ -17,6 +17,7 @@ _OBJECTS = "SELECT type, name, tbl_name, sql FROM sqlite_schema"
 # attacker could give any object one of these names.
 _OPTIONAL = {
     ("table", "packed_private_file", "packed_private_file", PACKED_PRIVATE_FILE),
+    ("table", "packed_state_file", "packed_state_file", PACKED_STATE_FILES),
     ("table", "packed_work_file", "packed_work_file", PACKED_WORK_FILES),
     ("table", "sqlite_stat1", "sqlite_stat1", "CREATE TABLE sqlite_stat1(tbl,idx,stat)"),
     ("table", "sqlite_stat4", "sqlite_stat4", "CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample)"),

@@ -23,6 +23,7 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 import apsw
 
 from cortex.base import limits, metrics, tracing
+from cortex.base.system.files import locate_restore_plan
 from cortex.db.connect import Tx, query_value
 from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError, Unavailable
@@ -78,6 +79,8 @@ class Writer:
         self, path: str, connect: Callable[[], apsw.Connection], schema: int, batch_ops: int = limits.BATCH_OPS_MAX
     ) -> None:
         self._path = path
+        self._restore_plan = locate_restore_plan(path)
+        self._inode = _read_inode(path)
         self._connect = connect
         self._schema = schema
         self._batch_ops = batch_ops
@@ -173,6 +176,15 @@ class Writer:
         if self._connection is None:
             self._connection = self._open_connection()
         self._connection.execute("BEGIN IMMEDIATE")
+        # Check under the write lock. A write between a restore's commit and its end would be overwritten.
+        while os.access(self._restore_plan, os.F_OK):
+            from cortex.db.restore_journal import finish_restore  # a restore is rarely unfinished
+
+            self._connection.execute("ROLLBACK")
+            finish_restore(self._path)
+            self._connection.execute("BEGIN IMMEDIATE")
+        if _read_inode(self._path) not in (self._inode, None):
+            raise Unavailable(f"{self._path} was replaced while this process had it open", "restart this process")
         schema = query_value(self._connection, "PRAGMA user_version")
         if schema != self._schema:
             raise Unavailable(
@@ -273,6 +285,13 @@ class _Drain:
             except queue.Empty:
                 return
         self.closed = True
+
+
+def _read_inode(path: str) -> int | None:
+    try:
+        return os.stat(path).st_ino  # noqa: PTH116 - this runs for every transaction
+    except OSError:
+        return None
 
 
 def _run_without_savepoints(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[JobResult]:

@@ -1,5 +1,7 @@
 """The entry point of every operation: it checks permission, validates the request, then runs the operation."""
 
+import asyncio
+import os
 import typing
 from dataclasses import replace
 from functools import partial
@@ -9,6 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import limits, metrics, tracing
+from cortex.base.system.files import locate_restore_plan
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.ops import consistency, spelling, validation_errors
@@ -26,6 +29,10 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     acting = ACTING_KEY.set(ctx.caller.grant.key)
     try:
         permit(ctx.caller.grant, operation)
+        if os.access(locate_restore_plan(ctx.settings.db), os.F_OK):
+            from cortex.db.restore_journal import finish_restore  # a restore is rarely unfinished
+
+            await asyncio.to_thread(finish_restore, ctx.settings.db)
         if ctx.resource_guard is not None:
             ctx.resource_guard.check(heavy=operation.heavy, growing=operation.growing)
         with tracing.start_span(operation.name):

@@ -1,10 +1,8 @@
 """Routing of operations to the shared or the private database. Requests with an API key are never routed."""
 
-import asyncio
 import importlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from msgspec import structs
@@ -15,7 +13,6 @@ from cortex.ingest import renames
 from cortex.memory import captured, private_facts, private_record, projects
 from cortex.ops import spelling
 from cortex.ops.context import Context
-from cortex.ops.node import private_backups
 from cortex.ops.operation import Operation
 from cortex.ops.private.files import BothFiles, Run
 
@@ -28,8 +25,7 @@ _FOLLOWS_SHARES = ("fact.forget", "fact.forget_many", "fact.retract", "fact.retr
 async def route_locally(
     ctx: Context, operation: Operation, request: Any, run: Callable[[Context, Operation, Any], Awaitable[Any]]
 ) -> Any:
-    # A local backup must work even if the private database cannot be opened.
-    if ROUTES.get(operation.name) in (None, _back_up):
+    if operation.name not in ROUTES:
         return await run(ctx, operation, request)
     private = await ctx.private.open(ctx)
     if operation.name in renames.READS and ctx.database.try_read_now(projects.has_renames):
@@ -108,14 +104,6 @@ async def _import(both: BothFiles, request: Any) -> Any:
             "export and import one project at a time, or import on the server's machine",
         )
     return await _route_by_project(both, request)
-
-
-async def _back_up(both: BothFiles, request: Any) -> Any:
-    """Add the private database to a server's backup. A local backup includes it already."""
-    result = await both.shared(request)
-    target = Path(request.target)
-    error = await asyncio.to_thread(private_backups.add_to_node_backup, both.ctx.settings, target)
-    return structs.replace(result, bytes=(await asyncio.to_thread(target.stat)).st_size, private_error=error)
 
 
 async def _refuse_votes(both: BothFiles, request: Any) -> Any:
@@ -216,7 +204,6 @@ ROUTES: dict[str, Route] = {
     "project.list": _defer("listing", "list_projects"),
     "transfer.export": _defer("reading", "export"),
     "transfer.import": _import,
-    "node.backup": _back_up,
     "node.status": _read_status,
     "activity.facts": _look_up_shown_facts,
     "node.doctor": _diagnose,

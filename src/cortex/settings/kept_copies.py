@@ -65,7 +65,7 @@ def format_removals(copies: Sequence[KeptCopy]) -> str:
     return f"{commands} (`cortex doctor` then names {more:,} more)" if more > 0 else commands
 
 
-def record_backup(settings: Settings, location: str, made_at: str, deleted: Sequence[str] = ()) -> None:
+def record_backup(settings: Settings, location: str, made_at: str | None, deleted: Sequence[str] = ()) -> None:
     """Remember a new backup, and drop the deleted ones. A database in a read-only folder has no such record."""
     path = _locate_record(settings)
     with (
@@ -87,9 +87,11 @@ def _locate_record(settings: Settings) -> Path:
     return Path(f"{state_files.locate_shared_database(settings)}.backups.json")
 
 
-def _read_backups(settings: Settings) -> dict[str, str]:
+def _read_backups(settings: Settings) -> dict[str, str | None]:
     try:
-        return msgspec.json.decode(files.read_start(_locate_record(settings), _RECORD_BYTES_MAX), type=dict[str, str])
+        return msgspec.json.decode(
+            files.read_start(_locate_record(settings), _RECORD_BYTES_MAX), type=dict[str, str | None]
+        )
     except (OSError, ValueError, msgspec.DecodeError):
         return {}
 

@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 from msgspec import Struct
 
+from cortex.base.system.files import locate_restore_plan
 from cortex.base.system.invocation import ENVIRON, get_current_folder, make_absolute
 from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.settings import placeholders, project_detection, toml_file, value_types
@@ -86,6 +87,11 @@ def resolve(
     values: dict[str, Any] = {name: value for name, (value, _) in resolved.items()}
     # Resolve symlinks, because the signing key and other files are found from the database's path.
     values["db"] = project_detection.resolve_path(values["db"])
+    if os.access(locate_restore_plan(values["db"]), os.F_OK):
+        from cortex.db.restore_journal import finish_restore  # a restore is rarely unfinished
+
+        finish_restore(values["db"])  # It may replace the config file, so start again.
+        return resolve(flags=flags, environ=environ, cwd=cwd, written=written, consents=consents)
     origins = {name: origin for name, (_, origin) in resolved.items()}
     settings = Settings(**values)
     is_named_by_file = "project" in from_repository and "project" not in from_environment | from_flags

@@ -13,6 +13,8 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
+from cortex.base.system.files import UNFINISHED
+from cortex.errors import Unavailable
 from cortex.settings.table import Settings
 
 # What `forget` does about a file. `none`: the file never holds a fact's text. `erased`: `forget` removes the text, or
@@ -33,6 +35,8 @@ class StateFile(NamedTuple):
     backup: BackedUp = "none"
     # The command that removes forgotten text from a `named` file. By default the file is deleted.
     remedy: str = ""
+    # True if it must be copied through SQLite, because other processes may be writing to it.
+    is_database: bool = False
 
 
 _REBUILT = "Nothing. It is created again."
@@ -44,6 +48,7 @@ STATE_FILES: tuple[StateFile, ...] = (
         ("<db>", "<db>-wal", "<db>-shm"),
         "The shared facts, the ledger, votes and API keys.",
         "Restore a backup.",
+        is_database=True,
         text="erased",
         backup="every",
     ),
@@ -52,6 +57,7 @@ STATE_FILES: tuple[StateFile, ...] = (
         ("<db>.private", "<db>.private-wal", "<db>.private-shm"),
         "The private facts and their ledger.",
         "Restore a backup with `--only private`.",
+        is_database=True,
         text="erased",
         backup="every",
     ),
@@ -164,6 +170,7 @@ STATE_FILES: tuple[StateFile, ...] = (
         ("<data>/code/*/work.db", "<data>/code/*/work.db-wal", "<data>/code/*/work.db-shm"),
         "File versions, work sessions and commands.",
         "Restore a backup with `--workspace NAME`.",
+        is_database=True,
         backup="every",
     ),
     StateFile("code indexes", ("<data>/code",), "The code indexes and the code worker's files.", _REBUILT),
@@ -216,8 +223,8 @@ STATE_FILES: tuple[StateFile, ...] = (
     ),
     StateFile(
         "unfinished restore",
-        ("<db>.restoring",),
-        "The verified files of a restore that is being installed. The next command finishes it.",
+        ("<db>.restoring", "<data>/.<name>.restoring.cortex-*"),
+        "The plan of a restore that is being installed. The next command finishes it.",
         "The restore stays incomplete until you repeat it.",
     ),
     StateFile(
@@ -279,6 +286,57 @@ def find_state_file(settings: Settings, path: Path) -> StateFile | None:
 def list_paths(settings: Settings, row: StateFile) -> list[Path]:
     """List the existing files and folders that match a row's patterns."""
     return sorted({path for folder, pattern in _expand_patterns(settings, row) for path in folder.glob(pattern)})
+
+
+def list_entries(settings: Settings, backup: BackedUp) -> dict[str, Path]:
+    """List the files of this kind of backup by their names in it, apart from the databases and the signing key.
+
+    A name is `home/PATH`, or `beside/PATH` for `<db>.PATH`, so a backup can be restored to other paths.
+    """
+    database = locate_shared_database(settings)
+    entries: dict[str, Path] = {}
+    for pattern in _list_entry_patterns(backup):
+        root, _, rest = pattern.partition("/")
+        if root == "beside" and settings.url is not None:
+            continue  # A local database is not part of a server's memory.
+        folder, start = (settings.home, "") if root == "home" else (database.parent, f"{database.name}.")
+        for path in sorted(folder.glob(glob.escape(start) + rest)):
+            entries.update(_walk_files(f"{root}/{path.relative_to(folder).as_posix().removeprefix(start)}", path))
+    return entries
+
+
+def is_entry(name: str, backup: BackedUp) -> bool:
+    """Check whether a restore may write the file with this name in a backup."""
+    parts = tuple(name.split("/"))
+    is_plain = {"", ".", ".."}.isdisjoint(parts) and {"\\", ":", "\0"}.isdisjoint(name)
+    return is_plain and any(_is_covered(parts, pattern.split("/")) for pattern in _list_entry_patterns(backup))
+
+
+def locate_entry(settings: Settings, name: str) -> Path:
+    root, _, rest = name.partition("/")
+    return settings.home / rest if root == "home" else Path(f"{locate_shared_database(settings)}.{rest}")
+
+
+def _list_entry_patterns(backup: BackedUp) -> list[str]:
+    patterns = (one for row in STATE_FILES if row.backup == backup and not row.is_database for one in row.patterns)
+    return [one.replace("<home>", "home").replace("<db>.", "beside/") for one in patterns if "<key>" not in one]
+
+
+def _walk_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
+    if name.endswith((".lock", ".bak")) or UNFINISHED in path.name:
+        return
+    try:
+        if path.is_dir():
+            for child in sorted(path.iterdir()):
+                yield from _walk_files(f"{name}/{child.name}", child)
+        elif path.is_file():
+            if ":" in name or "\\" in name:
+                raise Unavailable(
+                    f"cannot back up {path}: its name has a colon or backslash", "rename or move the file"
+                )
+            yield name, path
+    except OSError as error:
+        raise Unavailable(f"cannot read {path}: {error.strerror}", "no backup was written") from None
 
 
 def locate_shared_database(settings: Settings) -> Path:

@@ -39,7 +39,7 @@ SHARED_ONLY = {
     "ledger": "accept checkpoint checkpoints export verify_external",
     "lock": "list release take",
     "model": "pull status",
-    "node": "health init repair_clock",
+    "node": "backup health init repair_clock",  # a backup copies the private database without opening it for requests
     "policy": "confirm_clock set",
     "private": "enable",
     "search": "semantic",

@@ -44,6 +44,11 @@ def stat_or_none(path: Path) -> os.stat_result | None:
         raise Invalid(f"invalid path {str(path)!r}", "remove the NUL character") from None
 
 
+def locate_restore_plan(database: Path | str) -> str:
+    """Return the path of the file that exists while a restore of a shared or private database is being installed."""
+    return f"{str(database).removesuffix('.private')}.restoring"
+
+
 def is_url(location: str) -> bool:
     """Check whether a location begins with a scheme such as `s3://`. A single letter is a Windows drive."""
     if location.lower().startswith("s3:"):

@@ -21,6 +21,7 @@ from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, print_result
 from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
+from cortex.memory import private_record
 from cortex.ops.operation import Cli, Operation
 from cortex.settings import Settings
 
@@ -72,7 +73,8 @@ class BackupCommand(OperationCommand):
             if not with_keys:
                 return print_result(self._copy_database(settings, target, passphrase_file), as_json=global_options.json)
             refuse_existing(Path(target))
-        require_file(loaded)
+        if not (settings.private_db.exists() or private_record.find_loss(settings)):
+            require_file(loaded)
         from cortex.backup import back_up_all  # loads libsodium, which help and a plain backup do not need
 
         passphrase = read_passphrase(settings, passphrase_file, confirm=True)

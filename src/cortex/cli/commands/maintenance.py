@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from cortex.backup import Restored
+    from cortex.backup.restore_database import Part
     from cortex.settings import Settings
 
 
@@ -49,11 +50,18 @@ def read_passphrase(settings: Settings, file: BinaryIO | None, *, confirm: bool)
 
 @click.command(cls=CommandLine, params=[make_passphrase_option()])
 @click.argument("source", metavar="FROM", type=click.Path())
+@click.option("--only", type=click.Choice(["shared", "private"]), help="Restore only this database.")
 @click.option("--workspace", metavar="NAME", help="Restore only this code memory workspace.")
 @click.option("--restore-forgotten", is_flag=True, help="Also restore facts forgotten or retracted since the backup.")
 @click.pass_context
 def restore(
-    ctx: click.Context, source: str, passphrase_file: BinaryIO | None, workspace: str | None, *, restore_forgotten: bool
+    ctx: click.Context,
+    source: str,
+    passphrase_file: BinaryIO | None,
+    workspace: str | None,
+    *,
+    only: Part | None,
+    restore_forgotten: bool,
 ) -> int:
     """Replace the database with a backup.
 
@@ -61,7 +69,8 @@ def restore(
     continues under a new origin. A restore does not bring back revoked keys, or retracted or forgotten facts.
 
     FROM is a file or s3://BUCKET/NAME. Pass a folder or s3://BUCKET/PREFIX/ to restore the newest backup in it. An
-    encrypted backup needs its passphrase, and also restores keys and settings.
+    encrypted backup needs its passphrase, and also restores keys and settings. A server's client restores only its
+    private facts.
     """
     # Imported here, so that help does not wait for the database and the operations.
     from cortex import backup as maintenance
@@ -71,23 +80,26 @@ def restore(
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
-    settings = load(options, file=True).settings
+    settings = load(options, file=workspace is not None or only == "shared").settings
     is_encrypted = is_url(source) or is_folder_path(source) or is_archive(Path(source))
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
         if workspace is not None:
             from cortex.backup.workspace_restore import restore_workspace  # loads code memory
 
-            if restore_forgotten:
-                raise Invalid("--restore-forgotten cannot be combined with --workspace", "pass only one of them")
+            if restore_forgotten or only:
+                option = "--only" if only else "--restore-forgotten"
+                raise Invalid(f"{option} cannot be combined with --workspace", "pass only one of them")
             return print_result(
                 restore_workspace(settings, source, workspace, passphrase, progress), as_json=options.json
             )
         if passphrase is None:
-            restored = maintenance.restore(settings, Path(source), progress, restore_forgotten=restore_forgotten)
+            restored = maintenance.restore(
+                settings, Path(source), progress, restore_forgotten=restore_forgotten, only=only
+            )
         else:
             restored = maintenance.restore_all(
-                settings, source, passphrase, progress, restore_forgotten=restore_forgotten
+                settings, source, passphrase, progress, restore_forgotten=restore_forgotten, only=only
             )
     if options.json:
         return print_result(restored, as_json=True)
@@ -100,13 +112,13 @@ def _format_restored(restored: Restored) -> Iterator[str]:
     from cortex.cli.output import plain  # help does not need it
 
     excluded = ["forgotten", "forgotten_ids", "undone", "undone_more", "untold", "files_before", "settings_changed"]
-    excluded += ["carried_over", "carried_over_more", "dropped", "warnings", "workspace_notes", "private"]
+    excluded += ["carried_over", "carried_over_more", "dropped", "warnings", "workspace_notes", "private", "notes"]
     optional = ("files", "workspaces", "workspace_errors", "note", "votes_note")
     excluded += [name for name in optional if not getattr(restored, name)]
     yield from plain.render_fields_except(restored, excluded)
     yield from (f"saved a replaced file as {one_line(path)}" for path in restored.files_before)
     yield from (f"setting {one_line(change)}" for change in restored.settings_changed)
-    yield from map(one_line, restored.workspace_notes)
+    yield from map(one_line, [*restored.workspace_notes, *restored.notes])
     yield from _format_carried_over(restored)
     yield from _format_forgotten(restored)
     if restored.undone:

@@ -8,15 +8,12 @@ from typing import NamedTuple
 
 import apsw
 
-from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress, ignore_progress
-from cortex.base.system import private_files
 from cortex.code import work_file
 from cortex.code.storage import transaction
 from cortex.code.versions.budget import list_pinned
 from cortex.code.work_file import WORK_FILE_NAME
-from cortex.code.workspaces.registry import change_registry
 from cortex.code.workspaces.verification import check_work_file
 from cortex.db import backup
 from cortex.db.connect import Tx, create_file
@@ -24,13 +21,6 @@ from cortex.errors import Corrupt, CortexError, Invalid
 
 _PART_BYTES = 1 << 20
 _WORKSPACE_ID = re.compile(r"\w[\w.-]*")
-
-
-class InstalledWorkFile(NamedTuple):
-    """The path of the saved copy of the replaced database, and a note on forgotten versions and changed commands."""
-
-    kept: Path | None
-    note: str | None
 
 
 def pack_work_files(code_folder: Path, target: Tx) -> list[str]:
@@ -102,39 +92,36 @@ def _read_name(path: Path) -> str | None:
     return None
 
 
-def install_work_file(code_folder: Path, unpacked: Path, *, restore_forgotten: bool = False) -> InstalledWorkFile:
-    """Install an unpacked workspace database, without the versions that were forgotten after the backup."""
-    path = code_folder / unpacked.name / WORK_FILE_NAME
-    stamp = "".join(filter(str.isdigit, times.now()))
-    backup_path = path.with_name(f"{path.name}.before-restore-{stamp}.bak")
-    private_files.make_folder(code_folder)
-    with change_registry(code_folder), closing(_open(unpacked)) as source:
-        private_files.make_folder(path.parent)
-        existed = path.exists()
-        note = None if existed else f"workspace {unpacked.name} was missing or deleted here, and was restored"
-        if existed and not restore_forgotten:
-            note = _erase_forgotten(path, source)
-        if existed:
-            note = "; ".join(filter(None, [note, _compare_commands(path, source)])) or None
-        if not (existed and _overwrite(path, source, backup_path)):
-            for suffix in ("-wal", "-shm", ""):
-                if (part := Path(f"{path}{suffix}")).exists():
-                    part.rename(f"{backup_path}{suffix}")
-            backup.copy_to(source, path)
-    return InstalledWorkFile(backup_path if existed else None, note)
+class CarriedVersions(NamedTuple):
+    """A note on forgotten versions and changed commands, and whether the replaced workspace could be read."""
+
+    note: str | None
+    is_complete: bool = True
 
 
-def _erase_forgotten(path: Path, source: Tx) -> str | None:
-    """Erase from `source` the contents that the database at `path` has forgotten. Return a line for the report."""
-    workspace = path.parent.name
-    try:
-        with closing(_open(path)) as current, work_file.translate_errors(path):
-            marked = {str(blob) for (blob,) in current.execute("SELECT oid FROM version WHERE omitted = 'forgotten'")}
-            # Snapshot files are never pruned, so a missing one must have been forgotten. It has no version row to
-            # record that.
-            missing = (marked | list_pinned(current)).difference(work_file.list_contents(current))
-    except Corrupt:
-        return f"workspace {workspace} was damaged, so versions forgotten since the backup are back: see `vfs forget`"
+def carry_over_versions(unpacked: Path, replaced: Path | None, *, restore_forgotten: bool) -> CarriedVersions:
+    """Apply to an unpacked workspace the erasures and revocations in a copy of the workspace that it replaces."""
+    workspace = unpacked.name
+    if replaced is None:
+        return CarriedVersions(f"workspace {workspace} was missing or deleted here, and was restored")
+    with closing(_open(unpacked)) as source:
+        try:
+            with closing(_open(replaced)) as current, work_file.translate_errors(replaced):
+                notes = [] if restore_forgotten else [_erase_forgotten(workspace, current, source)]
+                notes.append(_compare_commands(workspace, current, source))
+        except Corrupt:
+            note = (
+                f"workspace {workspace} was damaged, so versions forgotten since the backup are back: see `vfs forget`"
+            )
+            return CarriedVersions(note, is_complete=False)
+    return CarriedVersions("; ".join(filter(None, notes)) or None)
+
+
+def _erase_forgotten(workspace: str, current: Tx, source: Tx) -> str | None:
+    """Erase from `source` the contents that `current` has forgotten. Return a line for the report."""
+    marked = {str(blob) for (blob,) in current.execute("SELECT oid FROM version WHERE omitted = 'forgotten'")}
+    # Snapshot files are never pruned, so a missing one must have been forgotten. It has no version row to record that.
+    missing = (marked | list_pinned(current)).difference(work_file.list_contents(current))
     blobs = missing.intersection(work_file.list_contents(source))
     if not blobs:
         return None
@@ -143,38 +130,18 @@ def _erase_forgotten(path: Path, source: Tx) -> str | None:
     return f"workspace {workspace}: {format_count(len(blobs), 'forgotten file version')} not restored"
 
 
-def _compare_commands(path: Path, source: Tx) -> str | None:
+def _compare_commands(workspace: str, current: Tx, source: Tx) -> str | None:
     """Report the commands in `source` that were unset or changed after the backup, and disallow remote use of them."""
     query = "SELECT name, command, allow_remote FROM command"
-    try:
-        with closing(_open(path)) as current, work_file.translate_errors(path):
-            changed = set(source.execute(query)).difference(current.execute(query))
-    except Corrupt:
-        return None  # the report already says that the workspace was damaged
+    changed = set(source.execute(query)).difference(current.execute(query))
     if not (names := sorted(str(name) for name, *_ in changed)):
         return None
     with transaction(source) as tx:
         tx.executemany("UPDATE command SET allow_remote = 0 WHERE name = ?", [(name,) for name in names])
     return (
-        f"workspace {path.parent.name}: commands that were unset or changed are back, for local use only:"
+        f"workspace {workspace}: commands that were unset or changed are back, for local use only:"
         f" {', '.join(names)} (see `cortex command list`)"
     )
-
-
-def _overwrite(path: Path, source: Tx, backup_path: Path) -> bool:
-    """Overwrite a database in place, since other processes may have it open. Return False if it is damaged."""
-    try:
-        with (
-            closing(_open(path)) as target,
-            closing(_open(path)) as reader,
-            target.backup("main", source, "main") as copying,
-        ):
-            copying.step(0)  # take the write lock, so that the saved copy misses no commit
-            backup.copy_to(reader, backup_path)
-            copying.step(-1)
-    except (Corrupt, apsw.CorruptError):
-        return False
-    return True
 
 
 def _open(path: Path) -> Tx:

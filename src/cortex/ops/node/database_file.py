@@ -25,7 +25,6 @@ from cortex.ops.activity.model import ClientActivity
 from cortex.ops.context import Context
 from cortex.ops.node import model_advice
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
-from cortex.ops.node.private_backups import pack_private_file
 from cortex.ops.node_state import code_files
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.review.files import count_waiting
@@ -278,6 +277,7 @@ class BackedUp(Struct, frozen=True, kw_only=True):
     bytes: int
     workspace_errors: Annotated[list[str], Meta(description="Errors of the workspaces that were left out.")] = []
     private_error: Annotated[str | None, Meta(description="The reason if the private database was left out.")] = None
+    note: Annotated[str | None, Meta(description="Set if the backup holds only private facts.")] = None
 
     @property
     def exit_code(self) -> int:
@@ -310,6 +310,10 @@ async def make_backup(ctx: Context, request: Backup) -> BackedUp:
 
 
 def _write_backup(tx: Tx, target: Path, ctx: Context) -> BackedUp:
+    from cortex.ops.node.private_backups import pack_personal_files
+    from cortex.settings import kept_copies  # imported late to keep `status` fast
+
+    began_at = times.now()
     errors: list[str] = []
     private_error = None
 
@@ -317,9 +321,11 @@ def _write_backup(tx: Tx, target: Path, ctx: Context) -> BackedUp:
         nonlocal private_error
         code_files.add_work_files(ctx.settings, errors, copy)
         if ctx.caller.grant.key is None:  # An API key never gets the private database.
-            private_error = pack_private_file(ctx.settings.private_db, copy, ctx.settings.busy_timeout_ms)
+            private_error = pack_personal_files(ctx.settings, copy)
 
     backup.copy_to(tx, target, add_attachments)
+    if ctx.caller.grant.key is None:  # A server deletes its copy after sending it.
+        kept_copies.record_backup(ctx.settings, str(target.absolute()), began_at)
     return BackedUp(
         path=str(target.absolute()), bytes=_measure_file(target), workspace_errors=errors, private_error=private_error
     )

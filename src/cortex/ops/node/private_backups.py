@@ -1,4 +1,7 @@
-"""Packs the private database into a backup of the shared one. It goes into a table that only backups have."""
+"""The parts of a backup that belong to this machine's owner: the private database and the followed files.
+
+They go into tables that only backups have.
+"""
 
 from contextlib import closing, suppress
 from pathlib import Path
@@ -8,16 +11,32 @@ import apsw
 
 from cortex.base.system import files
 from cortex.db import backup
-from cortex.db.connect import Tx, connect
+from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
-from cortex.errors import CortexError
-from cortex.memory import private_facts
-from cortex.settings import Settings
+from cortex.errors import Corrupt, CortexError
+from cortex.memory import private_record
+from cortex.settings import Settings, state_files
+
+PRIVATE_ONLY_NOTE = "only your private facts are in this backup; the shared facts are on the server"
 
 _PART_BYTES = 1 << 20
+_CONTAINER_ID = 0x43747850  # "CtxP"
 
 
-def pack_private_file(path: Path, target: Tx, busy_timeout_ms: int) -> str | None:
+def pack_personal_files(settings: Settings, target: Tx) -> str | None:
+    """Add the private database and the state files to a backup. Return an error message if the former is left out."""
+    target.execute("DROP TABLE IF EXISTS packed_private_file; DROP TABLE IF EXISTS packed_state_file")
+    if entries := state_files.list_entries(settings, "every"):
+        target.execute(backup.PACKED_STATE_FILES)
+        for name, path in entries.items():
+            with suppress(FileNotFoundError):  # its source has just been removed
+                target.execute("INSERT INTO packed_state_file VALUES (?, ?)", (name, path.read_bytes()))
+    if loss := private_record.find_loss(settings):
+        return f"{loss.message}, so the backup has no private facts; {loss.hint}"
+    return _pack_private_file(settings.private_db, target, settings.busy_timeout_ms)
+
+
+def _pack_private_file(path: Path, target: Tx, busy_timeout_ms: int) -> str | None:
     """Add the private database at `path`, if any, to the backup `target`. Return an error message if that fails."""
     if not path.exists():
         return None
@@ -38,40 +57,50 @@ def pack_private_file(path: Path, target: Tx, busy_timeout_ms: int) -> str | Non
 
 
 def add_to_node_backup(settings: Settings, target: Path) -> str | None:
-    """Add the private database of `settings` to a backup from a server. Return an error message if that fails."""
+    """Like `pack_personal_files`, for a backup that a server has sent."""
     try:
         with closing(connect(target, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             tx.execute("BEGIN IMMEDIATE")
-            error = pack_private_file(settings.db, tx, settings.busy_timeout_ms)
+            error = pack_personal_files(settings, tx)
             tx.execute("COMMIT")
     except apsw.Error as cause:
         return f"the private database was left out: {translate(cause, str(target)).message}"
     return error
 
 
-def unpack_private_file(settings: Settings, copy: Path) -> Path | None:
-    """Extract the private database from a backup's working copy and erase it there. Return None if it has none."""
-    path = copy.with_name("private.db")
-    with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-        if not tx.table_exists("main", "packed_private_file"):
-            return None
-        rows: Any = tx.execute("SELECT data FROM packed_private_file ORDER BY rowid")
-        with files.create_file(path) as file:
-            file.writelines(data for (data,) in rows)
-        tx.execute("PRAGMA secure_delete = ON").fetchall()
-        tx.execute("DROP TABLE packed_private_file")
-    _carry_keeps_user(settings, path)
+def create_container() -> Tx:
+    """Create the start of a backup that has no shared database.
+
+    It has its own application id, so that no version of Cortex restores it as an empty shared database.
+    """
+    container = apsw.Connection(":memory:")
+    container.execute(f"PRAGMA application_id = {_CONTAINER_ID}")
+    return container
+
+
+def is_private_only(tx: Tx) -> bool:
+    return query_value(tx, "PRAGMA application_id") == _CONTAINER_ID
+
+
+def unpack_private_file(tx: Tx, path: Path) -> Path | None:
+    """Extract a backup's private database to `path`. Return None if it has none."""
+    if not tx.table_exists("main", "packed_private_file"):
+        return None
+    rows: Any = tx.execute("SELECT data FROM packed_private_file ORDER BY rowid")
+    with files.create_file(path) as file:
+        file.writelines(data for (data,) in rows)
+    with closing(connect(path, busy_timeout_ms=0)) as unpacked:
+        backup.check_integrity(unpacked, "the private database in the backup")
     return path
 
 
-def _carry_keeps_user(settings: Settings, unpacked: Path) -> None:
-    """Keep the `user` project private, even if the restored backup is from before it became private."""
-    keeps = False
-    # Ignore a damaged database here. The restore reports it.
-    with suppress(apsw.Error, CortexError):
-        if settings.private_db.exists():
-            with closing(connect(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as current:
-                keeps = private_facts.has_private_user_project(current)
-    if keeps:
-        with closing(connect(unpacked, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-            private_facts.set_keeps_user(tx, keeps=True)
+def read_state_files(tx: Tx) -> dict[str, bytes]:
+    """Return the content of a backup's state files by their entry names."""
+    if not tx.table_exists("main", "packed_state_file"):
+        return {}
+    entries = {}
+    for name, data in tx.execute("SELECT name, data FROM packed_state_file"):
+        if not (isinstance(name, str) and isinstance(data, bytes) and state_files.is_entry(name, "every")):
+            raise Corrupt(f"the backup contains an unexpected entry: {str(name)[:200]!r}", "nothing was changed")
+        entries[name] = data
+    return entries

@@ -3,6 +3,7 @@
 import os
 import shlex
 import urllib.parse
+from collections.abc import Collection
 from enum import IntEnum, auto
 from pathlib import Path
 from typing import Annotated, Any, cast
@@ -62,14 +63,16 @@ class RestoreDiff(Struct, frozen=True, kw_only=True):
     revived: int = 0
 
 
-def compare(tx: Tx, replaced: Path) -> RestoreDiff:
-    """Compare the restored database with a copy of the replaced one. Read errors are reported, not raised."""
+def compare(tx: Tx, replaced: Path, erased: Collection[str]) -> RestoreDiff:
+    """Compare the restored database with the attached one that it replaces, in which `erased` were forgotten.
+
+    Messages call that database `replaced`. Read errors are reported, not raised.
+    """
     forgotten: int | None = None
     ids: list[str] = []
     undone: list[tuple[_Rank, int, RevertedChange]] = []
     try:
-        attach_replaced(tx, replaced)
-        forgotten, ids = _find_unforgotten(tx)
+        forgotten, ids = _find_unforgotten(tx, erased)
         undone, untold = _list_undone_changes(tx, replaced)
     except (apsw.Error, UnicodeDecodeError, CortexError) as error:
         untold = [f"cannot compare {replaced} with the backup: {_describe_error(error, replaced)}"]
@@ -86,7 +89,6 @@ def compare(tx: Tx, replaced: Path) -> RestoreDiff:
 
 def attach_replaced(tx: Tx, replaced: Path) -> None:
     tx.execute("ATTACH ? AS replaced", (f"file:{urllib.parse.quote(os.fsencode(replaced))}?mode=ro",))
-    tx.execute("BEGIN")
 
 
 def _describe_error(error: Exception, path: Path) -> str:
@@ -94,18 +96,11 @@ def _describe_error(error: Exception, path: Path) -> str:
     return translated.message if isinstance(translated, CortexError) else str(translated)
 
 
-def _find_unforgotten(tx: Tx) -> tuple[int, list[str]]:
+def _find_unforgotten(tx: Tx, erased: Collection[str]) -> tuple[int, list[str]]:
     """Count the forgotten facts that the restore brought back, and list the first few ids."""
-    rows: Any = tx.execute(
-        "SELECT o.id FROM replaced.fact AS o CROSS JOIN main.fact AS n ON n.id = o.id"
-        " WHERE o.erased_at IS NOT NULL AND n.erased_at IS NULL ORDER BY o.id"
-    )
-    count, ids = 0, []
-    for (fact,) in rows:
-        count += 1
-        if count <= RESTORE_REPORTED_MAX:
-            ids.append(fact)
-    return count, ids
+    query = "SELECT 1 FROM main.fact WHERE id = ? AND erased_at IS NULL"
+    ids = sorted(fact_id for fact_id in erased if query_value(tx, query, (fact_id,)))
+    return len(ids), ids[:RESTORE_REPORTED_MAX]
 
 
 def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple["_Rank", int, RevertedChange]], list[str]]:

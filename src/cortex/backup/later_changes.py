@@ -1,0 +1,407 @@
+"""Decides which removals since a backup still apply after its restore. Nothing here writes.
+
+Many changes remove one fact and add another: a replacement, an edited or moved file, an undone retraction, a merge of
+repeats, `private share`. A restore drops the newer fact, so repeating only the removal would lose the statement. A
+removal therefore applies only if it stands alone, or if its other half survives the restore.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.base import times
+from cortex.db.backup import read_memory_id
+from cortex.db.connect import Tx, query_value
+from cortex.ledger.mark_entries import CONTINUED_BY
+from cortex.memory import histories, import_marks, private_record, projects, replacements, slots
+from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.review import undo_log
+from cortex.settings.project_detection import USER
+
+_VERSIONS = (
+    "SELECT r.fact_id, r.project_id, r.content, r.key, r.source, r.meta, r.valid_from, r.valid_until, r.recorded_at,"
+    " r.retired_at, coalesce(r.retired_log, r.log), coalesce(r.retired_idx, r.idx) FROM revision AS r"
+)
+# The backup's facts that were revised, retracted, erased or continued since.
+_CHANGED = (
+    "SELECT n.fact_id FROM main.revision AS n WHERE n.retired_at IS NULL AND ("
+    " NOT EXISTS (SELECT 1 FROM replaced.revision AS o WHERE o.rev = n.rev AND o.retired_at IS NULL)"
+    f" OR EXISTS (SELECT 1 FROM replaced.transactions WHERE subject = '{CONTINUED_BY}' || substr(n.fact_id, 9)))"
+)
+# The facts that each switch of the private database moves there.
+_MOVED_BY = {
+    "keeps_user": f"SELECT fact_id FROM revision WHERE project_id = (SELECT id FROM project WHERE name = '{USER}')",
+    "keeps_episodes": "SELECT fact_id FROM revision WHERE type = 'episode'",
+}
+_RECORDED = "SELECT 1 FROM fact WHERE id = ?1 UNION ALL SELECT 1 FROM transactions WHERE subject = ?1"
+
+
+class Version(NamedTuple):
+    """A revision of a fact. `log` and `idx` locate the ledger entry that last changed it."""
+
+    id: str
+    project_id: int
+    content: str
+    key: str | None
+    source: str | None
+    meta: str | None
+    valid_from: str
+    valid_until: str | None
+    recorded_at: str
+    retired_at: str | None
+    log: int
+    idx: int
+
+    def has_ended(self) -> bool:
+        return self.valid_until is not None and self.valid_until <= times.now()
+
+    def read_meta(self, name: str) -> Any:
+        return msgspec.json.decode(self.meta or "{}").get(name)
+
+    def list_documents(self) -> list[str]:
+        if import_marks.FilePart(self.content, self.key, self.source, self.meta, None, None).is_section:
+            return [str(self.source).rpartition("#")[0]]
+        return import_marks.list_files(self.meta)
+
+
+class Removal(NamedTuple):
+    """A fact of the backup to end at `until`, or to retract if that is None. `link` names its replacement."""
+
+    fact_id: str
+    until: str | None = None
+    link: str | None = None
+    is_imported: bool = False
+
+
+@dataclass(eq=False)
+class Side:
+    """The shared or the private database, in the backup and as it is now. Either may be missing.
+
+    `current` is also attached to `backup` as `replaced`. `lost` names its tables that could not be read in full.
+    """
+
+    backup: Tx | None
+    current: Tx | None
+    is_restored: bool
+    lost: frozenset[str] = frozenset()
+
+    def survives(self, fact_id: str) -> bool:
+        return read_version(self.backup if self.is_restored else self.current, fact_id) is not None
+
+    @property
+    def is_unreadable(self) -> bool:
+        """True if both records of the erasures are lost."""
+        return {"fact", "transactions"} <= self.lost
+
+    @cached_property
+    def is_other_memory(self) -> bool:
+        """True if the current database does not descend from the same one as the backup."""
+        if self.backup is None or self.current is None or "answer_lock" in self.lost:
+            return False
+        return read_memory_id(self.backup) != read_memory_id(self.current)
+
+    @cached_property
+    def former_projects(self) -> dict[str, str]:
+        """The projects that were renamed since the backup, with the names that the restore gives them back."""
+        if not self.is_restored or self.current is None:
+            return {}
+        names = select_ids(self.backup, "SELECT name FROM project")
+        renamed = {projects.follow_renames(self.current, name): name for name in names}
+        return {new: old for new, old in renamed.items() if new not in names}
+
+    def is_dismissed(self, fact_id: str) -> bool:
+        """Check whether a person retracted a fact and did not undo that. A file's next edit does not undo it."""
+        version = read_version(self.current, fact_id)
+        if self.current is None or version is None or version.retired_at is None:
+            return False
+        if import_marks.is_import_entry(self.current, version.log, version.idx):
+            return False
+        later = self.find_later(fact_id)
+        return later is None or bool(self.list_imported_numbers(later))
+
+    def list_imported_numbers(self, fact_id: str) -> list[int]:
+        """List the numbers of a fact's revisions that an import wrote."""
+        is_imported = import_marks.build_is_import_sql("r.log", "r.idx")
+        query = f"SELECT r.number FROM revision AS r WHERE r.fact_id = ? AND ({is_imported}) ORDER BY 1"
+        rows: Any = () if self.current is None else self.current.execute(query, (fact_id,))
+        return [number for (number,) in rows]
+
+    def list_dismissed_entries(self) -> list[str]:
+        """List the newer entries of files that a person retracted. Without them, the next import would revive them."""
+        if self.is_other_memory:
+            return []
+        newer = dict.fromkeys(one.id for one in self.list_newer() if one.list_documents())
+        return [fact_id for fact_id in newer if self.is_dismissed(fact_id)]
+
+    @cached_property
+    def erased(self) -> set[str]:
+        erased = select_ids(self.current, "SELECT id FROM fact WHERE erased_at IS NOT NULL")
+        if "fact" in self.lost:
+            erased += select_ids(self.current, "SELECT subject FROM transactions WHERE kind = 'erase'")
+        return set(erased)
+
+    def list_newer(self) -> Iterator[Version]:
+        """Yield every revision of the facts that the backup lacks."""
+        if self.backup is None or self.current is None:
+            return
+        query = "SELECT fact_id FROM replaced.revision EXCEPT SELECT id FROM main.fact"
+        for fact_id in select_ids(self.backup, query):
+            yield from map(Version._make, self.current.execute(f"{_VERSIONS} WHERE r.fact_id = ?", (fact_id,)))
+
+    @cached_property
+    def newer_labels(self) -> dict[tuple[int, str, str], str]:
+        """The newer facts by their project and their text, key or document."""
+        labels = {}
+        for version in self.list_newer():
+            labels[version.project_id, "text", import_marks.hash_text(version.content)] = version.id
+            if version.key is not None and version.retired_at is None:
+                labels[version.project_id, "key", version.key] = version.id
+            for name in version.list_documents():
+                labels[version.project_id, "document", name] = version.id
+        return labels
+
+    def find_later(self, fact_id: str) -> str | None:
+        """Return the fact that continues this one. Earlier versions recorded no link, so a copy of its text counts."""
+        if self.current is not None and (later := histories.list_later(self.current, fact_id)):
+            return later[-1]
+        version = read_version(self.current, fact_id)
+        if version is None or not (version.retired_at or version.has_ended()):
+            return None
+        copy_id = self.newer_labels.get((version.project_id, "text", import_marks.hash_text(version.content)))
+        return None if copy_id == fact_id else copy_id
+
+
+class LaterChanges:
+    """The changes to both databases since the backup. With `is_remote`, the shared facts are on a server."""
+
+    def __init__(self, shared: Side, private: Side, *, is_remote: bool, switches: set[str]) -> None:
+        """`switches` are those of `private_record` that may be on."""
+        self.shared = shared
+        self.private = private
+        self._is_remote = is_remote
+        # Facts that were either made private or forgotten. Only the lost private database could tell.
+        self.doubtful = self._list_doubtful(switches)
+
+    def list_moved(self) -> list[str]:
+        """List the backup's shared facts that have since moved to the private database."""
+        private = select_ids(self.private.current, "SELECT id FROM fact UNION SELECT fact_id FROM revision")
+        moved = [one for one in sorted(self.doubtful.union(private)) if read_version(self.shared.backup, one)]
+        return [one for one in moved if not _is_recorded(self.private.backup, one)]
+
+    def is_private(self, fact_id: str) -> bool:
+        """Check whether a fact left the shared database because it became private, and was not forgotten since."""
+        return self.private.survives(fact_id) and fact_id not in self.private.erased
+
+    def _list_doubtful(self, switches: set[str]) -> set[str]:
+        private = self.private
+        if private.current is not None and not private.is_unreadable:
+            return set()
+        if private.backup is not None:
+            switches = switches - private_record.read_switches(private.backup)
+        return self.shared.erased & {
+            one for name in switches for one in select_ids(self.shared.backup, _MOVED_BY[name])
+        }
+
+    @cached_property
+    def shares(self) -> dict[str, str]:
+        """The shared id of each private fact that was erased because it was shared."""
+        current = self.private.current
+        if current is None or not self.private.erased:
+            return {}
+        # Earlier versions recorded no link, but the shared fact has the private one's text and start.
+        copies = {(one.valid_from, import_marks.hash_text(one.content)): one.id for one in self.shared.list_newer()}
+        shares = {}
+        for fact_id in self.private.erased:
+            shared_id = histories.find_shared_id(current, fact_id)
+            if shared_id is None and (version := read_version(self.private.backup, fact_id)):
+                shared_id = copies.get((version.valid_from, import_marks.hash_text(version.content)))
+            if shared_id is not None and shared_id not in self.shared.erased:
+                shares[fact_id] = shared_id
+        return shares
+
+    @cached_property
+    def unshared(self) -> set[str]:
+        """The private facts whose sharing the restore undoes."""
+        return {one for one, shared_id in self.shares.items() if not self._survives(self.shared, shared_id)}
+
+    @cached_property
+    def _forgotten(self) -> set[str]:
+        """The forgotten facts, with the versions of their histories that only the backup has."""
+        private = [tx for tx in (self.private.current, self.private.backup) if tx is not None]
+        moved = {one for one in self.shared.erased if any(_is_recorded(tx, one) for tx in private)}
+        found = (self.shared.erased - moved - self.doubtful) | self.private.erased.difference(self.shares)
+        if self.private.backup is not None:
+            found.update(histories.collect_ids(self.private.backup, found))
+            found.update([histories.find_shared_id(self.private.backup, one) or one for one in found])
+        if self.shared.backup is not None:
+            found.update(histories.collect_ids(self.shared.backup, found))
+        return found
+
+    def list_erasures(self, side: Side) -> list[str]:
+        """List the facts that must be erased in a restored database, including those that its backup lacks."""
+        versions = {one for one in self._forgotten if side.survives(one) and not _is_recorded(side.current, one)}
+        erased = (side.erased | versions) - self.unshared
+        if not self.private.is_restored:
+            erased -= self.doubtful
+        return sorted(erased.difference(select_ids(side.backup, "SELECT id FROM fact WHERE erased_at IS NOT NULL")))
+
+    def list_removals(self, side: Side) -> list[Removal]:
+        """List the retractions and endings to repeat in a restored database."""
+        if side.current is None:
+            return []
+        versions = (read_version(side.backup, one) for one in select_ids(side.backup, _CHANGED))
+        return [removal for old in versions if old and (removal := self._decide_removal(side, old))]
+
+    def _decide_removal(self, own: Side, old: Version) -> Removal | None:
+        now = read_version(own.current, old.id)
+        if now is not None and now.has_ended() and not now.retired_at and _is_shadowed(own.backup, old):
+            return Removal(old.id, now.valid_until)  # Otherwise it would return if its key's newer value is removed.
+        side, last_id = self._follow_history(own, old.id)
+        if side.current is None or (last_id != old.id and old.has_ended()):
+            return None
+        if "revision" in side.lost:
+            query = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'retract'"
+            is_retracted = query_value(side.current, query, (last_id,)) and not self._was_merged_into_newer(last_id)
+            return Removal(old.id) if is_retracted else None
+        last = read_version(side.current, last_id)
+        if last is None:
+            return None
+        is_imported = import_marks.is_import_entry(side.current, last.log, last.idx)
+        has_new_entries = any((last.project_id, "document", one) in side.newer_labels for one in last.list_documents())
+        if has_new_entries and (is_imported or ("transactions" in side.lost and not last.retired_at)):
+            return None  # The whole document returns to its state in the backup.
+        if last.retired_at is not None:
+            return None if self._was_merged_into_newer(last_id) else Removal(old.id, is_imported=is_imported)
+        is_later_end = last.recorded_at > old.recorded_at and str(last.valid_until) > old.valid_from
+        if not (last.has_ended() and is_later_end) or old.has_ended():
+            return None
+        link = last.read_meta(replacements.REPLACED_BY)
+        if isinstance(link, str):
+            is_whole = last_id == old.id and self._has_surviving_replacement(last)
+            return Removal(old.id, last.valid_until, link) if is_whole else None
+        if (last.project_id, "key", last.key) in side.newer_labels and last_id == old.id:
+            return None
+        return Removal(old.id, last.valid_until, is_imported=is_imported)
+
+    def _follow_history(self, side: Side, fact_id: str) -> tuple[Side, str]:
+        """Follow a statement through the versions that the restore drops, and return the last one."""
+        seen = {fact_id}
+        while True:
+            later = side.find_later(fact_id)
+            if later is None and side is self.private and fact_id in self.unshared:
+                side = self.shared
+                later = self.shares[fact_id]
+            if later is None or later in seen or side.survives(later) or side.is_dismissed(fact_id):
+                return side, fact_id
+            seen.add(later)
+            fact_id = later
+
+    def _has_surviving_replacement(self, old: Version) -> bool:
+        """Check whether a fact that replaced `old`, directly or not, still says the same after the restore."""
+        for _ in range(replacements.CHAIN_MAX):
+            link = old.read_meta(replacements.REPLACED_BY)
+            if link == replacements.PRIVATE and self.private.current is not None:
+                link = replacements.find_private_successor(self.private.current, old.id)
+            if not isinstance(link, str):
+                return False
+            side = self.private if _is_recorded(self.private.current, link) else self.shared
+            if side is self.shared and self._is_remote:
+                return True
+            new = read_version(*self._find_current(side, link))
+            if new is None or new.retired_at is not None:
+                return False
+            if side.is_restored:
+                restored = read_version(side.backup, link)
+                return restored is not None and restored.content == new.content
+            if not new.has_ended():
+                return True
+            old = new
+        return False
+
+    def _find_current(self, side: Side, fact_id: str) -> tuple[Tx | None, str]:
+        versions = [] if side.current is None else histories.list_versions(side.current, fact_id)
+        return side.current, versions[-1] if versions else fact_id
+
+    def _was_merged_into_newer(self, fact_id: str) -> bool:
+        """Check whether a review retracted this fact as a repeat of a fact that the restore drops."""
+        kept = self._merges.get(fact_id, ())
+        return bool(kept) and not any(side.survives(one) for one in kept for side in (self.shared, self.private))
+
+    @cached_property
+    def _merges(self) -> dict[str, set[str]]:
+        retracted = {}
+        kept = defaultdict(set)
+        for tx in filter(None, (self.shared.current, self.private.current)):
+            for step in undo_log.read_steps(tx, EVERYWHERE):
+                item = step.name[: undo_log.ITEM_DIGITS]
+                if step.kind == undo_log.StepKind.RETRACTED:
+                    retracted[step.fact_id] = item
+                else:
+                    kept[item].add(step.fact_id)
+        return {fact_id: kept[item] - {fact_id} for fact_id, item in retracted.items()}
+
+    def list_other_halves(self, side: Side) -> list[str]:
+        """List the newer facts that must stay, because a fact made way for them in a database that is not restored."""
+        other = self.private if side is self.shared else self.shared
+        if other.is_restored:
+            return []
+        if side is self.private:
+            wanted = [one.id for one in side.list_newer() if one.read_meta(replacements.REPLACES_SHARED)]
+        else:
+            wanted = [shared_id for one, shared_id in self.shares.items() if read_version(other.backup, one)]
+            ended = select_ids(other.current, "SELECT fact_id FROM revision WHERE valid_until IS NOT NULL")
+            versions = [read_version(other.current, one) for one in ended if read_version(other.backup, one)]
+            wanted += [str(one.read_meta(replacements.REPLACED_BY)) for one in versions if one]
+        halves = []
+        for fact_id in wanted:  # The list grows while a chain of replacements is followed.
+            last = read_version(*self._find_current(side, fact_id))
+            if last is None or last.retired_at or side.survives(last.id) or last.id in halves:
+                continue
+            halves.append(last.id)
+            wanted.append(str(last.read_meta(replacements.REPLACED_BY)))
+        return halves
+
+    def map_moved_documents(self) -> dict[str, set[str]]:
+        """Map each document to the names under which the backup has its entries."""
+        earlier = defaultdict(set)
+        for own in (self.shared, self.private):
+            if not own.is_restored or own.current is None:
+                continue
+            for fact_id in select_ids(own.backup, _CHANGED):
+                old = read_version(own.backup, fact_id)
+                side, last_id = self._follow_history(own, fact_id)
+                if old and (last := read_version(side.current, last_id)):
+                    for name in last.list_documents():
+                        earlier[name].update(set(old.list_documents()).difference(last.list_documents()))
+        return earlier
+
+    def _survives(self, side: Side, fact_id: str) -> bool:
+        return (side is self.shared and self._is_remote) or side.survives(fact_id)
+
+
+def read_version(tx: Tx | None, fact_id: str) -> Version | None:
+    """Return a fact's last revision, or None if the database does not have it."""
+    if tx is None:
+        return None
+    row = tx.execute(f"{_VERSIONS} WHERE r.fact_id = ? ORDER BY r.number DESC LIMIT 1", (fact_id,)).fetchone()
+    return None if row is None else Version._make(row)
+
+
+def select_ids(tx: Tx | None, query: str) -> list[str]:
+    return [] if tx is None else [str(fact_id) for (fact_id,) in tx.execute(query)]
+
+
+def _is_recorded(tx: Tx | None, fact_id: str) -> bool:
+    return tx is not None and query_value(tx, _RECORDED, (fact_id,)) is not None
+
+
+def _is_shadowed(tx: Tx | None, version: Version) -> bool:
+    """Check whether a fact has not ended, but is hidden by a newer value of its key."""
+    if tx is None or version.key is None or version.has_ended():
+        return False
+    project = str(query_value(tx, "SELECT name FROM project WHERE id = ?", (version.project_id,)))
+    return slots.find_current_id(tx, project, version.key, times.now()) != version.id

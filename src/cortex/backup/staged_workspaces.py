@@ -1,0 +1,50 @@
+"""The workspaces of a restore. Code memory is imported late, because only backups with workspaces need it."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex.backup.staging import Staging
+from cortex.base.progress import Progress
+from cortex.base.system import private_files
+from cortex.db.connect import Tx
+from cortex.settings import Settings
+
+
+class StagedWorkspace(NamedTuple):
+    """The path at which the replaced workspace will be saved, and the result of comparing with it."""
+
+    before: str | None
+    note: str | None
+    is_complete: bool
+
+
+def unpack_workspaces(staging: Staging, tx: Tx, progress: Progress, only: str | None = None) -> list[Path]:
+    if not tx.table_exists("main", "packed_work_file"):
+        return []
+    from cortex.code.workspaces.backup import unpack_work_files
+
+    return unpack_work_files(tx, staging.make_path("code"), progress, only)
+
+
+def stage_workspaces(
+    staging: Staging, settings: Settings, unpacked: Sequence[Path], *, restore_forgotten: bool
+) -> list[StagedWorkspace]:
+    if not unpacked:
+        return []
+    from cortex.code.work_file import WORK_FILE_NAME
+    from cortex.code.workspaces.backup import carry_over_versions
+    from cortex.code.workspaces.registry import change_registry
+
+    private_files.make_folder(settings.code_folder)
+    staging.stack.enter_context(change_registry(settings.code_folder))
+    staged = []
+    for path in unpacked:
+        folder = settings.code_folder / path.name
+        private_files.make_folder(folder)
+        locked = staging.lock_database(folder / WORK_FILE_NAME, path)
+        carried = carry_over_versions(path, locked.snapshot, restore_forgotten=restore_forgotten)
+        saved = staging.name_saved_copy(locked.path)
+        staging.add_database(locked, saved, is_workspace=True)
+        staged.append(StagedWorkspace(str(saved) if locked.snapshot else None, *carried))
+    return staged

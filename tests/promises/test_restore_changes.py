@@ -1,0 +1,204 @@
+"""A restore never replays half of a change, and keeps following files."""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from tests.cluster.sync.sites import Site
+from tests.promises.restoring import ask, find_id, list_texts, set_up_machine, store, write_note
+
+import cortex
+
+GRAZ = "The office is in Graz"
+LINZ = "We moved to Linz"
+MINE = "My locker is number 12"
+PRIVATE = ("--private",)
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    return set_up_machine(tmp_path, monkeypatch)
+
+
+def decide(action: str) -> None:
+    with cortex.open() as memory:
+        item = next(one for one in memory.review().items if action in [choice.name for choice in one.actions])
+        assert memory.review_decide([item.id], action).ok
+
+
+@pytest.mark.parametrize(("old", "new"), [((), ()), ((), PRIVATE), (PRIVATE, ())])
+def test_replaced_fact_returns(old: tuple[str, ...], new: tuple[str, ...]) -> None:
+    store(MINE, "--private")
+    fact = store(GRAZ, *old)
+    ask("backup", "b")
+    store(LINZ, "--replaces", fact, *new)
+
+    ask("restore", "b")
+
+    assert [MINE, GRAZ] == list_texts()
+
+
+def test_key_gets_its_old_value() -> None:
+    store(GRAZ, "--key", "office")
+    ask("backup", "b")
+    store(LINZ, "--key", "office")
+
+    ask("restore", "b")
+
+    assert [GRAZ] == list_texts()
+
+
+def test_replacement_by_a_fact_of_the_backup_stays() -> None:
+    old = store(GRAZ)
+    new = store(LINZ)
+    ask("backup", "b")
+    ask("revise", new, "--replaces", old)
+
+    ask("restore", "b")
+
+    assert [LINZ] == list_texts()
+
+
+@pytest.mark.parametrize("only", ["shared", "private"])
+def test_changes_across_databases_stay_whole_if_one_is_restored(only: str) -> None:
+    mine = store(MINE, "--private")
+    old = store(GRAZ)
+    ask("backup", "b")
+    store(LINZ, "--private", "--replaces", old)
+    ask("private", "share", mine)
+
+    ask("restore", "b", "--only", only)
+
+    assert [MINE, LINZ] == list_texts()
+
+
+@pytest.mark.parametrize("removal", [None, "retract", "forget"])
+@pytest.mark.parametrize("change", ["share", "undo", "enable"])
+def test_statement_with_a_new_id_or_place_returns_unless_removed(home: Path, change: str, removal: str | None) -> None:
+    if change == "enable":
+        ask("retract", store(MINE, "--private"))
+    fact = store(GRAZ, *{"share": PRIVATE, "undo": (), "enable": ("--project", "user")}[change])
+    ask("backup", "b")
+    if change == "undo":
+        decide("retract")
+        with cortex.open() as memory:
+            memory.review_undo()
+    else:
+        ask("private", change, *[fact] * (change == "share"))
+    if removal:
+        ask(removal, find_id("Graz"))
+
+    ask("restore", "b")
+
+    assert ([] if removal else [GRAZ]) == list_texts()
+    assert (b"Graz" in (home / "cortex.db").read_bytes()) == (change == "undo" and removal != "forget")
+
+
+def test_part_that_the_backup_lacks_is_untouched(home: Path) -> None:
+    store(GRAZ)
+    ask("backup", "b")
+    store(MINE, "--private")
+    before = (home / "cortex.db.private").read_bytes()
+
+    ask("restore", "b", "--only", "private", code=2)
+    ask("restore", "b")
+
+    assert before == (home / "cortex.db.private").read_bytes()
+
+
+@pytest.mark.parametrize("removal", [None, "retract", "forget"])
+@pytest.mark.parametrize("change", ["edit", "move"])
+def test_followed_file_is_read_again(change: str, removal: str | None) -> None:
+    note = write_note("a.md", "Orlo is ill today. The office opens at 8.\n")
+    ask("import", "notes", "--follow")
+    ask("backup", "b")
+    if change == "edit":
+        note.write_text("Orlo is ill today. The office opens at 9.\n")
+    else:
+        note.rename("notes/b.md")
+    if removal:
+        ask(removal, find_id("Orlo"))
+    before = list_texts()
+
+    ask("restore", "b")
+
+    assert before == list_texts()
+
+
+def test_file_that_is_no_longer_followed_returns_as_in_the_backup() -> None:
+    write_note("a.md", "# Office\nIt is in Graz.\n")
+    ask("import", "notes")
+    ask("backup", "b")
+    write_note("a.md", "# Move\nWe went to Linz.\n")
+    ask("import", "notes", "--end-missing")
+
+    ask("restore", "b")
+
+    assert ["Office: It is in Graz."] == list_texts()
+
+
+def test_followed_project_gets_its_old_name() -> None:
+    write_note("a.md", GRAZ)
+    ask("import", "notes", "--follow")
+    ask("backup", "b")
+    ask("project", "rename", "here", "there")
+
+    ask("restore", "b")
+
+    write_note("a.md", LINZ)
+    assert [LINZ] == list_texts()
+
+
+@pytest.mark.parametrize("options", [(), ("--all",)])
+def test_new_laptop_follows_files_and_names_the_missing_ones(home: Path, options: tuple[str, ...]) -> None:
+    write_note("a.md", GRAZ)
+    Path("lost.md").write_text(MINE)
+    ask("import", "notes", "lost.md", "--follow")
+    ask("backup", "b", *options)
+    shutil.rmtree(home)
+    Path("lost.md").unlink()
+
+    notes = ask("restore", "b")["notes"]
+
+    write_note("a.md", LINZ)
+    assert [MINE, LINZ] == list_texts()
+    assert any(note.startswith(f"cannot follow {Path('lost.md').absolute()}") for note in notes)
+
+
+@pytest.fixture
+def client(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    with closing(Site(tmp_path / "server").serve()) as server:
+        monkeypatch.setenv("CORTEX_URL", server.url)
+        monkeypatch.setenv("CORTEX_KEY", server.make_key())
+        yield
+
+
+@pytest.mark.usefixtures("client")
+@pytest.mark.parametrize("target", ["b", "./"])
+def test_client_backs_up_and_restores_its_private_facts(home: Path, target: str) -> None:
+    store(MINE, "--private")
+    shared = store(GRAZ, "--private")
+    assert "only your private facts" in ask("backup", target)["note"]
+    ask("private", "share", shared)
+
+    ask("restore", target)
+    assert [MINE, GRAZ] == list_texts()
+    shutil.rmtree(home)
+    ask("restore", target)
+
+    assert MINE in list_texts()
+    assert not (home / "cortex.db").exists()
+
+
+def test_backup_without_the_private_file_fails_and_prunes_nothing(home: Path) -> None:
+    store(MINE, "--private")
+    first = ask("backup", "./")["path"]
+    (home / "cortex.db.private").unlink()
+
+    assert "missing" in ask("backup", "./", "--keep", "1", code=1)["private_error"]
+    assert "missing" in ask("backup", "b", code=1)["private_error"]
+    ask("restore", first, "--only", "private")
+
+    assert [MINE] == list_texts()
