@@ -205,5 +205,5 @@ def test_kill_at_every_step(home: Path, is_damaged: bool) -> None:
 
 def start_session(session: str) -> str:
     event = {"hook_event_name": "SessionStart", "session_id": session, "cwd": str(Path.cwd()), "source": "startup"}
-    command = [sys.executable, "-m", "cortex", "hook", "claude-code", "start"]
+    command = [sys.executable, "-m", "cortex", "hook", "claude-code", "SessionStart"]
     return subprocess.run(command, input=json.dumps(event), capture_output=True, text=True, check=True).stdout
