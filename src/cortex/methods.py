@@ -248,6 +248,7 @@ class Methods:
         restore_forgotten: bool | None = None,
         follow: bool | None = None,
         private: bool | None = None,
+        replace: bool | None = None,
     ) -> ImportReport:
         """Import facts from files, folders and zip archives.
 

@@ -19,13 +19,15 @@ class Statement(NamedTuple):
 
     `last_read` is the entry's text as it was last read, and `text` the latest text in the memory. It `has_lapsed` if it
     ended because its entry was missing. `retracted` has the sentences that were dismissed in its earlier versions.
+    It `is_record` if its text is made of the columns of a row.
     """
 
     last_read: str
     text: str
     decision: Decision = "none"
     has_lapsed: bool = False
-    retracted: frozenset[str] = frozenset()
+    retracted: frozenset[tuple[str, ...]] = frozenset()
+    is_record: bool = False
 
 
 class Outcome(NamedTuple):
@@ -69,11 +71,13 @@ def _decide_edit(statement: Statement, entry: str) -> Outcome:
     overrules = False
     retracted = statement.retracted
     if statement.decision == "dismissed":
+        if statement.is_record and sentences.collect_values(statement.last_read) <= sentences.collect_cells(entry):
+            return Outcome("hold")
         retracted |= sentences.collect(statement.last_read) | sentences.collect(statement.text)
     elif statement.text != statement.last_read:
-        text, overrules = sentences.merge(statement.last_read, statement.text, entry)
+        text, overrules = sentences.merge(statement.last_read, statement.text, entry, is_record=statement.is_record)
     if retracted:
         text = sentences.remove(text, retracted)
-        if not sentences.collect(text):
-            return Outcome("hold")
+    if text != entry and not sentences.collect(text):
+        return Outcome("hold")
     return Outcome("continue", text, overrules and statement.decision == "corrected")

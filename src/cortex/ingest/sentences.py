@@ -1,21 +1,21 @@
 """Comparison of texts sentence by sentence, so that an edit in one place leaves a decision about another alone."""
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from difflib import SequenceMatcher
 from typing import NamedTuple
 
-# Comparing takes quadratic time. A text with more sentences than this is treated as a single one.
+from cortex.memory import text_lines
+from cortex.memory.text_lines import Line, Words
+
+# Comparing takes quadratic time. Texts with more sentences than this are not merged, and count as a conflict.
 MERGED_SENTENCES_MAX = 2_000
 
-_BOUNDARY = re.compile(r"((?<=[.!?])(?<!^\d\.)(?<!^\d\d\.)[ \t]+(?=\S)|\n\s*|(?<=[。！？])(?=\S))", re.MULTILINE)
-_BULLET = re.compile(r"^\s*(?:[-*+>]|\d+[.)])\s+")
-# Signs and operators carry meaning. Other punctuation and emphasis do not.
-_WORD = re.compile(r"\d+(?:[.,:]\d+)+|[^\W_]+|[<>=+%$€£]|-(?=\d)|!(?==)")
+_CELL_BREAK = re.compile(r"; |\n| ?\((?=[^():]{1,60}: |\w+\))|\):? ")
 
 
 class _Sentence(NamedTuple):
-    """A sentence, and the white space before it."""
+    """A sentence, and the white space and list markers before it."""
 
     gap: str
     text: str
@@ -29,35 +29,54 @@ class _Edit(NamedTuple):
     new: Sequence[_Sentence]
 
 
-def collect(text: str) -> frozenset[str]:
-    """Return the sentences of a text, without their letter case, punctuation and emphasis."""
-    return frozenset(filter(None, (_normalize(sentence.text) for sentence in _split(text))))
+def collect(text: str) -> frozenset[Words]:
+    """Return the words of each sentence of a text."""
+    sentences = list(text_lines.split_sentences(text))
+    lines = (line.words for sentence in sentences for line in sentence)
+    return frozenset(filter(None, (*lines, *map(_list_words, sentences))))
 
 
-def remove(text: str, unwanted: Collection[str]) -> str:
-    """Return a text without the sentences that `collect` found in another, even if its lines were wrapped again."""
-    kept: list[_Sentence] = []
-    for lines in _group_wrapped(_split(text)):
-        if not _consists_of(_normalize(_join(lines)), unwanted):
-            kept += [line for line in lines if _normalize(line.text) not in unwanted]
-    return _join(kept)
+def remove(text: str, unwanted: Collection[Words]) -> str:
+    """Return a text without the sentences that `collect` found in another."""
+    lines = [
+        line
+        for sentence in text_lines.split_sentences(text)
+        for line in sentence
+        if line.words in unwanted or _list_words(sentence) in unwanted or _repeats_after_label(line, unwanted)
+    ]
+    return text_lines.remove_lines(text, lines) if lines else text
 
 
-def merge(base: str, corrected: str, edited: str) -> tuple[str, bool]:
+def collect_values(record: str) -> frozenset[Words]:
+    """Return the values in a record's text, without the names of their columns."""
+    first, *others = (cell.split(": ") for cell in _CELL_BREAK.split(record))
+    is_listed = len(first) > 1 and record.startswith("; ", len(": ".join(first)))
+    values = [*first[:-2], first[-1]] if is_listed else first
+    values += [value for cell in others for value in cell[1:] or cell]
+    return frozenset(filter(None, map(text_lines.split_words, values)))
+
+
+def collect_cells(record: str) -> frozenset[Words]:
+    """Return everything in a record's text that may be a value."""
+    pieces = (piece for cell in _CELL_BREAK.split(record) for piece in cell.split(": "))
+    return frozenset(map(text_lines.split_words, pieces))
+
+
+def merge(base: str, corrected: str, edited: str, *, is_record: bool = False) -> tuple[str, bool]:
     """Apply both a person's correction and a file's edit to `base`. Also return whether they conflict.
 
     In a conflict the file's sentences win, because they are the later ones.
     """
-    original, ours, theirs = map(_split, (base, corrected, edited))
+    original, ours, theirs = (_split(text, is_record=is_record) for text in (base, corrected, edited))
     if max(len(original), len(ours), len(theirs)) > MERGED_SENTENCES_MAX:
         return edited, edited != corrected
-    from_file = _list_edits(original, theirs)
-    in_file = collect(edited)
+    from_file = list(_list_edits(original, theirs))
+    in_file = set(map(_normalize, theirs))
     edits = list(from_file)
     has_conflict = False
     for edit in _list_edits(original, ours):
-        is_in_file = collect(_join(edit.new)) <= in_file
-        rivals = [other for other in from_file if edit.start < other.end and other.start < edit.end]
+        is_in_file = in_file.issuperset(map(_normalize, edit.new))
+        rivals = [other for other in from_file if max(edit.start, other.start) < min(edit.end, other.end)]
         if any(rival.new for rival in rivals):
             has_conflict |= not is_in_file
         elif edit.start < edit.end or not is_in_file:
@@ -67,56 +86,50 @@ def merge(base: str, corrected: str, edited: str) -> tuple[str, bool]:
     for edit in sorted(edits, key=lambda edit: (edit.start, edit.end)):
         merged += [*original[position : edit.start], *edit.new]
         position = max(position, edit.end)
+    merged += original[position:]
+    text = edited if list(map(_normalize, merged)) == list(map(_normalize, theirs)) else _join(merged)
     # The file may have moved a sentence that the person replaced.
-    text = remove(_join([*merged, *original[position:]]), collect(base) - collect(corrected))
-    return text, has_conflict
+    return remove(text, collect(base) - collect(corrected)), has_conflict
 
 
-def _list_edits(before: list[_Sentence], after: list[_Sentence]) -> list[_Edit]:
-    old = [sentence.text.rstrip(". ") for sentence in before]
-    new = [sentence.text.rstrip(". ") for sentence in after]
-    return [
-        _Edit(start, end, after[first:last])
-        for kind, start, end, first, last in SequenceMatcher(None, old, new).get_opcodes()
-        if kind != "equal"
-    ]
+def _list_words(sentence: list[Line]) -> Words:
+    return tuple(word for line in sentence for word in line.words)
 
 
-def _split(text: str) -> list[_Sentence]:
-    pieces = ["\n", *_BOUNDARY.split(text)]
-    return [_Sentence(gap, piece) for gap, piece in zip(pieces[::2], pieces[1::2], strict=True) if piece]
+def _repeats_after_label(line: Line, unwanted: Collection[Words]) -> bool:
+    return line.value in unwanted and text_lines.is_distinctive(line.value)
+
+
+def _list_edits(before: list[_Sentence], after: list[_Sentence]) -> Iterator[_Edit]:
+    matcher = SequenceMatcher(None, list(map(_normalize, before)), list(map(_normalize, after)))
+    for kind, start, end, first, last in matcher.get_opcodes():
+        if kind == "replace" and end - start == last - first:
+            yield from (_Edit(at, at + 1, [sentence]) for at, sentence in enumerate(after[first:last], start))
+        elif kind != "equal":
+            yield _Edit(start, end, after[first:last])
+
+
+def _normalize(sentence: _Sentence) -> str:
+    return " ".join((sentence.gap + sentence.text).split()).rstrip(".;")
+
+
+def _split(text: str, *, is_record: bool) -> list[_Sentence]:
+    sentences = []
+    position = 0
+    for lines in text_lines.split_sentences(text, is_record=is_record):
+        for line in lines:
+            gap = text[position : line.start] if position else "\n" + text[: line.start]
+            sentences.append(_Sentence(gap, text[line.start : line.end]))
+            position = line.end
+    if text[position:].strip():
+        sentences.append(_Sentence(text[position:], ""))
+    return sentences
 
 
 def _join(sentences: Sequence[_Sentence]) -> str:
     text = ""
     for gap, sentence in sentences:
-        # Without a full stop, only a line break keeps two sentences apart.
-        is_apart = "\n" in gap or text.endswith(tuple(".!?。！？"))
-        text += (gap if is_apart else "\n") + sentence
+        # Without punctuation, only a line break keeps two sentences apart.
+        would_run_on = gap == " " and text[-1:].isalnum() and not sentence.startswith("(")
+        text += ("\n" if would_run_on else gap) + sentence
     return text.strip()
-
-
-def _group_wrapped(sentences: list[_Sentence]) -> list[list[_Sentence]]:
-    """Group the lines that may be one sentence."""
-    groups: list[list[_Sentence]] = []
-    for sentence in sentences:
-        is_open = bool(groups) and not groups[-1][-1].text.endswith((".", "!", "?"))
-        if is_open and sentence.gap.count("\n") == 1 and not _BULLET.match(sentence.text):
-            groups[-1].append(sentence)
-        else:
-            groups.append([sentence])
-    return groups
-
-
-def _consists_of(sentence: str, lines: Collection[str]) -> bool:
-    """Check whether a sentence is one of the lines, or several of them in a row."""
-    pending: list[str] = []
-    for word in sentence.split()[:MERGED_SENTENCES_MAX]:
-        pending.append(word)
-        if " ".join(pending) in lines:
-            pending.clear()
-    return sentence in lines or (0 < sentence.count(" ") < MERGED_SENTENCES_MAX and not pending)
-
-
-def _normalize(sentence: str) -> str:
-    return " ".join(_WORD.findall(_BULLET.sub("", sentence).casefold()))

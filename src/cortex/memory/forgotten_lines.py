@@ -76,7 +76,8 @@ def _hash(secret: bytes, kind: bytes, words: Iterable[str]) -> bytes:
 def _compute_marks(secret: bytes, part: FilePart) -> Iterator[bytes]:
     yield from import_marks.compute_marks(secret, part)
     yield from (_hash(secret, b"entry", [name]) for name in _name_entry(part))
-    yield from (_hash(secret, b"nearby", [name]) for name in _name_surroundings(part))
+    if not import_marks.is_record_key(part.key, part.meta):  # a record with another id is another record
+        yield from (_hash(secret, b"nearby", [name]) for name in _name_surroundings(part))
     phrases = list_phrases(part)
     for words in phrases:
         yield _hash(secret, b"line", words)

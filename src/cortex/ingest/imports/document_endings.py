@@ -1,29 +1,130 @@
 """Ending the facts of entries that a file no longer contains. `--as-of` still finds them."""
 
 import itertools
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
 
+import msgspec
 from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.request_base import Deadline
-from cortex.ingest.imports.import_changes import FileChangesImported, ImportedChange
-from cortex.memory import import_marks
+from cortex.db.connect import Tx
+from cortex.ingest import reconcile
+from cortex.ingest.imports import document_facts, import_changes, statements
+from cortex.ingest.imports.document_facts import DocumentIndex
+from cortex.ingest.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
+from cortex.ledger.mark_entries import ENTRY_GONE
+from cortex.memory import entry_marks, histories, import_marks, slots
 from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, RevisionContent
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
 
+# A moved entry is looked for among this many of the project's latest revisions.
+MOVED_REVISIONS_MAX = 5_000
+_TAIL_CHARS = 8
+_RECENT = (
+    f"SELECT r.fact_id, r.recorded_at, {import_marks.COLUMNS} FROM (SELECT id FROM revision"
+    f" WHERE project_id = (SELECT id FROM project WHERE name = :project) ORDER BY id DESC LIMIT {MOVED_REVISIONS_MAX})"
+    f" AS recent CROSS JOIN revision AS r ON r.id = recent.id WHERE r.recorded_at > :since AND r.key IS NOT NULL"
+    f" AND substr(r.content, -{_TAIL_CHARS}) IN (SELECT value FROM json_each(:tails))"
+)
+
 
 class Ending(NamedTuple):
-    """A fact to end, or to `retract`. `successor` is the id of the fact that takes over its pin."""
+    """A fact to end. It `frees_key` if it would hide the key's new value. The fact `successor` continues it."""
 
     fact: Fact
-    retract: bool = False
+    frees_key: bool = False
     successor: str | None = None
+
+
+async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, missing: bool = True) -> int:
+    """End the facts of an imported file, and return their number. Unless it is `missing`, a person asked for that."""
+
+    def read(tx: Tx) -> tuple[list[Ending], list[Fact]]:
+        now = compute_effective_now(tx, ctx.now())
+        fact_ids = DocumentIndex(project).list_ids(tx, name)
+        endings = [
+            Ending(fact)
+            for is_current, fact in document_facts.read_facts(tx, fact_ids, now, ctx.reach)
+            if (is_current or fact.valid_from > now) and name in (import_marks.list_files(fact.meta) or [name])
+        ]
+        if not missing:
+            return endings, []
+        others = set(fact_ids) - {ending.fact.id for ending in endings}
+        latest = (
+            statements.read_statement(tx, one, now) for one in sorted(others) if not histories.list_later(tx, one)
+        )
+        dismissed = [one.fact for one in latest if one and one.dismissal and one.fact.project == project]
+        endings, kept = decide_endings(tx, endings, now)
+        return endings, list_unmarked(tx, [*kept, *dismissed])
+
+    endings, outlived = await ctx.database.read(read)
+    if not dry_run:
+        await mark_gone(ctx, [(fact.id, fact.project) for fact in outlived])
+    return await end_entries(ctx, name, endings, dry_run=dry_run, missing=missing)
+
+
+def decide_endings(tx: Tx, endings: Sequence[Ending], now: str) -> tuple[list[Ending], list[Fact]]:
+    """Decide about facts whose entries are gone. Return those that end, and those that stay as a person's own."""
+    copies = _find_moved(tx, [ending.fact for ending in endings], now)
+    ended: list[Ending] = []
+    kept: list[Fact] = []
+    for ending in endings:
+        fact = ending.fact
+        if len(import_marks.list_files(fact.meta)) > 1 or not statements.is_live(fact, now):
+            ended.append(ending)
+        elif fact.id in copies:
+            ended.append(ending._replace(successor=copies[fact.id]))
+        elif _must_stay(tx, fact, now):
+            kept.append(fact)
+        else:
+            ended.append(ending)
+    return ended, kept
+
+
+def _must_stay(tx: Tx, fact: Fact, now: str) -> bool:
+    statement = statements.read_statement(tx, fact.id, now)
+    if statement is None or statement.dismissal:  # a replaced fact would otherwise return with its key
+        return False
+    return reconcile.decide(statement.describe(), None).action == "keep"
+
+
+def _find_moved(tx: Tx, gone: list[Fact], now: str) -> dict[str, str]:
+    """Find the entries that were imported from their new file before they were missed in the old one."""
+    wanted = {statements.to_part(fact).identify(): fact for fact in gone if fact.key is not None}
+    if not wanted:
+        return {}
+    visible, bindings = TimeView(now).to_sql()
+    tails = msgspec.json.encode([fact.content[-_TAIL_CHARS:] for fact in wanted.values()]).decode()
+    bindings |= {"project": gone[0].project, "since": min(fact.recorded_at for fact in gone), "tails": tails}
+    rows: list[Any] = tx.execute(f"{_RECENT} AND {visible}", bindings).fetchall()
+    moved: dict[str, str] = {}
+    for fact_id, recorded_at, *values in rows:
+        part = FilePart(*values)
+        fact = wanted.get(part.identify())
+        if fact is None or fact.project != gone[0].project or recorded_at <= fact.recorded_at:
+            continue
+        is_elsewhere = statements.find_document(part) not in (None, statements.find_document(statements.to_part(fact)))
+        if is_elsewhere and not histories.list_earlier(tx, fact_id):
+            moved.setdefault(fact.id, fact_id)
+    return moved
+
+
+def list_unmarked(tx: Tx, facts: Iterable[Fact]) -> list[Fact]:
+    return [fact for fact in facts if not entry_marks.is_marked(tx, ENTRY_GONE, fact.id)]
+
+
+async def mark_gone(ctx: Context, facts: Sequence[tuple[str, str]], *, is_gone: bool = True) -> None:
+    """Record that facts, given with their projects, have outlived their entries, or that the entries are back."""
+    for start in range(0, len(facts), limits.IMPORT_BATCH_FACTS):
+        batch = tuple(facts[start : start + limits.IMPORT_BATCH_FACTS])
+        await ctx.journal.commit(EntriesMarked(actor=ctx.caller.actor, at=ctx.now(), facts=batch, is_gone=is_gone))
 
 
 async def end_entries(
@@ -41,26 +142,47 @@ async def end_entries(
     It is recorded under the name of `run`, if that is given.
     """
     now = await ctx.database.read(lambda tx: compute_effective_now(tx, ctx.now()))
-    changes, ended = [], []
+    changes: list[ImportedChange] = []
+    ended: list[Ending] = []
     for ending in endings:
         others = [one for one in import_marks.list_files(ending.fact.meta) if one != name]
         if others and name is not None:
             changes.append(list_in_files(ctx, ending.fact, others))
         else:
-            # A fact that is not valid yet cannot end.
-            ended.append(ending._replace(retract=ending.retract or ending.fact.valid_from >= now))
+            ended.append(ending)
+    count = sum(statements.is_live(ending.fact, now) or not ending.frees_key for ending in ended)
     if dry_run:
-        return len(ended)
-    for fact, is_retracted, successor in ended:
-        if missing:
-            new = _build_revision(ctx, structs.replace(fact, valid_until=now))
-            changes.append(ImportedChange(new, fact.revision, is_retracted, successor))
-        elif is_retracted:
-            await retract.run(ctx, RetractFact(id=fact.id))
-        else:
-            await revise.run(ctx, ReviseFact(id=fact.id, valid_until=Deadline(now)))
+        return count
+    if missing:
+        changes += await ctx.database.read(lambda tx: [build_ending(tx, ctx, ending, now) for ending in ended])
+    else:
+        for ending in ended:
+            await _end_by_hand(ctx, ending.fact, now)
     await commit_quietly(ctx, changes, run)
-    return len(ended)
+    return count
+
+
+async def _end_by_hand(ctx: Context, fact: Fact, now: str) -> None:
+    if fact.valid_from >= now:
+        await retract.run(ctx, RetractFact(id=fact.id))
+    else:
+        await revise.run(ctx, ReviseFact(id=fact.id, valid_until=Deadline(now)))
+
+
+def build_ending(tx: Tx, ctx: Context, ending: Ending, now: str) -> ImportedChange:
+    """Build the change that ends a fact. One that is not valid yet cannot end, and is retracted."""
+    fact = ending.fact
+    ends = [now, fact.valid_until or now]
+    if ending.frees_key and fact.key is not None:
+        # Without its key, a past value no longer ends where the next one begins.
+        ends += [one.since for one in slots.list_values(tx, fact.project, fact.key) if one.since > fact.valid_from]
+    ended = structs.replace(fact, valid_until=min(ends), key=None if ending.frees_key else fact.key)
+    return ImportedChange(_build_revision(ctx, ended), fact.revision, fact.valid_from >= now, ending.successor)
+
+
+def free_key(ctx: Context, fact: Fact) -> ImportedChange:
+    """Build the revision that keeps a fact current although another entry has taken its key."""
+    return ImportedChange(_build_revision(ctx, structs.replace(fact, key=None)), fact.revision)
 
 
 def list_in_files(ctx: Context, fact: Fact, files: list[str]) -> ImportedChange:
@@ -78,10 +200,7 @@ async def commit_quietly(ctx: Context, changes: Sequence[ImportedChange], run: I
     name, form = (run.name, run.format) if run else ("", "ended")
     remaining = iter(changes)
     while batch := tuple(itertools.islice(remaining, limits.IMPORT_BATCH_FACTS)):
-        step = ImportRun(
-            id=ctx.new_id(), project=batch[0].new.project, name=name, format=form, digest=b"", salt=ctx.new_salt(),
-            position=0, stored=0, duplicates=0, skipped=0, finished=True,
-        )  # fmt: skip
+        step = import_changes.create_closing_run(ctx, batch[0].new.project, name, form)
         await ctx.journal.commit(FileChangesImported(actor=ctx.caller.actor, at=ctx.now(), run=step, changes=batch))
 
 

@@ -14,7 +14,8 @@ import msgspec
 
 from cortex.db.connect import Tx
 from cortex.importers import document_names
-from cortex.memory import import_marks, lookup
+from cortex.ledger.mark_entries import ENTRY_GONE
+from cortex.memory import entry_marks, import_marks, lookup, marks
 from cortex.memory.model import Fact
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.time_view import TimeView
@@ -38,7 +39,7 @@ _MARKED = (
 )
 _SECTIONS = (
     f"SELECT r.fact_id, r.key, r.source FROM revision AS r WHERE r.project_id = {_PROJECT}"
-    " AND r.key >= :name || '#' AND r.key < :name || '$' AND r.retired_at IS NULL"
+    " AND r.key >= :name || '#' AND r.key < :name || '$'"
 )
 _BY_IDS = (
     "FROM json_each(:ids) AS j CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = j.value"
@@ -74,7 +75,7 @@ class DocumentIndex:
         self._records: dict[int, str] = {}
 
     def list_ids(self, tx: Tx, name: str, *, is_note: bool = False) -> list[str]:
-        """Return the ids of a file's facts, including ended ones.
+        """Return the ids of a file's facts, including ended and retracted ones.
 
         If the file `is_note`, its entries are sections. The scan is then needed only if it once had another format.
         """
@@ -164,6 +165,12 @@ def read_facts(tx: Tx, ids: Iterable[str], now: str, reach: ProjectAccess) -> li
     return [(bool(row[0]), lookup.decode_fact(row[1:])) for row in select_by_ids(tx, lookup.COLUMNS, ids, now, reach)]
 
 
+def has_present_entry(tx: Tx, ids: Iterable[str], now: str) -> bool:
+    """Check whether one of the facts is current, and has not outlived its entry."""
+    rows = select_by_ids(tx, marks.build_is_marked_sql(ENTRY_GONE), ids, now, EVERYWHERE)
+    return any(is_current and not is_gone for is_current, is_gone in rows)
+
+
 def count_documents(tx: Tx, project: str, now: str) -> dict[str, tuple[int, str]]:
     """Map a project's documents to their number of current facts and the time of their last change.
 
@@ -189,7 +196,9 @@ def count_documents(tx: Tx, project: str, now: str) -> dict[str, tuple[int, str]
             is_current, fact_id, recorded_at, place, is_exported = row
             if is_current and place == project and not is_exported:
                 times[name][fact_id] = recorded_at
-    return {name: (len(facts), max(facts.values())) for name, facts in sorted(times.items())}
+    outlived = entry_marks.list_marked(tx, ENTRY_GONE)
+    present = (name for name in sorted(times) if not outlived.issuperset(times[name]))
+    return {name: (len(times[name]), max(times[name].values())) for name in present}
 
 
 def list_user_edits(tx: Tx, history: Sequence[Fact], *, restored: bool = True) -> list[tuple[Fact, Fact]]:

@@ -32,17 +32,23 @@ class NewEntries:
         for identity in _list_item_identities(item):
             self._by_identity.setdefault(hash(identity), item if is_kept else None)
 
-    def match(self, gone: Sequence[Fact], name: str, kept_threads: set[str | None]) -> dict[str, Item | None]:
-        """Map the ids of the replaced facts to their new versions, if these are in memory.
-
-        `kept_threads` holds the thread of each unchanged entry, or None for one without a thread.
-        """
-        matched = {
+    def match_identities(
+        self, gone: Sequence[Fact], name: str, kept_threads: set[str | None]
+    ) -> dict[str, Item | None]:
+        """Like `match`, but without comparing words."""
+        return {
             fact.id: self._by_identity[known]
             for fact in gone
             for known in map(hash, _list_fact_identities(fact, name, kept_threads))
             if known in self._by_identity
         }
+
+    def match(self, gone: Sequence[Fact], name: str, kept_threads: set[str | None]) -> dict[str, Item | None]:
+        """Map the ids of the replaced facts to their new versions, if these are in memory.
+
+        `kept_threads` holds the thread of each unchanged entry, or None for one without a thread.
+        """
+        matched = self.match_identities(gone, name, kept_threads)
         taken = set(map(id, matched.values()))
         facts = [fact for fact in gone if fact.id not in matched and not is_section(fact)][:IMPORT_COMPARED_MAX]
         items = [item for item in self.compared if id(item) not in taken and not is_section(item)]
@@ -118,14 +124,14 @@ def _list_fact_identities(fact: Fact, name: str, kept_threads: set[str | None]) 
     if fact.thread is not None and (fact.thread in kept_threads or not fact.thread.startswith(name)):
         yield "turn", fact.thread, fact.seq
     # The same text on another day is a new event, unless the rest of the file shows that its date was corrected.
-    if kept_threads or _is_undated(fact):
+    if kept_threads or is_undated(fact):
         yield "undated text", fact.content, fact.thread
     yield "text", fact.content, fact.thread, fact.valid_from
     mark = (fact.meta or {}).get(import_marks.META_KEY)
     yield ("row", str(mark.get("row"))) if isinstance(mark, dict) else ("former text", fact.content)
 
 
-def _is_undated(fact: Fact) -> bool:
+def is_undated(fact: Fact) -> bool:
     return fact.valid_from == fact.recorded_at
 
 
@@ -169,7 +175,7 @@ def _can_replace(item: Item, fact: Fact, name: str) -> bool:
         return False
     if item.person and not fact.content.startswith(f"{item.person}: ") and import_marks.list_files(fact.meta):
         return False
-    return item.valid_from in (None, fact.valid_from) or _is_undated(fact)
+    return item.valid_from in (None, fact.valid_from) or is_undated(fact)
 
 
 def is_front_matter(fact: Fact) -> bool:

@@ -1,130 +1,58 @@
 """Re-importing a file. Edited entries replace their facts, changed details revise them, and deleted entries end."""
 
-from collections.abc import Iterable, Iterator, Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 from msgspec import structs
 
-from cortex.base import limits, times
+from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
-from cortex.errors import CortexError
-from cortex.importers import document_names
+from cortex.errors import Conflict, CortexError
 from cortex.importers.items import Entry, Item, Passage, Skip, SkippedEntry, check_item
-from cortex.importers.notes import markdown
-from cortex.ingest.imports import document_endings, document_facts, document_matching
+from cortex.ingest.imports import (
+    document_endings,
+    document_facts,
+    document_matching,
+    import_decisions,
+    statements,
+    suspect_files,
+)
 from cortex.ingest.imports.document_endings import Ending
-from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.document_matching import NewEntries, RepeatedEntries, get_origin, is_section
-from cortex.ingest.imports.import_changes import ImportedChange, commit_changes
-from cortex.ingest.imports.import_task import EXPORT_KEYS, ImportTask, Part
-from cortex.memory import import_marks, lookup, projects
+from cortex.ingest.imports.entry_pairing import EntryPairing, NewEntry, OldEntry, Pairs
+from cortex.ingest.imports.import_changes import ImportedChange, NewVersion, commit_changes
+from cortex.ingest.imports.import_decisions import EntryJudge, Verdict
+from cortex.ingest.imports.import_task import ImportTask, Part
+from cortex.ingest.imports.known_facts import KnownFact, KnownFacts, hash_details, shorten_source
+from cortex.ingest.imports.statements import HELD_BACK_KEY
+from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY
+from cortex.memory import entry_marks, import_marks, lookup, projects
 from cortex.memory.changes import facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
-from cortex.ops.context import Context
 
 # A fact lists at most this many files that contain it.
 IMPORT_SHARING_FILES_MAX = 16
+# A file with more than this is read twice instead of being held in memory. At most this much of its new entries is
+# paired with earlier versions.
+IMPORT_HELD_BYTES_MAX = 128 << 20
+# The memory that an entry needs apart from its text.
+_ENTRY_BYTES = 600
 
-# A fact that starts this close to its recorded time has the date of its import, not one from the file.
-_UNDATED_SECONDS = 300
 # For a section, only changes to these `meta` keys cause a revision. A moved line or a new `updated:` must not, because
 # votes apply to one revision.
 _COMPARED_META = ("relations", "tags")
 _STANDARD_INPUT = "stdin:"
 _MARK_START = f'"{import_marks.META_KEY}":'
-_COLUMNS = (
-    "r.fact_id, r.number, p.name, r.content, r.type, r.key, r.thread, r.seq, r.valid_from, r.valid_until, r.tags,"
-    " r.source, r.confidence, r.meta, r.recorded_at"
-)
 _TAKEN = (
     f"SELECT fingerprint FROM revision WHERE {facts.FINGERPRINTED} AND fingerprint IN (SELECT value FROM json_each(?))"
 )
-
-
-class _Known(NamedTuple):
-    """A fact from an earlier import of the file, without its text. `statement` and `details` are hashes.
-
-    `has_file_date` is true if its date came from this file alone, and the user has not changed the fact.
-    """
-
-    id: str
-    revision: int
-    key: str | None
-    valid_from: str
-    is_current: bool
-    statement: int
-    details: int
-    files: list[str]
-    has_file_date: bool
-
-
-class _KnownFacts:
-    """The facts from earlier imports of a file, by the hash of the entry that each was built from."""
-
-    def __init__(self, tx: Tx, task: ImportTask) -> None:
-        self._name = task.name
-        self.by_id: dict[str, _Known] = {}
-        # Facts from a Cortex export by their original id, each with its original recording time unless it was edited.
-        self.by_origin: dict[str, tuple[_Known, object]] = {}
-        # The hashed details of those facts by their local id, without the record of their origin.
-        self._exported_details: dict[str, int] = {}
-        self._by_entry: dict[int, _Known] = {}
-        self.now = compute_effective_now(tx, task.ctx.now())
-        ids = task.index.list_ids(tx, task.name, is_note=task.format in markdown.FORMATS)
-        for row in document_facts.select_by_ids(tx, _COLUMNS, ids, self.now, task.ctx.reach):
-            self._add(tx, row)
-
-    def find(self, project: str, item: Item, content: str, key: str | None) -> _Known | None:
-        label = _shorten_key(key, [self._name])
-        entry = (project, content, item.type, label, item.thread, item.seq, item.valid_until, item.valid_from)
-        return self._by_entry.get(hash(entry))
-
-    def has_statement(self, known: _Known, project: str, item: Item) -> bool:
-        entry = (project, item.content, item.type, item.key, item.thread, item.seq, item.valid_until, item.valid_from)
-        return known.statement == hash(entry)
-
-    def is_exported(self, known: _Known) -> bool:
-        return known.id in self._exported_details
-
-    def is_other_export(self, known: _Known, item: Item) -> bool:
-        """Check whether an exported fact is stored next to one with another original id and the same statement."""
-        details = self._exported_details.get(known.id)
-        own = _hash_exported_details(list(item.tags), item.source, item.confidence, item.meta or {})
-        return details is not None and (item.key is not None or details != own)
-
-    def _add(self, tx: Tx, row: Any) -> None:
-        is_current, fact_id, number, project, content, kind, key, thread, seq, since, until, *details = row
-        tags, source, confidence, meta, recorded_at = details
-        origin = msgspec.json.decode(meta).get("imported") if meta and '"recorded_at"' in meta else None
-        is_exported = isinstance(origin, dict) and "recorded_at" in origin
-        files = import_marks.list_files(meta)
-        history = lookup.read_history(tx, fact_id) if number > 1 else []
-        edits = document_facts.list_user_edits(tx, history, restored=not is_exported)
-        summary = _hash_details(self._name, tags, source, confidence, meta)
-        statement = hash((project, content, kind, key, thread, seq, until, since))
-        imported_at = history[0].recorded_at if history else recorded_at
-        is_own = len(files) == 1 or document_names.find_document(key, source) is not None
-        has_file_date = is_own and not (edits or is_exported) and _is_dated(since, imported_at, self.now)
-        known = _Known(fact_id, number, key, since, bool(is_current), statement, summary, files, has_file_date)
-        self.by_id[fact_id] = known
-        if isinstance(origin, dict) and is_exported:
-            self.by_origin[str(origin.get("id"))] = known, None if edits else origin["recorded_at"]
-            decoded = msgspec.json.decode(tags), source, confidence, msgspec.json.decode(meta)
-            self._exported_details[fact_id] = _hash_exported_details(*decoded)
-        versions = [(content, kind, key, thread, seq, until, since)]
-        # The file still has the entry as it was before the user changed the fact.
-        versions += [(f.content, f.type, f.key, f.thread, f.seq, f.valid_until, f.valid_from) for f, _ in edits[:1]]
-        for content, kind, key, thread, seq, until, since in versions:
-            entry = (project, content, kind, _shorten_key(key, files or [self._name]), thread, seq, until)
-            self._by_entry.setdefault(hash((*entry, since)), known)
-            if is_current and self._by_entry.setdefault(hash((*entry, None)), known).has_file_date:
-                self._by_entry[hash((*entry, None))] = known
 
 
 class DocumentUpdate:
@@ -133,7 +61,7 @@ class DocumentUpdate:
     def __init__(self, tx: Tx, task: ImportTask) -> None:
         self._task = task
         self._now = task.ctx.now()
-        self._known = _KnownFacts(tx, task)
+        self._known = KnownFacts(tx, task)
         self._is_new_project = projects.find_number(tx, task.project) is None
         self._mark = f'{_MARK_START}{{"files":{fields.encode_tags([task.name])}'
         # The ids of the facts that the file still contains.
@@ -146,7 +74,7 @@ class DocumentUpdate:
         self._owned_ids: set[tuple[str, str]] = set()
         self._sections: set[str | None] = set()
         self._kept_threads: set[str | None] = set()
-        self._has_other_entries = self._is_damaged = False
+        self._has_other_entries = self._is_damaged = self._is_cut_off = False
         # The keys of the entries that could not be imported, and the keys and texts of those marked as over.
         self._failed_keys: set[str | None] = set()
         self._ended_keys: set[str] = set()
@@ -162,16 +90,116 @@ class DocumentUpdate:
         self.repeats = RepeatedEntries()
         # Facts from other files that this file contains too.
         self._shared: dict[str, Fact] = {}
+        self._has_past = bool(self._known.ids or task.decisions.read_past(tx, task.project))
+        self._outlived = entry_marks.list_marked(tx, ENTRY_GONE) if self._known.ids else set()
+        # The entries to pair, and by the hash of each paired entry, the fact of its earlier version.
+        self._unpaired: list[Item] = []
+        self._unpaired_bytes = 0
+        self._earlier: dict[int, str] = {}
+        # The facts that ended when their next versions were stored.
+        self._continued: set[str] = set()
+        # The file's last entry with its position, and the entries to store in place of the file's, by position.
+        self._last: tuple[int, Entry | None] = (-1, None)
+        self._substitutes: dict[int, Entry] = {}
 
-    def compare(self, entries: Iterable[Entry]) -> Iterator[Entry]:
-        """Collect the changes that the entries require. Yield one entry for each, which is what remains to store."""
-        if not self._known.by_id:
-            yield from entries
+    async def compare(
+        self, entries: Iterator[Entry], read_again: Callable[[], Awaitable[Iterator[Entry]]]
+    ) -> Iterator[Entry]:
+        """Compare the whole file before anything is written. Return one entry for each, which remains to be stored."""
+        if not self._has_past:
+            return entries
+        held, error = await asyncio.to_thread(self._survey, entries)
+        for fact_id in self._seen.intersection(self._undated):  # another entry still has the date
+            self._earlier.pop(_hash_entry(self._undated[fact_id]), None)
+        line = ""
+        if self._known.by_id:
+            line = await asyncio.to_thread(suspect_files.read_open_line, self._task.path, self._task.format)
+        if self._unpaired or line:
+            await self._task.ctx.database.read(lambda tx: self._pair(tx, line))
+        return self._substitute(await read_again() if held is None else held, error)
+
+    def _survey(self, entries: Iterator[Entry]) -> tuple[list[Entry] | None, CortexError | None]:
+        """Compare all entries. Return them if they fit into memory, and the error that ended the file, if any."""
+        held: list[Entry] = []
+        size = 0
+        failure = None
+        try:
+            for position, entry in enumerate(entries):
+                if isinstance(entry, Skip):
+                    self._note_skip(entry)
+                elif isinstance(entry, Item) and (compared := self._compare_item(entry)) is not entry:
+                    self._substitutes[position] = compared
+                self._last = position, entry
+                size += _measure(entry)
+                if size <= IMPORT_HELD_BYTES_MAX:
+                    held.append(entry)
+        except CortexError as error:
+            failure = error
+        return held if size <= IMPORT_HELD_BYTES_MAX else None, failure
+
+    def _substitute(self, entries: Iterable[Entry], error: CortexError | None) -> Iterator[Entry]:
+        for position, entry in enumerate(entries):
+            yield self._substitutes.get(position, entry)
+        if error is not None:
+            raise error
+
+    def _pair(self, tx: Tx, open_line: str) -> None:
+        task = self._task
+        pairing = EntryPairing(tx, task, self._known.now, self._kept_threads)
+        unseen = (one for one in self._known.ids if one not in self._seen and one not in self._undated)
+        old = [one for one in pairing.read_entries(unseen) if self._may_continue(one)]
+        pairs = pairing.pair([self._describe_new(tx, item) for item in self._unpaired], old)
+        if open_line:
+            self._check_end(tx, open_line, old, pairs)
+        unrelated = 0 if task.request.replace else suspect_files.count_unrelated(pairs, len(self._seen))
+        if unrelated > 1:
+            raise Conflict(
+                f"cannot replace {unrelated} facts of {task.name}: this file has only their ids in common with them",
+                "pass another --name to keep both files, or --replace if it is their new version",
+            )
+        if unrelated:
+            task.notice("a record replaces a different one with the same id; --name keeps two files apart")
+        self._earlier |= {_hash_entry(new.item): one.statement.fact.id for new, one in pairs.items()}
+        task.decisions.claimed.update(self._earlier.values())
+
+    def _may_continue(self, old: OldEntry) -> bool:
+        is_exported = "recorded_at" in get_origin(old.statement.entry) and not statements.find_document(old.part)
+        return not is_exported and (old.part.key is None or old.part.key not in self._failed_keys)
+
+    def _describe_new(self, tx: Tx, item: Item) -> NewEntry:
+        task = self._task
+        part = statements.to_part(item)
+        if self._is_marked(item):
+            part = part._replace(meta=self._mark_meta(item, part.meta))
+        if forgotten := task.decisions.read_forgotten(tx, task.ctx):
+            with suppress(CortexError):  # `accept` reports it
+                rest = forgotten.remove_from(tx, self._add_mark(item, task.decide(item, self._now)))
+                part = part._replace(content=rest.content) if rest else part
+        return NewEntry(part, item)
+
+    def _check_end(self, tx: Tx, line: str, old: list[OldEntry], pairs: Pairs) -> None:
+        """If the file is cut off, skip its last entry and keep the facts of the missing ones."""
+        position, last = self._last
+        new = next((one for one in pairs if one.item is last), None)
+        own = pairs[new].statement.entry if new else None
+        known = None
+        if isinstance(last, Item) and own is None:
+            known = self._known.find(self._task.choose_project(last), last, last.content, last.key)
+            own = lookup.get_current(tx, known.id) if known else None
+        paired = set(pairs.values())
+        lacking = (one.statement for one in old if one not in paired)
+        missing = [one.entry for one in lacking if not statements.is_loose(tx, one)]
+        if not suspect_files.is_cut_off(line, last, own, missing):
             return
-        for entry in entries:
-            if isinstance(entry, Skip):
-                self._note_skip(entry)
-            yield self._compare_item(entry) if isinstance(entry, Item) else entry
+        self._is_damaged = self._is_cut_off = True
+        if isinstance(last, Item | Skip):
+            self._substitutes[position] = Skip(last.where, suspect_files.CUT_OFF)
+        else:
+            self._task.skip("the last line", suspect_files.CUT_OFF)
+        if new is not None:
+            del pairs[new]
+        if known is not None:
+            self._changed.pop(known.id, None)
 
     def accept(self, entries: Iterable[Entry], now: str) -> list[Part]:
         """Build the facts for a batch of entries, and mark each with the file that it comes from."""
@@ -184,7 +212,45 @@ class DocumentUpdate:
                 parts.append((entry, self._add_mark(entry, new)))
         return parts
 
-    def find_copies(self, tx: Tx, parts: list[Part], now: str) -> tuple[RevisionContent, ...]:
+    def select(self, tx: Tx, parts: list[Part], now: str) -> tuple[tuple[RevisionContent, ...], tuple[NewVersion, ...]]:
+        """Decide about a batch. Return the facts to store, and what follows for those that continue earlier ones."""
+        task = self._task
+        judge = EntryJudge(tx, task.ctx, task.decisions, now)
+        accepted: list[Part] = []
+        verdicts: list[Verdict] = []
+        for item, new in parts:
+            verdict = task.judge(judge, (item, new), self._earlier.get(_hash_entry(item)) if self._earlier else None)
+            if verdict.kept is not None:
+                self._seen.add(verdict.kept)
+            if not verdict.reason:
+                accepted.append((item, verdict.new))
+            if verdict.earlier or verdict.revisions or verdict.shared_id:
+                verdicts.append(verdict)
+        stored = self._find_copies(tx, accepted, now)
+        own = set(map(id, stored))
+        return stored, tuple(self._build_version(tx, one, now) for one in verdicts if id(one.new) in own)
+
+    def _build_version(self, tx: Tx, verdict: Verdict, now: str) -> NewVersion:
+        new = verdict.new
+        earlier = verdict.earlier
+        if earlier is not None and (len(import_marks.list_files(earlier.meta)) > 1 or earlier.project != new.project):
+            earlier = None  # Another file still has its text, or a history would lead into another project.
+        ending = None
+        if earlier is not None and earlier.retired_at is None and earlier.id not in self._continued:
+            now = compute_effective_now(tx, now)
+            last = (new, *verdict.revisions)[-1]
+            would_hide = earlier.key == last.key and last.dated and earlier.valid_from >= last.valid_from
+            if statements.is_live(earlier, now):
+                planned = Ending(earlier, would_hide or self._hides_entry(earlier))
+                ending = document_endings.build_ending(tx, self._task.ctx, planned, now)
+                self._continued.add(earlier.id)
+                self._task.ended += not self._is_superseded(earlier)
+        earlier_id = earlier.id if earlier else verdict.shared_id
+        return NewVersion(
+            id=new.id, project=new.project, revisions=verdict.revisions, earlier_id=earlier_id, ending=ending
+        )
+
+    def _find_copies(self, tx: Tx, parts: list[Part], now: str) -> tuple[RevisionContent, ...]:
         """Return the facts to store. An entry that the project already has from elsewhere is not stored again."""
         self.repeats.note_accepted(parts)
         project_id = None if self._is_new_project else projects.find_number(tx, self._task.project)
@@ -225,9 +291,25 @@ class DocumentUpdate:
         ]
         if not task.request.dry_run:
             await document_endings.commit_quietly(task.ctx, shares)
-        if unseen := [fact_id for fact_id in self._known.by_id if fact_id not in self._seen]:
-            endings = await task.ctx.database.read(lambda tx: self._plan_endings(tx, unseen))
-            task.ended = await document_endings.end_entries(task.ctx, task.name, endings, dry_run=task.request.dry_run)
+            back = [(fact_id, task.project) for fact_id in sorted(self._outlived & self._seen)]
+            await document_endings.mark_gone(task.ctx, back, is_gone=False)
+        unseen = [one for one in self._known.by_id if one not in self._seen and one not in self._continued]
+        if unseen and not self._is_cut_off:
+            await self._end_missing(unseen)
+
+    async def _end_missing(self, unseen: list[str]) -> None:
+        task = self._task
+        ctx = task.ctx
+        endings, kept = await ctx.database.read(lambda tx: self._plan_endings(tx, unseen))
+        task.ended += await document_endings.end_entries(ctx, task.name, endings, dry_run=task.request.dry_run)
+        outlived = [(fact.id, fact.project) for fact in kept if fact.id not in self._outlived]
+        if outlived:
+            count = format_count(len(outlived), "fact")
+            task.notice(f"no longer in the file, but kept because you revised or also stored it: {count}")
+        if not task.request.dry_run:
+            await document_endings.mark_gone(ctx, outlived)
+            hidden = [fact for fact in kept if fact.key in self._keys and _has_own_key(fact)]
+            await document_endings.commit_quietly(ctx, [document_endings.free_key(ctx, fact) for fact in hidden])
 
     def _note_skip(self, skip: Skip) -> None:
         if not isinstance(skip, SkippedEntry):
@@ -256,6 +338,10 @@ class DocumentUpdate:
             return self._compare_exported(item, known)
         if known is None:
             return self._compare_new(item, project)
+        if known.is_edited and not known.is_current:
+            return self._note_new(item)
+        if known.is_edited or (item.valid_from is None and known.has_file_date):
+            self._earlier[_hash_entry(item)] = known.id
         if item.valid_from is None and known.has_file_date:
             # Without a date, the entry would count as a duplicate of the fact that it replaces.
             self._undated[known.id] = structs.replace(item, valid_from=self._known.now)
@@ -268,7 +354,7 @@ class DocumentUpdate:
         is_shared = item.record_id is not None and known.files[:1] not in ([], [self._task.name])
         return structs.replace(item, key=known.key) if is_shared else item
 
-    def _note_repeat(self, known: _Known, item: Item) -> None:
+    def _note_repeat(self, known: KnownFact, item: Item) -> None:
         if self._known.is_exported(known):
             self.repeats.by_fact_id[known.id] = item
 
@@ -302,14 +388,25 @@ class DocumentUpdate:
             known = self._known.find(project, item, item.former.content, key)
             known = None if known and known.files else known
         if known is None or known.id in self._seen or len(known.files) > 1:
-            self._new.add(item)
-            return item
+            return self._note_new(item)
         self._seen.add(known.id)
         self._kept_threads.add(item.thread)
         self._rewritten[known.id] = item
         return Passage(item.where)
 
-    def _compare_exported(self, item: Item, known: _Known | None) -> Entry:
+    def _note_new(self, item: Item) -> Item:
+        if self._known.by_id:
+            self._new.add(item)
+        self._unpaired_bytes += _measure(item)
+        if self._unpaired_bytes <= IMPORT_HELD_BYTES_MAX:
+            self._unpaired.append(item)
+        elif self._known.by_id:
+            self._task.notice(
+                "too many entries have changed, so the later ones are not linked to their earlier versions"
+            )
+        return item
+
+    def _compare_exported(self, item: Item, known: KnownFact | None) -> Entry:
         """Compare a fact from a Cortex export. `restored_facts` merges new revisions, so only edits by hand remain."""
         origin = get_origin(item)
         if known is not None and self._known.is_other_export(known, item):
@@ -329,10 +426,10 @@ class DocumentUpdate:
         self._rewritten[copy.id] = item
         return Passage(item.where)
 
-    def _note_details(self, known: _Known, item: Item) -> None:
+    def _note_details(self, known: KnownFact, item: Item) -> None:
         meta, tags = fields.encode_meta(item.meta), fields.encode_tags(list(item.tags))
         meta = self._mark_meta(item, meta) if known.files and item.origin is None else meta
-        if known.details != _hash_details(self._task.name, tags, item.source, item.confidence, meta):
+        if known.details != hash_details(self._task.name, tags, item.source, item.confidence, meta):
             self._changed[known.id] = item
 
     def _add_mark(self, item: Item, new: RevisionContent) -> RevisionContent:
@@ -370,7 +467,11 @@ class DocumentUpdate:
 
     def _adopt(self, tx: Tx, item: Item, fact: Fact) -> bool:
         """Take over a fact that an earlier version imported from this entry, on another device or from another path."""
-        if import_marks.list_files(fact.meta) or "recorded_at" in get_origin(fact) or not _is_from_import(tx, fact):
+        if (
+            import_marks.list_files(fact.meta)
+            or "recorded_at" in get_origin(fact)
+            or not statements.is_from_import(tx, fact.id)
+        ):
             return False
         has_same_id = item.record_id is not None and item.record_id == document_matching.find_record_id(fact)
         if not has_same_id and self._task.name not in {fact.source, str(fact.source).rpartition(":")[0]}:
@@ -437,7 +538,8 @@ class DocumentUpdate:
             new = structs.replace(new, meta=fields.encode_meta(meta))
         return ImportedChange(structs.replace(new, id=fact.id), fact.revision)
 
-    def _plan_endings(self, tx: Tx, unseen: list[str]) -> list[Ending]:
+    def _plan_endings(self, tx: Tx, unseen: list[str]) -> tuple[list[Ending], list[Fact]]:
+        """Return the endings, and the facts that stay although their entries are gone."""
         task = self._task
         now = compute_effective_now(tx, task.ctx.now())
         # Older values of a key stay as they are, unless they would hide the value that the file now has.
@@ -452,46 +554,44 @@ class DocumentUpdate:
             if fact.revision != known.revision or (fact.key is not None and self._failed_keys & {fact.key, ""}):
                 continue
             is_pending = fact.valid_from > now or len(known.files) > 1
-            has_id = not is_section(fact) and _shorten_key(fact.key, known.files) != fact.key
-            if is_pending or (known.is_current and (has_id or (is_current and not self._is_superseded(fact)))):
+            if is_pending or (known.is_current and (is_current or _has_own_key(fact))):
                 gone.append(fact)
             else:
                 past.append(fact)
         ending = self._choose_endings(tx, gone)
         blocked = {fact.key for fact in gone if fact.id not in ending}
-        return [
-            Ending(fact, self._hides_entry(fact), self._find_successor(tx, fact, ending.get(fact.id), now))
+        endings = [
+            Ending(fact, self._hides_entry(fact))
             for fact in (*gone, *past)
             if fact.id in ending or (fact.key not in blocked and self._hides_entry(fact))
         ]
+        return document_endings.decide_endings(tx, endings, now)
 
     def _is_superseded(self, fact: Fact) -> bool:
-        """Check whether an undated entry has the fact's key. That entry takes over, so the fact need not end."""
-        return fact.key in self._keys and self._keys[fact.key] is None
+        """Check whether an undated entry takes over the fact's key. The report does not count that as an end."""
+        is_record = _has_own_key(fact) and not is_section(fact)
+        return fact.key in self._keys and self._keys[fact.key] is None and not is_record
 
-    def _hides_entry(self, fact: Fact | _Known) -> bool:
+    def _hides_entry(self, fact: Fact | KnownFact) -> bool:
         """Check whether a fact would remain the value of its key, even if ended, instead of the file's dated entry."""
         since = self._keys.get(fact.key or "")
         return since is not None and fact.valid_from >= since
 
-    def _choose_endings(self, tx: Tx, gone: list[Fact]) -> dict[str, Item | None]:
-        """Map the ids of the facts to end to their new versions, if any. Report the facts that stay."""
+    def _choose_endings(self, tx: Tx, gone: list[Fact]) -> set[str]:
+        """Return the ids of the facts whose entries count as deleted. Report the facts that stay."""
         task = self._task
-        ending: dict[str, Item | None] = {fact.id: None for fact in gone if self._is_declared_over(fact)}
+        ending = {fact.id for fact in gone if self._is_declared_over(fact)}
         if not task.report().lost or not self._sections:
-            ending |= {fact.id: None for fact in gone if self._is_outdated(fact)}
+            ending |= {fact.id for fact in gone if self._is_outdated(fact)}
             if not self._is_damaged and not task.request.sheets and task.ctx.node_key.exists():
                 # The file is unchanged, so these facts are missing only because it is now read differently.
                 digest = import_marks.hide_digest(task.ctx.node_key, task.file_digest)
                 reread = task.index.list_stored_from(tx, task.name, digest) if self._new.compared else set()
-                ending |= {fact.id: None for fact in gone if fact.id in reread}
-            ending |= self._new.match(
-                [fact for fact in gone if fact.id not in ending or fact.pinned], task.name, self._kept_threads
-            )
-            ending |= {fact.id: self._undated[fact.id] for fact in gone if fact.id in self._undated}
-        remaining = [fact for fact in gone if fact.id not in ending]
+                ending |= {fact.id for fact in gone if fact.id in reread}
+            ending.update(self._new.match_identities(gone, task.name, self._kept_threads), self._earlier.values())
+        remaining = [fact for fact in gone if fact.id not in ending and fact.id not in self._outlived]
         if task.request.end_missing and not self._is_damaged:
-            return ending | dict.fromkeys(fact.id for fact in remaining)
+            return ending | {fact.id for fact in remaining}
         if remaining:
             count = format_count(len(remaining), "section" if all(map(is_section, remaining)) else "fact")
             advice = "nothing ends until the file is repaired" if task.request.end_missing else "see --end-missing"
@@ -525,45 +625,25 @@ class DocumentUpdate:
             or (self._has_other_entries and not self._sections)
         )
 
-    def _find_successor(self, tx: Tx, fact: Fact, item: Item | None, now: str) -> str | None:
-        """Return the id of the fact that takes over the pin of a replaced fact."""
-        if not fact.pinned:
-            return None
-        item = item or next((new for new in self._new.compared if new.key and new.key == fact.key), None)
-        with suppress(CortexError):  # The entry was reported as skipped.
-            if item is not None:
-                return facts.find_duplicate(tx, self._task.decide(item, now), now, self._task.ctx.caller.actor)
-        return None
+
+def _has_own_key(fact: Fact) -> bool:
+    """Check whether a fact's key is made of its file's name and its headings or record id."""
+    return is_section(fact) or import_marks.is_record_key(fact.key, fact.meta)
 
 
-def _shorten_key(key: str | None, files: Sequence[str]) -> str | None:
-    """Remove the name of the first file from a key, so that a record matches in every file that contains it."""
-    return key.removeprefix(files[0]) if key and files and key.startswith(f"{files[0]}#") else key
+def _hash_entry(item: Item) -> int:
+    return hash((item.where, item.key, item.content))
 
 
-def _is_dated(valid_from: str, recorded_at: str, now: str) -> bool:
-    """Check whether a fact was stored with a date. That cannot be told while the clock is behind the ledger."""
-    if valid_from == recorded_at or recorded_at > now:
-        return False
-    return abs((times.parse(valid_from) - times.parse(recorded_at)).total_seconds()) > _UNDATED_SECONDS
-
-
-def _hash_exported_details(tags: list[str], source: str | None, confidence: str, meta: dict[str, Any]) -> int:
-    own = {name: value for name, value in meta.items() if name != "imported" and name not in EXPORT_KEYS}
-    return hash(msgspec.json.encode((tags, source, confidence, own), order="sorted"))
+def _measure(entry: Entry) -> int:
+    if not isinstance(entry, Item):
+        return _ENTRY_BYTES
+    earlier = entry.origin.earlier if entry.origin else ()
+    return _ENTRY_BYTES + len(entry.content) + len(fields.encode_meta(entry.meta) or "") + sum(map(_measure, earlier))
 
 
 def _hash_own_text(person: str | None, text: str) -> str:
     return import_marks.hash_text(f"{person}: {text}" if person else text)
-
-
-def _hash_details(name: str, tags: str, source: str | None, confidence: str, meta: str | None) -> int:
-    return hash((tags, _shorten_source(source, name), confidence, meta))
-
-
-def _shorten_source(source: str | None, name: str) -> str | None:
-    """Drop a source that only gives the position in the file, since moving an entry does not change it."""
-    return None if source is None or source.startswith(name) else source
 
 
 def _remove_mark(meta: dict[str, Any] | None) -> dict[str, Any]:
@@ -579,20 +659,11 @@ def _has_votes(fact: Fact) -> bool:
     return fact.verdict != "none" or fact.consensus_score != 1.0
 
 
-def _is_from_import(tx: Tx, fact: Fact) -> bool:
-    place: Any = tx.execute("SELECT log, idx FROM revision WHERE fact_id = ? AND number = 1", (fact.id,)).fetchone()
-    return import_marks.is_bulk_entry(tx, *place)
-
-
 def _can_rewrite(fact: Fact, item: Item, edits: Sequence[tuple[Fact, Fact]]) -> bool:
     """Check that a rewrite would undo no change by the user, and would not drop votes just to add a key."""
-    if any(_get_statement(before) != _get_statement(after) for before, after in edits):
+    if any(statements.get_statement(before) != statements.get_statement(after) for before, after in edits):
         return False
     return item.origin is not None or fact.content != item.content or not _has_votes(fact)
-
-
-def _get_statement(fact: Fact) -> tuple[object, ...]:
-    return fact.content, fact.type, fact.key, fact.thread, fact.seq, fact.valid_from, fact.valid_until
 
 
 def _apply_edits(item: Item, fact: Fact, edits: Sequence[tuple[Fact, Fact]]) -> Item:
@@ -604,11 +675,9 @@ def _apply_edits(item: Item, fact: Fact, edits: Sequence[tuple[Fact, Fact]]) -> 
         from_file = stored["tags"] if isinstance(stored.get("tags"), list) else []
         tags += [tag for tag in fact.tags if tag not in from_file]
         meta["imported"] = stored["imported"]
+    tags, meta = import_decisions.repeat_labels(tags, meta, list(edits))
+    meta |= {name: stored[name] for name in (OVERRULES_KEY, HELD_BACK_KEY) if name in stored}
     for before, after in edits:
-        tags = [tag for tag in tags if tag in after.tags or tag not in before.tags]
-        tags += [tag for tag in after.tags if tag not in before.tags]
-        old, new = _remove_mark(before.meta), _remove_mark(after.meta)
-        meta |= {name: value for name, value in new.items() if old.get(name) != value}
         values |= {n: getattr(after, n) for n in ("source", "confidence") if getattr(before, n) != getattr(after, n)}
     return structs.replace(item, tags=tuple(dict.fromkeys(tags)), meta=meta or None, **values)
 
@@ -621,25 +690,9 @@ def _has_same_details(new: RevisionContent, fact: Fact, name: str) -> bool:
         return all(ours.get(key) == theirs.get(key) for key in _COMPARED_META)
     if import_marks.META_KEY not in theirs:  # Earlier versions built another `meta`, which is no reason to revise.
         return True
-    has_same_source = _shorten_source(new.source, name) == _shorten_source(fact.source, name)
+    has_same_source = shorten_source(new.source, name) == shorten_source(fact.source, name)
     return has_same_source and new.confidence == fact.confidence and _remove_mark(ours) == _remove_mark(theirs)
 
 
 async def begin_update(task: ImportTask) -> DocumentUpdate:
     return await task.ctx.database.read(lambda tx: DocumentUpdate(tx, task))
-
-
-async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, missing: bool = True) -> int:
-    """End the facts of an imported file, and return their number."""
-
-    def read(tx: Tx) -> list[Fact]:
-        now = compute_effective_now(tx, ctx.now())
-        stored = document_facts.read_facts(tx, DocumentIndex(project).list_ids(tx, name), now, ctx.reach)
-        return [
-            fact
-            for is_current, fact in stored
-            if (is_current or fact.valid_from > now) and name in (import_marks.list_files(fact.meta) or [name])
-        ]
-
-    endings = [Ending(fact) for fact in await ctx.database.read(read)]
-    return await document_endings.end_entries(ctx, name, endings, dry_run=dry_run, missing=missing)

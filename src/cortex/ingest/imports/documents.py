@@ -8,7 +8,7 @@ from msgspec import Meta, Struct
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Invalid, NotFound
-from cortex.ingest.imports import document_facts, document_updates
+from cortex.ingest.imports import document_endings, document_facts
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -159,7 +159,7 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
     ended = [
         ImportedDocument(
             name=name,
-            facts=await document_updates.end_document(
+            facts=await document_endings.end_document(
                 ctx, name, project, dry_run=request.dry_run, missing=request.missing
             ),
             changed_at=now,

@@ -18,6 +18,7 @@ from cortex.importers import file_kinds, readers
 from cortex.importers.items import Entry, Item, Skip
 from cortex.importers.notes import markdown
 from cortex.importers.notes.markdown import FormerPart
+from cortex.ingest.imports.import_decisions import EntryJudge
 from cortex.ingest.imports.import_task import ImportTask
 
 _HAS_DECISIONS = (
@@ -81,5 +82,5 @@ def _find_decided(tx: Tx, task: ImportTask, parts: list[FormerPart]) -> Iterator
     for part in parts:
         with suppress(CortexError):  # it cannot have been stored
             facts.append((part, task.decide(part.item, now)))
-    results = task.decisions.check(tx, [fact for _, fact in facts], now, lambda _: None)
-    return ((part, result) for (part, _), result in zip(facts, results, strict=True) if isinstance(result, str))
+    judge = EntryJudge(tx, task.ctx, task.decisions, now)
+    return ((part, reason) for part, fact in facts if (reason := judge.judge(fact).reason))

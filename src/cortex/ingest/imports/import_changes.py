@@ -7,12 +7,16 @@ from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.db.connect import Tx
+from cortex.ingest import versions
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ledger.chain import LogAppender
-from cortex.memory import pins
+from cortex.ledger.mark_entries import ENTRY_GONE
+from cortex.memory import captured, entry_marks, pins
 from cortex.memory.changes import facts, import_runs
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
+from cortex.memory.time_view import clamp_clock_step
+from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 
@@ -20,7 +24,7 @@ from cortex.ops.operation import Order
 class ImportedChange(Struct, frozen=True):
     """A new fact. With `if_revision`, it revises the fact `new.id` instead. With `retract`, it retracts that fact.
 
-    `successor` is the id of a fact that takes over its pin.
+    `successor` is the id of a fact that continues it.
     """
 
     new: RevisionContent
@@ -46,7 +50,7 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
             pins.add_pin(tx, log, new.id, new.project)  # Pin first, because the changes must directly precede the run.
         for change in self.changes:
             if change.successor is not None:
-                pins.pass_pin(tx, log, change.new.id, change.successor, change.new.project)
+                versions.continue_statement(tx, log, change.new.id, change.successor, change.new.project)
         for change in self.changes:
             if change.if_revision is None:
                 duplicates += facts.insert(tx, log, change.new).duplicate
@@ -58,6 +62,79 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
         run = structs.replace(self.run, position=written, stored=written, duplicates=0, skipped=0, finished=True)
         import_runs.advance(tx, log, run, ())
         return duplicates
+
+
+class NewVersion(Struct, frozen=True, kw_only=True):
+    """What follows when the fact `id` is stored: its further revisions, and the end of the fact that it continues."""
+
+    id: str
+    project: str
+    revisions: tuple[RevisionContent, ...]
+    earlier_id: str | None
+    ending: ImportedChange | None
+
+
+class VersionsImported(Command[ImportRun], frozen=True, kw_only=True, tag="versions_imported"):
+    """The command that stores a batch of entries and ends their earlier versions, so that never both are current.
+
+    The run `closing` records that an import made the changes.
+    """
+
+    order: ClassVar[Order] = "gossip"
+
+    run: ImportRun
+    facts: tuple[RevisionContent, ...]
+    versions: tuple[NewVersion, ...]
+    closing: ImportRun
+
+    def apply(self, tx: Tx, log: LogAppender) -> ImportRun:
+        run = import_runs.advance(tx, log, self.run, self.facts)
+        # Another process may have stored an entry first, which made it a duplicate here.
+        stored = [version for version in self.versions if captured.is_used(tx, version.id)]
+        for version in stored:
+            _complete_version(tx, log, version)
+        endings = tuple(_end_on_recording(version.ending, log.ts) for version in stored if version.ending)
+        FileChangesImported(actor=self.actor, at=self.at, run=self.closing, changes=endings).apply(tx, log)
+        return run
+
+
+def _complete_version(tx: Tx, log: LogAppender, version: NewVersion) -> None:
+    for revision in version.revisions:
+        facts.revise(tx, log, facts.date_from_recording(revision, log.ts), None)
+    if version.earlier_id is None:
+        return
+    versions.continue_statement(tx, log, version.earlier_id, version.id, version.project)
+    if not pins.is_pinned(tx, log, version.earlier_id):  # its key may have brought the pin of another fact
+        pins.set_pinned(tx, log, version.id, version.project, pinned=False)
+
+
+def _end_on_recording(ending: ImportedChange, recorded_at: str) -> ImportedChange:
+    """End a fact at the very time at which its next version begins, which the ledger may have moved forward."""
+    until = clamp_clock_step(str(ending.new.valid_until), recorded_at)
+    return structs.replace(
+        ending, new=structs.replace(ending.new, valid_until=until), retract=ending.new.valid_from >= until
+    )
+
+
+class EntriesMarked(Command[None], frozen=True, kw_only=True, tag="entries_marked"):
+    """The command that records whether facts, given with their projects, have outlived their entries."""
+
+    order: ClassVar[Order] = "gossip"
+
+    facts: tuple[tuple[str, str], ...]
+    is_gone: bool
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for fact_id, project in self.facts:
+            entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
+
+
+def create_closing_run(ctx: Context, project: str, name: str = "", form: str = "ended") -> ImportRun:
+    """Create a run that reads no file, and only shows that an import made the changes before its ledger entry."""
+    return ImportRun(
+        id=ctx.new_id(), project=project, name=name, format=form, digest=b"", salt=ctx.new_salt(),
+        position=0, stored=0, duplicates=0, skipped=0, finished=True,
+    )  # fmt: skip
 
 
 async def commit_changes(task: ImportTask, run: ImportRun, changes: Sequence[ImportedChange]) -> None:

@@ -1,218 +1,322 @@
-"""Protects a user's edits. Re-importing an unchanged part of a file must not undo a revision or removal."""
+"""Puts each entry of an imported file to `reconcile.decide`, and builds the revisions that follow from the outcome."""
 
-import hashlib
-from collections import defaultdict
-from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import structs
 
-from cortex.base import times
-from cortex.base.system import random_bytes
+from cortex.base import limits
 from cortex.db.connect import Tx, query_value
-from cortex.ingest.imports import document_facts
-from cortex.ledger.node_key import NodeKey
-from cortex.memory import import_marks, lookup
-from cortex.memory.changes import restored_facts
+from cortex.ingest import reconcile, sentences, versions
+from cortex.ingest.imports import statements
+from cortex.ingest.imports.statements import HELD_BACK_KEY, PastEntries, StoredStatement, to_part
+from cortex.ingest.reconcile import OVERRULES_KEY, Outcome, Statement
+from cortex.memory import entry_marks, histories, import_marks, lookup, replacements
+from cortex.memory.changes import facts, restored_facts
 from cortex.memory.changes.restored_facts import RestoredFact
-from cortex.memory.import_marks import FilePart
+from cortex.memory.forgotten_lines import ForgottenLines
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.text_lines import Words
 from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.ops.facts import holding_back
 
-# Before schema 15, an import that ended a section left no ledger entry. Such an end is recognized by its recorded time.
-_MARKED_SINCE = "SELECT applied_at FROM migration WHERE number = 15"
-_ENDED_NOW_SECONDS = 300
+FORGOTTEN = "it was forgotten here"
+# An entry without an earlier version in its file is compared with this many facts that once had its text.
+SAME_TEXTS_MAX = 50
+
 _RETRACTED_AS_MISSING = (
     "SELECT 1 FROM revision AS r CROSS JOIN import_run AS i ON i.project_id = r.project_id AND i.log = r.retired_log"
     " WHERE r.fact_id = ? AND r.number = ? AND i.format = 'ended'"
     " AND r.retired_idx BETWEEN i.idx - i.position AND i.idx - 1"
 )
-_IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = ?)"
+_OWN_META = (import_marks.META_KEY, OVERRULES_KEY, HELD_BACK_KEY, replacements.REPLACED_BY)
+# The end of the key of an entry whose own key a person has taken for another fact.
+_SECOND_KEY = "~file"
+
+
+class Verdict(NamedTuple):
+    """What to do with an entry: store `new`, or skip it for a `reason`.
+
+    `revisions` follow `new` at once, and repeat a person's changes. It continues the fact `earlier`, or the private
+    fact `shared_id` that was shared. `kept` is a fact that already stands for the entry.
+    """
+
+    new: RevisionContent
+    reason: str = ""
+    notices: tuple[str, ...] = ()
+    revisions: tuple[RevisionContent, ...] = ()
+    earlier: Fact | None = None
+    shared_id: str | None = None
+    kept: str | None = None
 
 
 class UserDecisions:
-    """A lookup of the user's decisions about the parts of the imported files."""
+    """A person's decisions about the entries of the imported files, in one database."""
 
-    def __init__(self, key: NodeKey, actor: str) -> None:
-        self._key, self._actor = key, actor
-        # Maps (project, hash of a part) to the facts that had that text in a revision that is no longer current.
-        self._retired: dict[tuple[str, bytes], list[str]] = defaultdict(list)
-        self._read_until: dict[str, str] = {}
+    def __init__(self) -> None:
+        self._past: dict[str, PastEntries] = {}
+        self._forgotten: ForgottenLines | None = None
+        # The facts that an entry of this import continues. No second entry may.
+        self.claimed: set[str] = set()
 
-    def check(
-        self, tx: Tx, all_new: list[RevisionContent], now: str, read_as_before: Callable[[int], RevisionContent | None]
-    ) -> list[RevisionContent | str]:
-        """Return, for each part, the fact to store or the reason to skip it.
+    def read_forgotten(self, tx: Tx, ctx: Context) -> ForgottenLines:
+        if self._forgotten is None:
+            self._forgotten = holding_back.read(tx, ctx)
+        return self._forgotten
 
-        `read_as_before` returns the fact that earlier Cortex versions built for the part at a position, if it differs.
-        """
-        secret = import_marks.derive_secret(self._key) if query_value(tx, "SELECT 1 FROM forgotten_part") else None
-        read: set[str] = set()
-        used_keys = _find_used_keys(tx, all_new)
-
-        def judge(new: RevisionContent) -> RevisionContent | str | None:
-            if new.project not in read:
-                self._read_retired(tx, new.project)
-                read.add(new.project)
-            if not (secret or self._retired or new.key in used_keys):
-                return None
-            marks = import_marks.compute_marks(secret, _to_file_part(new)) if secret else []
-            if any(import_marks.find_forgotten(tx, mark, new.project) for mark in marks):
-                return "it was forgotten here"
-            return self._find_decision(tx, new, now)
-
-        results = []
-        for position, new in enumerate(all_new):
-            result = judge(new)
-            if result is None and (former := read_as_before(position)):
-                result = reason if isinstance(reason := judge(former), str) else None
-            is_open = result is None or restored_facts.is_known(tx, new, now, self._actor)
-            results.append(new if is_open or result is None else result)
-        return results
-
-    def clear_marks(self, tx: Tx, all_new: tuple[RevisionContent, ...]) -> None:
-        if secret := import_marks.derive_secret(self._key):
-            for new in all_new:
-                for mark in import_marks.compute_marks(secret, _to_file_part(new)):
-                    rows = [(mark, fact_id) for fact_id in import_marks.find_forgotten(tx, mark, new.project)]
-                    tx.executemany("DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?", rows)
-
-    def _read_retired(self, tx: Tx, project: str) -> None:
-        rows: Any = tx.execute(
-            f"SELECT r.retired_at, r.fact_id, {import_marks.COLUMNS} FROM revision AS r"
-            f" WHERE {_IN_PROJECT} AND r.retired_at > ? ORDER BY r.retired_at",
-            (project, self._read_until.get(project, "")),
-        )
-        for retired_at, fact_id, *values in rows:
-            self._retired[project, _hash_part(FilePart(*values))].append(fact_id)
-            self._read_until[project] = retired_at
-
-    def _find_decision(self, tx: Tx, new: RevisionContent, now: str) -> RevisionContent | str | None:
-        retired = self._retired.get((new.project, _hash_part(_to_file_part(new))), ()) if self._retired else ()
-        fact_ids = dict.fromkeys(retired)
-        histories = [history for fact_id in fact_ids if (history := lookup.read_history(tx, fact_id))]
-        if isinstance(new, RestoredFact):  # A restored fact is identified by its id, not by its text.
-            endings = restored_facts.derive_endings(new.origin_id, new.project)
-            own = [history[-1] for history in histories if history[-1].id.endswith(endings)]
-            is_retracted = own and not new.retracted and any(_is_withdrawn(tx, fact) for fact in own)
-            return "it was retracted here" if is_retracted and all(fact.retired_at for fact in own) else None
-        histories = [each for each in histories if any(_has_same_details(new, one, each[0]) for one in each)]
-        if not histories:
-            return _check_key_replaced(tx, new)
-        history = max(histories, key=lambda each: (each[0].key == new.key, each[0].recorded_at))
-        return _judge_history(tx, new, history, now)
+    def read_past(self, tx: Tx, project: str) -> PastEntries:
+        past = self._past.setdefault(project, PastEntries(project))
+        past.refresh(tx)
+        return past
 
 
-def _judge_history(tx: Tx, new: RevisionContent, history: list[Fact], now: str) -> RevisionContent | str | None:
-    """Return what follows for a part from the history of the fact that was stored from it earlier."""
-    part = _to_file_part(new)
-    last = history[-1]
-    if _was_imported_since(tx, last):
-        return None
-    is_ended_by_import = _is_ended_by_import(tx, history)
-    if last.retired_at is not None and not is_ended_by_import:
-        return "it was retracted here"
-    edits = document_facts.list_user_edits(tx, history)
-    is_reworded = _to_file_part(last).identify() != part.identify() and any(
-        _to_file_part(before).identify() != _to_file_part(after).identify() for before, after in edits
+class EntryJudge:
+    """Decides about entries within one snapshot of the database."""
+
+    def __init__(self, tx: Tx, ctx: Context, decisions: UserDecisions, now: str) -> None:
+        self._tx = tx
+        self._ctx = ctx
+        self._decisions = decisions
+        self._now = now
+        self._forgotten = decisions.read_forgotten(tx, ctx)
+        self._past: dict[str, PastEntries] = {}
+
+    def judge(self, new: RevisionContent, earlier_id: str | None = None) -> Verdict:
+        """Decide about an entry. `earlier_id` is the fact of its earlier version, if the file shows which that is."""
+        rest = self._remove_forgotten(new)
+        shared = self._forgotten.find_shared(new) if self._ctx.settings.is_private_file else None
+        is_plain = rest is new and not (earlier_id or shared or self._list_same(new))
+        if is_plain:
+            return Verdict(new)
+        if self.is_stored(new):
+            return self._keep_stored(new)
+        if rest is None:
+            return Verdict(new, FORGOTTEN)
+        if shared is not None and shared[1]:
+            return Verdict(new, "it was shared")
+        if isinstance(rest, RestoredFact):
+            verdict = Verdict(rest, self._find_retraction(rest))
+        elif rest is not new and self.is_stored(rest):
+            verdict = self._keep_stored(rest)
+        else:
+            verdict = self._judge_text(rest, earlier_id)
+        if shared is not None and verdict.earlier is None:
+            verdict = verdict._replace(shared_id=shared[0])
+        if rest is not new:
+            notice = "still has lines that were forgotten here, which are held back; delete them from the file"
+            verdict = verdict._replace(notices=(*verdict.notices, notice))
+        return verdict
+
+    def overrule(self, new: RevisionContent, earlier_id: str | None) -> Verdict:
+        """Store an entry as it is, whatever was decided about it."""
+        history = lookup.read_history(self._tx, earlier_id) if earlier_id and not self.is_stored(new) else []
+        return Verdict(new, earlier=history[-1] if history else None)
+
+    def is_stored(self, new: RevisionContent) -> bool:
+        return restored_facts.is_known(self._tx, new, self._now, self._ctx.caller.actor)
+
+    def _keep_stored(self, new: RevisionContent) -> Verdict:
+        if isinstance(new, RestoredFact):
+            return Verdict(new)
+        return Verdict(new, kept=facts.find_duplicate(self._tx, new, self._now, self._ctx.caller.actor))
+
+    def _remove_forgotten(self, new: RevisionContent) -> RevisionContent | None:
+        if not self._forgotten:
+            return new
+        rest = self._forgotten.remove_from(self._tx, new)
+        if not isinstance(rest, RestoredFact):
+            return rest
+        earlier = tuple(filter(None, (self._forgotten.remove_from(self._tx, one) for one in rest.earlier)))
+        return rest if earlier == rest.earlier else structs.replace(rest, earlier=earlier)
+
+    def _list_same(self, new: RevisionContent) -> list[str]:
+        if new.project not in self._past:
+            self._past[new.project] = self._decisions.read_past(self._tx, new.project)
+        past = self._past[new.project]
+        return past.list_same(to_part(new)) if past else []
+
+    def _find_retraction(self, new: RestoredFact) -> str:
+        """Return the reason to skip a fact from an export. It is identified by its id, not by its text."""
+        endings = restored_facts.derive_endings(new.origin_id, new.project)
+        ids = [fact_id for fact_id in self._list_same(new) if fact_id.endswith(endings)]
+        own = [fact for fact_id in ids for fact in lookup.read_history(self._tx, fact_id)[-1:]]
+        if new.retracted or not all(fact.retired_at for fact in own):
+            return ""
+        is_withdrawn = any(not query_value(self._tx, _RETRACTED_AS_MISSING, (one.id, one.revision)) for one in own)
+        return "it was retracted here" if is_withdrawn else ""
+
+    def _judge_text(self, new: RevisionContent, earlier_id: str | None) -> Verdict:
+        earlier = statements.read_statement(self._tx, earlier_id, self._now) if earlier_id else None
+        if earlier is not None and to_part(earlier.entry).identify() == to_part(new).identify():
+            return self._continue(new, earlier)
+        same = self._find_same(new)
+        if same is not None and same.decision == "dismissed":
+            return Verdict(new, same.dismissal)
+        if earlier is not None:
+            return self._continue(new, earlier)
+        if same is None or histories.list_later(self._tx, same.fact.id):
+            return Verdict(new)
+        if statements.is_loose(self._tx, same) and same.fact.id not in self._decisions.claimed:
+            self._decisions.claimed.add(same.fact.id)
+            return self._continue(new, same)
+        if same.has_lapsed or statements.get_statement(same.entry) == statements.get_statement(same.fact):
+            return Verdict(new)
+        # The entry is a copy of one that was corrected. Each file has a fact for its section, but they share a row's.
+        if to_part(new).is_section and new.key != same.entry.key:
+            return self._continue(new, same)._replace(earlier=None)
+        return _skip_revised(new, same)
+
+    def _find_same(self, new: RevisionContent) -> StoredStatement | None:
+        """Find the statement of an entry with the same text, in any file."""
+        found = []
+        for fact_id in self._list_same(new)[-SAME_TEXTS_MAX:]:
+            statement = self._follow_undos(fact_id)
+            if statement is None or not _has_same_details(new, statement.entry):
+                continue
+            if statement.decision == "dismissed" or to_part(statement.entry).identify() == to_part(new).identify():
+                found.append(statement)
+        return max(found, key=lambda one: (one.entry.key == new.key, one.entry.recorded_at), default=None)
+
+    def _follow_undos(self, fact_id: str) -> StoredStatement | None:
+        statement = statements.read_statement(self._tx, fact_id, self._now)
+        if statement is None or statement.fact.retired_at is None:
+            return statement
+        for later_id in histories.list_later(self._tx, fact_id):
+            later = statements.read_statement(self._tx, later_id, self._now)
+            if later is not None and fact_id in later.undone:
+                return self._follow_undos(later_id)
+        return statement
+
+    def _continue(self, new: RevisionContent, earlier: StoredStatement) -> Verdict:
+        part = to_part(new)
+        body = statements.split_label(part)[1]
+        source, statement = self._describe(earlier, body)
+        statement = statement._replace(is_record=part.is_record)
+        if part.is_record and statement.decision == "dismissed":
+            has_same_subject = part.identify_record() == to_part(earlier.entry).identify_record()
+            body = statement.last_read if has_same_subject else body
+        has_moved = source is not earlier or not (earlier.edits and _is_in_place(new, earlier.entry))
+        outcome = reconcile.decide(statement, body, has_moved=has_moved)
+        if outcome.action == "add":
+            return Verdict(new)
+        if outcome.action == "hold":
+            return Verdict(new, source.dismissal or "it was retracted here")
+        if outcome.action == "keep":
+            return _skip_revised(new, earlier)
+        return self._build_version(new, source, outcome)._replace(earlier=earlier.fact)
+
+    def _describe(self, earlier: StoredStatement, body: str) -> tuple[StoredStatement, Statement]:
+        """Describe a statement with the decisions in its whole history. Also return the version that they are from."""
+        if earlier.fact.resolved and earlier.fact.verdict != "verified":
+            earlier = earlier._replace(decision="dismissed", dismissal="it was resolved as false here")
+        statement = earlier.describe()
+        if statement.last_read == body:
+            return earlier, statement
+        source = earlier
+        retracted: frozenset[Words] = frozenset()
+        for version in statements.list_earlier(self._tx, earlier, self._now):
+            described = version.describe()
+            if version.decision == "dismissed":
+                retracted |= sentences.collect(described.last_read) | sentences.collect(described.text)
+            elif retracted:
+                retracted -= sentences.collect(described.text)
+            if described.last_read == body and earlier.decision == "none":
+                # The file went back to a text that was corrected, so the correction applies again.
+                source = version if version.decision == "corrected" else earlier
+        if retracted:
+            return earlier, statement._replace(retracted=retracted - sentences.collect(statement.text))
+        return source, source.describe()
+
+    def _build_version(self, new: RevisionContent, earlier: StoredStatement, outcome: Outcome) -> Verdict:
+        """Build the revisions that repeat a person's changes. The entry itself is stored first, as it was read."""
+        last = _repeat_details(new, earlier)
+        notices = []
+        label, body = statements.split_label(to_part(new))
+        if outcome.text != body:
+            has_label = earlier.fact.content.startswith(statements.split_label(to_part(earlier.entry))[0].rstrip())
+            last = structs.replace(last, content=(label if has_label or earlier.dismissal else "") + outcome.text)
+            if earlier.decision == "corrected":
+                notices.append("was revised here, and keeps the revised text")
+            else:
+                last = _add_to_meta(last, HELD_BACK_KEY, 1)
+                notices.append("has sentences that were retracted here, which are held back")
+        if last.key == earlier.fact.key and (holder := statements.find_replacement(self._tx, earlier.fact, self._now)):
+            if statements.find_anchor(to_part(new)) is None:
+                notices.append(f"has changed, and replaces fact {holder[-8:]}, which was stored under its key")
+            else:
+                last = structs.replace(last, key=str(last.key)[: limits.KEY_CHARS_MAX - len(_SECOND_KEY)] + _SECOND_KEY)
+                notices.append(f"has changed, and is stored next to fact {holder[-8:]}, which had replaced it")
+        revisions = [] if last == new else [last]
+        is_too_long = len(last.content.encode()) > limits.CONTENT_BYTES_MAX
+        overruled = earlier.fact.content if outcome.overrules or is_too_long else self._find_overruled(earlier.fact)
+        if overruled is not None and overruled != last.content:
+            last = structs.replace(last, content=new.content) if is_too_long else last
+            revisions = [structs.replace(_repeat_details(new, earlier), content=overruled, key=last.key)]
+            revisions.append(_add_to_meta(last, OVERRULES_KEY, 2))
+            notices = ["has changed where it was revised here; `cortex review` asks which text is right"]
+        salted = tuple(structs.replace(one, salt=self._ctx.new_salt()) for one in revisions)
+        return Verdict(new, notices=tuple(notices), revisions=salted)
+
+    def _find_overruled(self, fact: Fact) -> str | None:
+        """Return the correction that a file overruled, if the review has yet to ask about it."""
+        if OVERRULES_KEY not in (fact.meta or ()) or versions.is_reviewed(self._tx, fact.id):
+            return None
+        overruled = entry_marks.find_overruled(self._tx, fact.id)
+        return None if overruled is None else overruled.content
+
+
+def repeat_labels(
+    tags: list[str], meta: dict[str, Any], edits: list[tuple[Fact, Fact]]
+) -> tuple[list[str], dict[str, Any]]:
+    """Repeat a person's changes to tags and `meta`."""
+    for before, after in edits:
+        tags = [tag for tag in tags if tag in after.tags or tag not in before.tags]
+        tags += [tag for tag in after.tags if tag not in before.tags]
+        changed = {name: value for name, value in (after.meta or {}).items() if (before.meta or {}).get(name) != value}
+        meta = meta | {name: value for name, value in changed.items() if name not in _OWN_META}
+    return list(dict.fromkeys(tags)), meta
+
+
+def _repeat_details(new: RevisionContent, earlier: StoredStatement) -> RevisionContent:
+    """Repeat a person's changes to everything but the text."""
+    if not earlier.edits or earlier.decision == "dismissed":
+        return new
+    values: dict[str, Any] = {}
+    for name in ("type", "key", "confidence", "valid_from", "valid_until"):
+        changes = [(getattr(before, name), getattr(after, name)) for before, after in earlier.edits]
+        changes = [(old, value) for old, value in changes if old != value]
+        if changes and changes[0][0] != changes[-1][1]:
+            values[name] = changes[-1][1]
+    tags, meta = repeat_labels(msgspec.json.decode(new.tags), msgspec.json.decode(new.meta or "{}"), earlier.edits)
+    if meta != msgspec.json.decode(new.meta or "{}"):
+        values["meta"] = fields.encode_meta(meta)
+    values["tags"] = fields.encode_tags(tags[-limits.TAGS_MAX :])
+    repeated = structs.replace(new, dated=new.dated or "valid_from" in values, **values)
+    if repeated.valid_until is not None and repeated.valid_until <= repeated.valid_from:
+        return structs.replace(repeated, valid_from=new.valid_from, valid_until=new.valid_until)
+    return repeated
+
+
+def _add_to_meta(new: RevisionContent, name: str, value: int) -> RevisionContent:
+    return structs.replace(new, meta=fields.encode_meta({**msgspec.json.decode(new.meta or "{}"), name: value}))
+
+
+def _skip_revised(new: RevisionContent, statement: StoredStatement) -> Verdict:
+    fact = statement.fact
+    is_held_back = statement.decision != "corrected" and HELD_BACK_KEY in (fact.meta or ())
+    return Verdict(
+        new, f"it was {'partly retracted' if is_held_back else 'revised'} here (fact {fact.id[-8:]})", kept=fact.id
     )
-    has_ended = last.valid_until is not None and last.valid_until <= now
-    if has_ended and not is_ended_by_import and last.valid_until != new.valid_until:
-        return "it was ended here"
-    if is_reworded and (is_ended_by_import or (part.is_section and history[0].key != new.key)):
-        return _repeat_revision(new, last)
-    has_other_key = last.key != history[0].key and any(before.key != after.key for before, after in edits)
-    has_other_details = bool(edits) and not _has_same_details(new, last, history[0])
-    if is_ended_by_import or not (is_reworded or has_other_details or has_other_key):
-        return _check_key_replaced(tx, new)
-    return f"it was revised here (fact {last.id[-8:]})"
 
 
-def _to_file_part(fact: Fact | RevisionContent) -> FilePart:
-    meta = fields.as_stored(fact)["meta"] if isinstance(fact, Fact) else fact.meta
-    return FilePart(fact.content, fact.key, fact.source, meta, fact.thread, fact.seq)
+def _has_same_details(new: RevisionContent, entry: Fact) -> bool:
+    is_same_start = not new.dated or entry.valid_from in (entry.recorded_at, new.valid_from)
+    return is_same_start and (new.type, new.valid_until) == (entry.type, entry.valid_until)
 
 
-def _hash_part(part: FilePart) -> bytes:
-    return hashlib.blake2b(part.identify(), digest_size=16).digest()
-
-
-def _has_same_details(new: RevisionContent, fact: Fact, first: Fact) -> bool:
-    """Compare the type and dates of a part with a revision. `first` is the first revision of that fact."""
-    was_undated = fact.valid_from == first.recorded_at
-    is_same_start = not new.dated or was_undated or new.valid_from == fact.valid_from
-    return is_same_start and (new.type, new.valid_until) == (fact.type, fact.valid_until)
-
-
-def _find_used_keys(tx: Tx, all_new: list[RevisionContent]) -> set[object]:
-    """Return the keys of these parts that facts already have. One query serves the entire batch."""
-    keys = msgspec.json.encode([(new.project, new.key) for new in all_new if new.key]).decode()
-    rows = tx.execute(
-        "SELECT j.value ->> 1 FROM json_each(?) AS j WHERE EXISTS (SELECT 1 FROM revision AS r"
-        " WHERE r.project_id = (SELECT id FROM project WHERE name = j.value ->> 0) AND r.key = j.value ->> 1)",
-        (keys,),
-    )
-    return {key for (key,) in rows}
-
-
-def _list_key_values(tx: Tx, project: str, key: str | None) -> list[Any]:
-    """List the first revisions of the facts with this key, newest first."""
-    return tx.execute(
-        "SELECT r.recorded_at, r.source, r.content, r.log, r.idx, r.fact_id FROM revision AS r"
-        f" WHERE {_IN_PROJECT} AND r.key = ? AND r.number = 1 ORDER BY r.recorded_at DESC, r.id DESC",
-        (project, key),
-    ).fetchall()
-
-
-def _is_imported(tx: Tx, row: Any, source: str | None) -> bool:
-    return (source is not None and row[1] == source) or import_marks.is_bulk_entry(tx, row[3], row[4])
-
-
-def _was_imported_since(tx: Tx, last: Fact) -> bool:
-    """Check whether the part was imported with a different text after the decision. That cancels the decision."""
-    decided_at = last.retired_at or last.recorded_at
-    slot = _list_key_values(tx, last.project, last.key) if last.key else []
-    return any(row[0] > decided_at and _is_imported(tx, row, last.source) for row in slot)
-
-
-def _check_key_replaced(tx: Tx, new: RevisionContent) -> str | None:
-    """Return a reason to skip the part if the user stored a newer value under its key."""
-    slot = _list_key_values(tx, new.project, new.key) if new.key else []
-    imported = next((row for row in slot if _is_imported(tx, row, new.source)), None)
-    if imported is None or imported is slot[0] or imported[2] != new.content:
-        return None
-    return f"it was replaced here (fact {slot[0][5][-8:]})"
-
-
-def _is_ended_by_import(tx: Tx, history: list[Fact]) -> bool:
-    last = history[-1]
-    if last.retired_at is None and last.valid_until is None:
-        return False
-    place: Any = tx.execute(
-        "SELECT coalesce(retired_log, log), coalesce(retired_idx, idx) FROM revision WHERE fact_id = ? AND number = ?",
-        (last.id, last.revision),
-    ).fetchone()
-    if import_marks.is_import_entry(tx, *place):
-        return True
-    if (
-        last.retired_at is not None
-        or last.valid_until is None
-        or not _to_file_part(last).is_section
-        or last.recorded_at >= str(query_value(tx, _MARKED_SINCE))
-    ):
-        return False
-    return last.valid_until <= last.recorded_at <= times.add_seconds(last.valid_until, seconds=_ENDED_NOW_SECONDS)
-
-
-def _is_withdrawn(tx: Tx, last: Fact) -> bool:
-    """Check whether a fact was retracted, other than by an import that found its entry missing."""
-    return last.retired_at is not None and not query_value(tx, _RETRACTED_AS_MISSING, (last.id, last.revision))
-
-
-def _repeat_revision(new: RevisionContent, revised: Fact) -> RestoredFact:
-    """Reapply the user's revision to an entry that moved or came back, since the entry's old fact is ended."""
-    values = fields.as_stored(revised)
-    edited = {name: values[name] for name in ("content", "type", "tags", "confidence")}
-    last = structs.asdict(structs.replace(new, salt=random_bytes.take_random_block(), **edited))
-    return RestoredFact(**last, origin_id=new.id, earlier=(new,), retracted=False, keep_ending=True)
+def _is_in_place(new: RevisionContent, entry: Fact) -> bool:
+    has_same_labels = (new.content, new.key, new.thread, new.seq) == (entry.content, entry.key, entry.thread, entry.seq)
+    files = import_marks.list_files(entry.meta)
+    is_same_file = not files or set(import_marks.list_files(new.meta)) <= set(files)
+    return has_same_labels and is_same_file and _has_same_details(new, entry)

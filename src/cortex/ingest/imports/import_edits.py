@@ -15,6 +15,7 @@ from cortex.ingest.imports import document_endings, document_facts, import_chang
 from cortex.ingest.imports.document_endings import Ending
 from cortex.ingest.imports.document_matching import NewEntries
 from cortex.ingest.imports.import_changes import ImportedChange
+from cortex.ingest.imports.import_decisions import EntryJudge
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import lookup
@@ -43,6 +44,7 @@ class _Merge:
     def __init__(self, tx: Tx, task: ImportTask, file: ExportedFile, run: ImportRun) -> None:
         self._tx, self._task, self._file, self._run = tx, task, file, run
         self._now = task.ctx.now()
+        self._judge = EntryJudge(tx, task.ctx, task.decisions, self._now)
         self._project = file.header.project if task.request.project is None else task.project
         # The facts that have an item in the file, even if the user deleted its id comment.
         self._present: set[str] = set()
@@ -109,10 +111,12 @@ class _Merge:
             return None
         duplicate = facts.find_duplicate(self._tx, new, self._now, self._task.ctx.caller.actor)
         if duplicate is None or duplicate in self._reworded:
-            accepted = self._task.respect_decisions(self._tx, [(entry, new)], self._now)
+            verdict = self._task.judge(self._judge, (entry, new))
             self._new.add(entry)
-            self._new_ids |= {id(entry): new.id} if accepted else {}
-            return ImportedChange(new) if accepted else None
+            if verdict.reason:
+                return None
+            self._new_ids[id(entry)] = new.id
+            return ImportedChange((verdict.new, *verdict.revisions)[-1])
         self._present.add(duplicate)
         self._task.duplicates += 1
         return None

@@ -20,8 +20,16 @@ from cortex.importers.cortex4 import votes as cortex4_votes
 from cortex.importers.detect import detect
 from cortex.importers.items import Entry, Item, Skip
 from cortex.importers.notes import exported
-from cortex.ingest.imports import document_updates, former_parts, import_cortex4_votes, import_edits
+from cortex.ingest.imports import (
+    document_endings,
+    document_updates,
+    former_parts,
+    import_changes,
+    import_cortex4_votes,
+    import_edits,
+)
 from cortex.ingest.imports.document_updates import DocumentUpdate
+from cortex.ingest.imports.import_changes import NewVersion, VersionsImported
 from cortex.ingest.imports.import_cortex4_votes import VotesImport
 from cortex.ingest.imports.import_request import FileImported
 from cortex.ingest.imports.import_task import ImportTask
@@ -30,7 +38,7 @@ from cortex.memory.changes import facts, import_runs, restored_facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields, spelling
-from cortex.ops.facts import write_guard
+from cortex.ops.facts import holding_back, write_guard
 from cortex.ops.facts.commands import ImportAdvanced
 
 IMPORT_BATCH_BYTES = 4 << 20
@@ -44,7 +52,7 @@ async def import_file(task: ImportTask) -> FileImported:
         for warning in [] if task.request.dry_run else await write_guard.read_warnings(task.ctx):
             task.notice(warning)
         if task.request.end_missing and files.is_missing(task.path):
-            task.ended = await document_updates.end_document(
+            task.ended = await document_endings.end_document(
                 task.ctx, task.name, task.project, dry_run=task.request.dry_run
             )
             if task.ended:
@@ -114,16 +122,21 @@ def _spell_keys(task: ImportTask, entries: Iterator[Entry], loop: asyncio.Abstra
         yield entry
 
 
-async def _import_entries(task: ImportTask) -> None:
+async def _open_entries(task: ImportTask) -> Iterator[Entry]:
+    task.passages = 0
     remaining = await former_parts.read_remaining(task)
     loop = asyncio.get_running_loop()
     entries: Iterator[Entry] = task.count_remarks(remaining or _spell_keys(task, _spell_projects(task, loop), loop))
     # Read the first entry before hashing the file, so that the reader can reject an oversized file early.
-    entries = itertools.chain(await asyncio.to_thread(list, itertools.islice(entries, 1)), entries)
+    return itertools.chain(await asyncio.to_thread(list, itertools.islice(entries, 1)), entries)
+
+
+async def _import_entries(task: ImportTask) -> None:
+    entries = await _open_entries(task)
     document = await document_updates.begin_update(task)
     writer = _BatchWriter(task, await _begin_run(task), document)
     damage = None if task.request.dry_run else await _read_trust(task)
-    await writer.write_all(document.compare(entries))
+    await writer.write_all(await document.compare(entries, partial(_open_entries, task)))
     if damage is not None:
         raise damage
     if not writer.run.finished and task.trust is not None:
@@ -166,6 +179,8 @@ class _BatchWriter:
         self.run = run
         self._task, self._document = task, document
         self._recorded = run.position > 0
+        # The entries of the present batch that continue earlier facts.
+        self._versions: tuple[NewVersion, ...] = ()
         # Hashes of the facts that a dry run would have stored, so that it counts duplicates as a real import does.
         self._rehearsed: set[int] = set()
 
@@ -195,7 +210,15 @@ class _BatchWriter:
         if ctx.reach.limited:
             # Never resume this run, because the next caller may have access to projects that this one skipped.
             run = structs.replace(run, finished=True)
-        self.run = await ctx.journal.commit(ImportAdvanced(actor=ctx.caller.actor, at=now, run=run, facts=new))
+        actor = ctx.caller.actor
+        if new and self._versions:
+            closing = import_changes.create_closing_run(ctx, self._versions[0].project)
+            command = VersionsImported(
+                actor=actor, at=now, run=run, facts=new, versions=self._versions, closing=closing
+            )
+            self.run = await ctx.journal.commit(command)
+        else:
+            self.run = await ctx.journal.commit(ImportAdvanced(actor=actor, at=now, run=run, facts=new))
         self._recorded = True
 
     async def _replay(self, entries: Iterator[Entry]) -> None:
@@ -211,11 +234,8 @@ class _BatchWriter:
         if not task.request.restore_forgotten and any(isinstance(entry, Item) and entry.origin for entry in batch):
             entries = await task.ctx.database.read(lambda tx: [self._skip_forgotten(tx, entry) for entry in batch])
         parts = await asyncio.to_thread(self._document.accept, entries, now)
-
-        def select(tx: Tx) -> tuple[RevisionContent, ...]:
-            return self._document.find_copies(tx, task.respect_decisions(tx, parts, now), now)
-
-        return await task.ctx.database.read(select)
+        new, self._versions = await task.ctx.database.read(lambda tx: self._document.select(tx, parts, now))
+        return new
 
     def _skip_forgotten(self, tx: Tx, entry: Entry) -> Entry:
         if isinstance(entry, Item) and entry.origin is not None:
@@ -238,7 +258,8 @@ class _BatchWriter:
         elif self._recorded or await read(lambda tx: any(self._filter_new(tx, new, now))):
             await self.commit(run, new, now)
             if self._task.request.restore_forgotten:
-                await self._task.ctx.database.write(lambda tx: self._task.decisions.clear_marks(tx, new))
+                ctx = self._task.ctx
+                await holding_back.lift(ctx, await read(lambda tx: self._task.decisions.read_forgotten(tx, ctx)), new)
             return
         self.run = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + len(counted) - stored)
 

@@ -11,7 +11,7 @@ from cortex.base.system.invocation import get_current_folder
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Invalid
 from cortex.importers.sources.collect import SourceFile
-from cortex.ingest.imports import document_updates, documents
+from cortex.ingest.imports import document_endings, documents
 from cortex.ingest.imports.import_private import FileRouter
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ingest.imports.memory_access import run_import
@@ -103,4 +103,4 @@ class _LocalTarget:
         return [document.name for document in await documents.list_all(read_page, self._project)]
 
     async def end_document(self, name: str) -> int:
-        return await document_updates.end_document(self._ctx, name, self._project, dry_run=self._request.dry_run)
+        return await document_endings.end_document(self._ctx, name, self._project, dry_run=self._request.dry_run)

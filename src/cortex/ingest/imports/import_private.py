@@ -67,7 +67,7 @@ class FileRouter:
         self.reviews = ImportedReviews()
         # The state shared by all files of an import: one copy for the shared database and one for the private.
         self._state: list[tuple[dict[str, dict[str, str]], UserDecisions, DocumentIndex]] = [
-            ({}, UserDecisions(ctx.node_key, ctx.caller.actor), DocumentIndex(project)) for _ in range(2)
+            ({}, UserDecisions(), DocumentIndex(project)) for _ in range(2)
         ]
 
     async def import_file(self, source: SourceFile) -> FileImported:

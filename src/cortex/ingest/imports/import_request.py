@@ -138,6 +138,9 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
         bool, Meta(description="Import the files again whenever they change, and end the facts of deleted parts.")
     ] = False
     private: Annotated[bool, Meta(description="Keep the facts on this machine, in the private database.")] = False
+    replace: Annotated[
+        bool, Meta(description="Replace a file's records even if the new ones have only their ids in common with them.")
+    ] = False
 
     def check(self) -> None:
         if self.follow and (self.all_projects or self.restore_forgotten or not STANDARD_INPUT.isdisjoint(self.paths)):

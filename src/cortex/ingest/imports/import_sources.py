@@ -50,6 +50,8 @@ async def import_sources(
         sources, extra_names = await _keep_known_names(source_files, target)
         sources, repeated = await asyncio.to_thread(_join_linked_files, sources, source_files, request)
         readable = [source for source in sources if source.error is None]
+        # Deleted files end first, so that a file which was moved finds its earlier facts ready to be continued.
+        deleted = await _end_deleted(request, source_files, sources, target)
         imported = await _import_readable(readable, repeated, request, target)
         reports = []
         for source in sources:
@@ -57,22 +59,30 @@ async def import_sources(
             ended = [await target.end_document(name) for name in extra_names.get(source.name, ()) if not file.error]
             error = file.error and escape_name(file.error.replace(source.path, source.shown))
             reports.append(structs.replace(file, path=source.shown, error=error, ended=file.ended + sum(ended)))
-        documents = await target.list_documents() if source_files.folders else ()
-        reports += await _end_page_copies(source_files, documents, target)
-        present = {source.name for source in sources}
-        # The files of an archive that could not be unpacked are not deleted.
-        is_unpacked = not any(each.error and each.name.lower().endswith(".zip") for each in sources)
-        others = [name for name in documents if name not in present and not _PAGE_COPY.search(name)]
-        for name, shown in (await asyncio.to_thread(_find_deleted, source_files.folders, others)).items():
-            if not is_unpacked and ".zip/" in name.lower():
-                continue
-            if request.end_missing:
-                reports.append(report_unread(shown, "markdown", ended=await target.end_document(name)))
-            else:
-                source_files.passed_over.append(
-                    SkippedFile(path=shown, reason="deleted, but its facts are still current; see --end-missing")
-                )
+        reports += deleted
     return sum_reports(naming.project, reports, source_files.passed_over, dry_run=request.dry_run)
+
+
+async def _end_deleted(
+    request: ImportFiles, source_files: SourceFiles, sources: Sequence[SourceFile], target: ImportTarget
+) -> list[FileImported]:
+    """End the documents whose files are no longer in the imported folders, or say that they are still current."""
+    documents = await target.list_documents() if source_files.folders else ()
+    reports = await _end_page_copies(source_files, documents, target)
+    present = {source.name for source in sources}
+    # The files of an archive that could not be unpacked are not deleted.
+    is_unpacked = not any(each.error and each.name.lower().endswith(".zip") for each in sources)
+    others = [name for name in documents if name not in present and not _PAGE_COPY.search(name)]
+    for name, shown in (await asyncio.to_thread(_find_deleted, source_files.folders, others)).items():
+        if not is_unpacked and ".zip/" in name.lower():
+            continue
+        if request.end_missing:
+            reports.append(report_unread(shown, "markdown", ended=await target.end_document(name)))
+        else:
+            source_files.passed_over.append(
+                SkippedFile(path=shown, reason="deleted, but its facts are still current; see --end-missing")
+            )
+    return reports
 
 
 def _join_linked_files(

@@ -3,21 +3,19 @@
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
 from pathlib import Path
 
 from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.sensitive import credentials
-from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.notes.exported import ExportedItem
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_cortex4_votes import VotesImport
-from cortex.ingest.imports.import_decisions import UserDecisions
+from cortex.ingest.imports.import_decisions import EntryJudge, UserDecisions, Verdict
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skipped
 from cortex.ingest.imports.import_reviews import ImportedReviews
 from cortex.ledger.fact_fields import FACT_FIELDS
@@ -115,24 +113,24 @@ class ImportTask:
         self.personal += bool(fact.personal)
         return fact
 
-    def respect_decisions(self, tx: Tx, parts: list[Part], now: str) -> list[Part]:
-        """Return the parts to store, skipping those whose facts the user changed or removed."""
+    def judge(self, judge: EntryJudge, part: Part, earlier_id: str | None = None) -> Verdict:
+        """Decide about a part, and report it if the user's decisions change or skip it."""
+        item, new = part
         if self.request.restore_forgotten:
-            return parts
-        accepted = []
-        results = self.decisions.check(tx, [new for _, new in parts], now, partial(self._read_as_before, parts))
-        for (item, new), result in zip(parts, results, strict=True):
-            if isinstance(result, str):
-                self.skip(item.where, f"{result}; --restore-forgotten stores it again", loss=False)
-                continue
-            if result is not new:
-                self.notice(f"{item.where} was revised here, and keeps the revised text")
-            accepted.append((item, result))
-        return accepted
+            return judge.overrule(new, earlier_id)
+        verdict = judge.judge(new, earlier_id)
+        is_open = not (verdict.reason or verdict.earlier or verdict.revisions)
+        if is_open and (former := self._read_as_before(item, new)):
+            before = judge.judge(former)
+            verdict = before if before.reason and not judge.is_stored(new) else verdict
+        if verdict.reason:
+            self.skip(item.where, f"{verdict.reason}; --restore-forgotten stores it again", loss=False)
+        for notice in verdict.notices:
+            self.notice(f"{item.where} {notice}")
+        return verdict
 
-    def _read_as_before(self, parts: list[Part], position: int) -> RevisionContent | None:
+    def _read_as_before(self, item: Item, new: RevisionContent) -> RevisionContent | None:
         """Return the fact that earlier Cortex versions built for a part, or None if it is the same."""
-        item, new = parts[position]
         if item.former is None:
             return None
         project = (item.former.project if self.request.project is None else None) or new.project

@@ -65,6 +65,7 @@ def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int
 
 
 def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Iterator[ReviewCase]:
+    yield from _find_overruled(reader, rows)
     yield from updates.find_updates(reader, rows)
     yield from updates.find_duplicates(reader, rows)
     view = TimeView(reader.now)
@@ -78,6 +79,18 @@ def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Ite
         changed = _find_change(reader, row, reviewer) if is_recent and row.revision > 1 else None
         if case := changed or _classify_fact(row, tasks_fade, is_recent=is_recent):
             yield case
+
+
+def _find_overruled(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
+    """Yield a case for each fact whose file has changed the words that a person had corrected."""
+    for row in rows:
+        if row.may_overrule and row.holds and not reader.is_reviewed(row):
+            from cortex.memory import entry_marks  # most hooks find no such fact
+
+            if corrected := entry_marks.find_overruled(reader.sources[row.file].tx, row.id):
+                yield make_case(
+                    "changed", row, "Its file changed the text that was corrected here.", corrected.revision
+                )
 
 
 def _classify_fact(row: FactRow, tasks_fade: str, *, is_recent: bool) -> ReviewCase | None:

@@ -9,7 +9,7 @@ from msgspec import Struct, structs
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup, pins, projects, slots, team
+from cortex.memory import entry_marks, lookup, pins, projects, slots, team
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects
 from cortex.memory.model import (
     NEAREST_MAX,
@@ -114,7 +114,9 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         self, tx: Tx, log: LogAppender, new: RevisionContent, fact_id: str, *, duplicate: bool
     ) -> list[ChainFact]:
         """End the facts that a new fact replaces. If the previous value of its key was pinned, move the pin to it."""
-        if new.key is not None and not duplicate:
+        if duplicate:
+            entry_marks.note_restated(tx, log, lookup.get_current(tx, fact_id))
+        elif new.key is not None:
             pins.pass_pin_by_key(tx, log, fact_id, new.project)
         if not new.replaces:
             return []

@@ -1,0 +1,261 @@
+"""Reads what an entry was when it was last imported, and what a person has done to its fact since.
+
+Both are derived from revisions and ledger entries, so they are also known for old and for synced facts.
+"""
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Hashable, Iterator
+from pathlib import PurePosixPath
+from typing import Any, NamedTuple
+
+from cortex.base import times
+from cortex.db.connect import Tx, query_value
+from cortex.importers import document_names
+from cortex.importers.items import Item
+from cortex.ingest import sentences
+from cortex.ingest.imports import document_facts
+from cortex.ingest.reconcile import Decision, Statement
+from cortex.ledger.mark_entries import ENTRY_GONE, RESTATED
+from cortex.memory import entry_marks, histories, import_marks, lookup, slots, text_lines
+from cortex.memory.import_marks import FilePart
+from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.text_lines import Words
+from cortex.ops import fields
+
+# The `meta` key of a revision that differs from its entry only by the retracted sentences that it leaves out.
+HELD_BACK_KEY = "cortex.held_back"
+# Decisions are looked for in this many earlier versions of a statement.
+VERSIONS_READ_MAX = 200
+
+# Before schema 15, an import that ended a section left no ledger entry. Such an end is recognized by its recorded time.
+_MARKED_SINCE = "SELECT applied_at FROM migration WHERE number = 15"
+_ENDED_NOW_SECONDS = 300
+_RETIRED = (
+    f"SELECT r.retired_at, r.fact_id, {import_marks.COLUMNS} FROM revision AS r"
+    " WHERE r.project_id = (SELECT id FROM project WHERE name = ?) AND r.retired_at > ? ORDER BY r.retired_at"
+)
+_LAST_ENTRY = (
+    "SELECT coalesce(retired_log, log), coalesce(retired_idx, idx) FROM revision WHERE fact_id = ? AND number = ?"
+)
+# A retracted fact, and the copy with which the retraction was undone.
+_ORIGINAL = (
+    "SELECT r.fact_id FROM revision AS c CROSS JOIN revision AS r INDEXED BY revision_retired"
+    " ON r.project_id = c.project_id AND r.retired_at <= c.recorded_at"
+    " AND r.retired_at >= min(c.valid_from, c.recorded_at)"
+    " WHERE c.fact_id = ? AND c.number = 1 AND r.rev < c.rev AND r.valid_from = c.valid_from AND r.content = c.content"
+    " AND r.key IS c.key AND r.source IS c.source AND r.meta IS c.meta"
+    " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id) ORDER BY r.retired_at DESC LIMIT 1"
+)
+_UNDOS_MAX = 50
+
+
+class StoredStatement(NamedTuple):
+    """The latest revision of an entry's fact, and the revision that has the `entry` as it was last read.
+
+    `edits` are the revisions before and after each change by a person, and `dismissal` says how they dismissed it.
+    `undone` has the earlier ids of a fact whose retraction was undone.
+    """
+
+    fact: Fact
+    entry: Fact
+    edits: list[tuple[Fact, Fact]]
+    decision: Decision
+    dismissal: str
+    has_lapsed: bool
+    undone: list[str]
+
+    def describe(self) -> Statement:
+        """Return the statement to decide about. Its texts omit the headings, which change when an entry moves."""
+        part = to_part(self.entry)
+        label, body = split_label(part)
+        text = self.fact.content.removeprefix(label.rstrip()).lstrip() if label else self.fact.content
+        return Statement(body, text, self.decision, self.has_lapsed, is_record=part.is_record)
+
+
+def read_statement(tx: Tx, fact_id: str, now: str) -> StoredStatement | None:
+    """Return None if the fact was forgotten."""
+    history = lookup.read_history(tx, fact_id)
+    if not history:
+        return None
+    last = history[-1]
+    has_lapsed = _is_ended_by_import(tx, last)
+    if has_lapsed and last.retired_at is None:
+        history = [one for one in history if one.valid_until != last.valid_until] or history
+    undone = list(_list_originals(tx, history[0]))
+    chain = [*(lookup.read_history(tx, one) for one in reversed(undone)), history]
+    edits = [edit for revisions in chain for edit in document_facts.list_user_edits(tx, revisions)]
+    entry = next((before for before, after in edits if get_statement(before) != get_statement(after)), history[-1])
+    dismissal = "" if has_lapsed else _explain_dismissal(tx, last, entry, now)
+    decision: Decision = "none"
+    if dismissal:
+        decision = "dismissed"
+    elif _is_corrected(tx, chain, entry):
+        decision = "corrected"
+    elif entry_marks.is_marked(tx, RESTATED, fact_id):
+        decision = "restated"
+    return StoredStatement(last, entry, edits, decision, dismissal, has_lapsed, undone)
+
+
+def get_statement(fact: Fact) -> tuple[object, ...]:
+    return fact.content, fact.type, fact.key, fact.thread, fact.seq, fact.valid_from, fact.valid_until
+
+
+def is_live(fact: Fact, now: str) -> bool:
+    return fact.retired_at is None and (fact.valid_until is None or fact.valid_until > now)
+
+
+def is_loose(tx: Tx, statement: StoredStatement) -> bool:
+    """Check whether a statement's entry has left its file, so that it may turn up in another."""
+    return statement.has_lapsed or entry_marks.is_marked(tx, ENTRY_GONE, statement.fact.id)
+
+
+def to_part(entry: Fact | Item | RevisionContent) -> FilePart:
+    meta = entry.meta if isinstance(entry, RevisionContent) else fields.encode_meta(entry.meta)
+    return FilePart(entry.content, entry.key, entry.source, meta, entry.thread, entry.seq)
+
+
+def split_label(part: FilePart) -> tuple[str, str]:
+    """Split a text into the headings or the file's name that an import put in front of it, and the rest."""
+    if part.is_section and str(part.source).endswith("#"):
+        body = part.content.removeprefix(f"{PurePosixPath(str(part.source)).stem}:").lstrip()
+        return part.content.removesuffix(body), body
+    return part.split_label()
+
+
+def find_document(part: FilePart) -> str | None:
+    return document_names.find_document(part.key, part.source) or next(iter(import_marks.list_files(part.meta)), None)
+
+
+def find_anchor(part: FilePart) -> str | None:
+    """Return the headings or the record id in a part's key. A key that the file itself names is not an anchor."""
+    name = find_document(part)
+    return part.key.removeprefix(name) if name and part.key and part.key.startswith(f"{name}#") else None
+
+
+def list_clues(part: FilePart) -> list[Hashable]:
+    """Return what may lead from an entry to the file that it was in: its text, and its anchor."""
+    return [hash(split_label(part)[1]), find_anchor(part)]
+
+
+def list_distinctive(text: str) -> list[Words]:
+    return list(filter(text_lines.is_distinctive, sentences.collect(text)))
+
+
+class PastEntries:
+    """An index of the texts that a project's facts once had. One scan serves all the files of an import."""
+
+    def __init__(self, project: str) -> None:
+        self._project = project
+        self._read_until = ""
+        self._by_identity: dict[bytes, dict[str, None]] = defaultdict(dict)
+        self._outlived: dict[Words, dict[str, None]] | None = None
+        self.documents_by_clue: dict[Hashable, dict[str, None]] = defaultdict(dict)
+
+    def __bool__(self) -> bool:
+        return bool(self._by_identity)
+
+    def refresh(self, tx: Tx) -> None:
+        rows: Any = tx.execute(_RETIRED, (self._project, self._read_until))
+        for retired_at, fact_id, *values in rows:
+            part = FilePart(*values)
+            self._by_identity[_hash_part(part)][fact_id] = None
+            self._read_until = retired_at
+            if name := find_document(part):
+                for clue in list_clues(part):
+                    self.documents_by_clue[clue].pop(name, None)  # the latest comes last
+                    self.documents_by_clue[clue][name] = None
+
+    def list_same(self, part: FilePart) -> list[str]:
+        """Return the facts that had this text in a revision that is no longer current, oldest first."""
+        return list(self._by_identity.get(_hash_part(part), ())) if self else []
+
+    def list_outlived(self, tx: Tx, text: str, now: str) -> list[str]:
+        """Return the corrected and dismissed facts whose entries have left their files, and overlap with a text."""
+        if self._outlived is None:
+            self._outlived = defaultdict(dict)
+            for fact_id in sorted(entry_marks.list_marked(tx, ENTRY_GONE)):
+                statement = read_statement(tx, fact_id, now)
+                if statement is not None and statement.fact.project == self._project:
+                    last_read = statement.describe().last_read
+                    for words in (*list_distinctive(last_read), *sentences.collect_values(last_read)):
+                        self._outlived[words][fact_id] = None
+        if not self._outlived:
+            return []
+        holders = (self._outlived.get(words) for words in (*list_distinctive(text), *sentences.collect_cells(text)))
+        return list(min(filter(None, holders), key=len, default=()))
+
+
+def _hash_part(part: FilePart) -> bytes:
+    return hashlib.blake2b(part.identify(), digest_size=16).digest()
+
+
+def _list_originals(tx: Tx, first: Fact) -> Iterator[str]:
+    """Yield the retracted facts that a fact is a copy of, latest first. Earlier versions recorded no link for that."""
+    if first.valid_from == first.recorded_at or is_from_import(tx, first.id):
+        return
+    fact_id = first.id
+    for _ in range(_UNDOS_MAX):
+        original = query_value(tx, _ORIGINAL, (fact_id,))
+        if original is None:
+            return
+        fact_id = str(original)
+        yield fact_id
+
+
+def is_from_import(tx: Tx, fact_id: str) -> bool:
+    place: Any = tx.execute("SELECT log, idx FROM revision WHERE fact_id = ? AND number = 1", (fact_id,)).fetchone()
+    return import_marks.is_bulk_entry(tx, *place)
+
+
+def _is_corrected(tx: Tx, chain: list[list[Fact]], entry: Fact) -> bool:
+    """Check whether a person rewrote a fact. Sentences that an import held back do not make it theirs."""
+    last = chain[-1][-1]
+    if (last.content, last.key) == (entry.content, entry.key):
+        return False
+    own = [edit for revisions in chain for edit in document_facts.list_user_edits(tx, revisions, restored=False)]
+    if any((before.content, before.key) != (after.content, after.key) for before, after in own):
+        return True
+    return last.content != entry.content and not (last.meta or {}).get(HELD_BACK_KEY)
+
+
+def _explain_dismissal(tx: Tx, last: Fact, entry: Fact, now: str) -> str:
+    if last.retired_at is not None:
+        return "it was retracted here"
+    if not is_live(last, now) and last.valid_until != entry.valid_until:
+        return "it was ended here"
+    if holder := find_replacement(tx, last, now):
+        return f"it was replaced here (fact {holder[-8:]})"
+    return ""
+
+
+def find_replacement(tx: Tx, fact: Fact, now: str) -> str | None:
+    """Return the fact that a person stored under an imported fact's key."""
+    holder_id = slots.find_current_id(tx, fact.project, fact.key, now)
+    if holder_id is None or holder_id == fact.id:
+        return None
+    holder = lookup.read_history(tx, holder_id)[0]
+    is_imported = find_document(to_part(holder)) or (holder.source and holder.source == fact.source)
+    return None if is_imported or holder.valid_from < fact.valid_from or is_from_import(tx, holder_id) else holder_id
+
+
+def _is_ended_by_import(tx: Tx, last: Fact) -> bool:
+    if last.retired_at is None and (last.valid_until is None or last.revision == 1):
+        return False
+    is_ended_then = last.valid_until is not None and last.valid_until <= last.recorded_at
+    place: Any = tx.execute(_LAST_ENTRY, (last.id, last.revision)).fetchone()
+    if import_marks.is_import_entry(tx, *place):
+        return last.retired_at is not None or is_ended_then
+    if last.retired_at is not None or not is_ended_then or not to_part(last).is_section:
+        return False
+    latest = times.add_seconds(str(last.valid_until), seconds=_ENDED_NOW_SECONDS)
+    return last.recorded_at <= latest and last.recorded_at < str(query_value(tx, _MARKED_SINCE))
+
+
+def list_earlier(tx: Tx, statement: StoredStatement, now: str) -> list[StoredStatement]:
+    """Return the other versions of a statement, oldest first."""
+    fact_id = statement.fact.id
+    if not histories.list_earlier(tx, fact_id):
+        return []
+    others = [one for one in histories.list_versions(tx, fact_id) if one != fact_id]
+    return [found for one in others[-VERSIONS_READ_MAX:] if (found := read_statement(tx, one, now))]

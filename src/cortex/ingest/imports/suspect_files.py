@@ -1,0 +1,94 @@
+"""Recognizes a file that must not overrule the facts of its name: one that is cut off, or another file altogether."""
+
+import os
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from cortex.importers import decoding, likeness
+from cortex.importers.items import Entry, Item, Skip
+from cortex.ingest import sentences
+from cortex.ingest.imports.entry_pairing import NewEntry, OldEntry, Pairs
+from cortex.memory.model import Fact
+
+CUT_OFF = "the file seems to be cut off here, so its earlier facts stay; if it is complete, end it with a line break"
+# A file is another one if less than this share of the records under known ids resemble their earlier versions.
+RELATED_SHARE_MIN = 0.2
+
+# The formats whose readers cannot tell by themselves that the end is missing.
+_UNDELIMITED = frozenset({
+    "csv", "tsv", "yaml", "text", "markdown", "decisions", "obsidian", "org", "rst", "asciidoc", "html",
+    "logseq", "notion",
+})  # fmt: skip
+_TAIL_BYTES = 4_096
+_FINISHED = re.compile(r"""(?:(?<!\d)[.!?。！？]["'”)*_`]*|</\w+>|```)$""")
+
+
+def read_open_line(path: Path, form: str) -> str:
+    """Return the end of a file's last line, or "" if a line break or the format shows that the line is complete."""
+    if form not in _UNDELIMITED:
+        return ""
+    with path.open("rb") as file:
+        codec = decoding.find_unicode_codec(file.read(_TAIL_BYTES)) or decoding.UTF8
+        size = file.seek(0, os.SEEK_END)
+        file.seek(max(0, size - _TAIL_BYTES) // 4 * 4)
+        return re.split(r"[\r\n\x1a]", file.read().decode(codec, "replace"))[-1].strip("\ufeff")
+
+
+def is_cut_off(line: str, last: Entry | None, own: Fact | None, missing: list[Fact]) -> bool:
+    """Check whether a file that ends in the unfinished `line` is only the beginning of its earlier version.
+
+    `last` is its last entry, `own` that entry's fact, and `missing` has the other facts that the file lacks.
+    """
+    if line.rstrip().endswith(("</html>", "</body>")) or (last is None and line.endswith((">", "[]", "{}"))):
+        return False
+    if not isinstance(last, Item):
+        return bool(missing) and (last is None or (isinstance(last, Skip) and last.loss))
+    is_row = last.row is not None or last.record_id is not None
+    if is_row and own is not None and _ends_inside_value(line, own):
+        return bool(missing) or own.content != last.content
+    if own is not None and own.content == last.content:
+        return bool(missing) and not is_row and not any(map(str.isalnum, line)) and line.strip() != "```"
+    # Deleting the last sentence of a file, or the last words in quotes, leaves an ending that looks finished.
+    if line.endswith('"') or (_FINISHED.search(line) and not (missing or is_row)):
+        return False
+    start = _flatten(last.content).rstrip(")#<\ufffd ")
+    texts = [_flatten(fact.content) for fact in ([own] if own else missing)]
+    return any(text.startswith(start) and text.rstrip(".)") != start for text in texts)
+
+
+def count_unrelated(pairs: Pairs, unchanged: int) -> int:
+    """Return the number of records that have only their ids in common with the stored ones, if nearly all do."""
+    records = [
+        (new, old) for new, old in pairs.items() if new.item.record_id is not None and not old.statement.has_lapsed
+    ]
+    if unchanged >= RELATED_SHARE_MIN * (unchanged + len(records)):
+        return 0
+    unrelated = sum(not _are_related(new, old) for new, old in records)
+    return unrelated if unrelated > (1 - RELATED_SHARE_MIN) * (unchanged + len(records)) else 0
+
+
+def _are_related(new: NewEntry, old: OldEntry) -> bool:
+    if old.body in new.body or old.body in (new.item.meta or {}).values():  # it is read with other columns
+        return True
+    ours, theirs = (" ".join(map(" ".join, sorted(sentences.collect_values(side.body)))) for side in (new, old))
+    subject = getattr(new.item, "subject", "")
+    return likeness.are_alike(ours, theirs) or (bool(subject) and subject in old.body)
+
+
+def _ends_inside_value(line: str, fact: Fact) -> bool:
+    """Check whether a row's last cell is the beginning of one of the values that it had."""
+    cell = re.split(r"[,;\t|]|: ", line)[-1].strip().casefold()
+    values = [value.casefold() for value in _list_values(fact)]
+    return bool(cell) and cell not in values and any(value.startswith(cell) for value in values)
+
+
+def _list_values(fact: Fact) -> Iterator[str]:
+    yield from (piece.strip() for piece in re.split(r"[,;\t|()]|: ", fact.content))
+    yield from (fact.type, *fact.tags, fact.valid_from[:10], fact.key or "")
+    values: Iterable[object] = (fact.meta or {}).values()
+    yield from (value for value in values if isinstance(value, str))
+
+
+def _flatten(text: str) -> str:
+    return " ".join(text.split())

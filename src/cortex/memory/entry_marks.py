@@ -1,0 +1,41 @@
+"""Marks (`marks.py`) on a fact from a file: it was also stored by hand, or it has outlived its entry."""
+
+from typing import TYPE_CHECKING
+
+from cortex.db.connect import Tx
+from cortex.ledger.mark_entries import OVERRULES_KEY, RESTATED
+from cortex.memory import import_marks, lookup, marks
+
+if TYPE_CHECKING:
+    from cortex.ledger.chain import LogAppender
+    from cortex.memory.model import Fact
+
+
+def list_marked(tx: Tx, mark: str) -> set[str]:
+    return {str(fact_id) for (fact_id,) in tx.execute(marks.select_marked_sql(mark))}
+
+
+def is_marked(tx: Tx, mark: str, fact_id: str) -> bool:
+    query = f"SELECT {marks.build_is_marked_sql(mark)} FROM (SELECT ? AS fact_id) AS r"
+    return tx.execute(query, (fact_id,)).fetchall() == [(1,)]
+
+
+def set_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, *, is_set: bool = True) -> None:
+    if bool(marks.read_mark(tx, log, mark, fact_id)) != is_set and marks.can_mark(tx, log.actor):
+        marks.write_mark(tx, log, mark, fact_id, project, int(is_set))
+
+
+def note_restated(tx: Tx, log: "LogAppender", fact: "Fact") -> None:
+    """Record that a caller stored a duplicate of this fact. If it is from a file, it no longer ends with its entry."""
+    is_section = import_marks.FilePart(fact.content, fact.key, fact.source, None, None, None).is_section
+    if is_section or not {import_marks.META_KEY, "cortex.team", "memory_note"}.isdisjoint(fact.meta or ()):
+        set_mark(tx, log, RESTATED, fact.id, fact.project)
+
+
+def find_overruled(tx: Tx, fact_id: str) -> "Fact | None":
+    """Return the revision with a person's correction, if the fact's latest text came from a file that overruled it."""
+    history = lookup.read_history(tx, fact_id)
+    number = (history[-1].meta or {}).get(OVERRULES_KEY) if history else None
+    if not isinstance(number, int) or not 0 < number < len(history):
+        return None
+    return history[number - 1] if history[number].content == history[-1].content else None
