@@ -1,5 +1,6 @@
 """A machine for the tests of backups and restores, driven through the command line and the Python API."""
 
+import json
 import os
 import random
 from contextlib import closing
@@ -8,9 +9,10 @@ from typing import Any
 
 import apsw
 import pytest
-from tests.cli.argv import run
+from tests.cli.argv import drive, run
 
 from cortex.backup import archive
+from cortex.integrations.hooks import save_queue
 
 PAGE_BYTES = 4096
 
@@ -32,6 +34,7 @@ def set_up_machine(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(archive, "KDF_MEMORY_BYTES", 8 << 10)
+    monkeypatch.setattr(save_queue, "start_saving", lambda _: None)  # no process may outlive its test
     (folder / "work").mkdir()
     monkeypatch.chdir(folder / "work")
     return folder / ".cortex"
@@ -53,6 +56,11 @@ def list_texts() -> list[str]:
 
 def find_id(word: str) -> str:
     return next(fact["id"] for fact in ask("list", "--all-projects")["facts"] if word in fact["content"])
+
+
+def run_hook(name: str, **fields: str) -> str:
+    event = {"hook_event_name": name, "session_id": "one", "cwd": str(Path.cwd()), "source": "startup", **fields}
+    return drive(["hook", "claude-code", name], json.dumps(event).encode())[1].decode()
 
 
 def write_note(name: str, text: str) -> Path:

@@ -17,6 +17,7 @@ from tests.promises.restoring import (
     list_root_pages,
     list_texts,
     read_files,
+    run_hook,
     set_up_machine,
     store,
     write_note,
@@ -154,7 +155,7 @@ def test_kill_between_the_databases_is_finished_by_the_next_use(home: Path, read
         assert kill_restore(renaming="private.before-restore")
 
         if reader == "hook":
-            assert "newer" not in start_session("one")
+            assert "newer" not in run_hook("SessionStart")
             assert not (home / "cortex.db.restoring").exists()
         memory.store("late", private=True)
 
@@ -203,7 +204,27 @@ def test_kill_at_every_step(home: Path, is_damaged: bool) -> None:
     assert [before] + [after] * (len(states) - 1) == states
 
 
-def start_session(session: str) -> str:
-    event = {"hook_event_name": "SessionStart", "session_id": session, "cwd": str(Path.cwd()), "source": "startup"}
-    command = [sys.executable, "-m", "cortex", "hook", "claude-code", "SessionStart"]
-    return subprocess.run(command, input=json.dumps(event), capture_output=True, text=True, check=True).stdout
+def check_shared_reads(home: Path, table: str) -> None:
+    reset_home(home)
+    destroy_root_page(home / "cortex.db.private", table)
+
+    for output in (json.dumps(ask("search", "kept")), ask("recall")["text"], run_hook("SessionStart")):
+        assert "kept shared" in output, table
+        assert "kept private" in output or "cortex.db.private is damaged" in output, table
+    report = json.dumps(ask("doctor", code=1))
+    assert "cortex.db.private is damaged" in report, table
+    assert "cortex.db is damaged" not in report, table
+    store("The ledger export runs every Friday")
+    assert "Friday" in run_hook("UserPromptSubmit", prompt="Always use tabs. When does the ledger export run?"), table
+
+
+def test_damaged_private_database_leaves_the_shared_one_usable(home: Path) -> None:
+    for table in ("revision", "sqlite_schema"):
+        check_shared_reads(home, table)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1800)
+def test_shared_database_is_usable_whichever_private_page_is_destroyed(home: Path) -> None:
+    for table in list_root_pages(home / "cortex.db.private"):
+        check_shared_reads(home, table)

@@ -8,6 +8,7 @@ from msgspec import structs
 from cortex.app import get_default_actor
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
+from cortex.errors import CortexError
 from cortex.integrations.hooks.recall_from_file import keeps_user
 from cortex.memory import private_record
 from cortex.memory.background import backlog
@@ -72,7 +73,10 @@ def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bo
         return False
     if any(fact.key or fact.replaces for fact in getattr(request, "facts", [request])):
         return True
-    return keeps_user(settings)
+    try:
+        return keeps_user(settings)
+    except CortexError:
+        return True  # The private database cannot be read, so this process decides.
 
 
 def has_foreign_vectors(settings: Settings) -> bool:

@@ -29,7 +29,7 @@ from cortex.client.imports import import_into_node
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import invoke, validate
 from cortex.dispatch.routing import route_request
-from cortex.errors import CortexError, Invalid, TooLarge, Unauthenticated, Unavailable
+from cortex.errors import Corrupt, CortexError, Internal, Invalid, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.following import sources
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import renames
@@ -212,12 +212,20 @@ class Client:
             if isinstance(checked, SharePrivate):
                 refuse_unknown(checked.ids[0])
             return cast("Struct", await self._call_node(checked, progress=progress, emit=emit))
-        private = replace(private or await self._open_private(), progress=progress, emit=emit)
-        if isinstance(checked, StoreFact) and checked.detect_preference is None and private.caller.face == "mcp":
+        face = self._face if private is None else private.caller.face
+        if isinstance(checked, StoreFact) and checked.detect_preference is None and face == "mcp":
             # the server sees a REST request, not an MCP call
             checked = structs.replace(checked, detect_preference=True)
         on_node = partial(self._call_node, progress=progress, emit=emit)
-        return cast("Struct", await route_request(private, on_node, checked, is_remote=True))
+        try:
+            private = replace(private or await self._open_private(), progress=progress, emit=emit)
+            return cast("Struct", await route_request(private, on_node, checked, is_remote=True))
+        except (Corrupt, Internal, Invalid) as error:
+            from cortex.dispatch import missing_private  # a database is rarely damaged
+
+            operation = BY_REQUEST[type(checked)]
+            damage = await missing_private.require_damage(self._settings, error, operation, checked, self._project)
+        return cast("Struct", await missing_private.route_around(damage, operation, checked, self._project, on_node))
 
     async def _enable_private(self, request: EnablePrivate) -> Struct:
         was_lost = private_record.accept_loss(self._settings)

@@ -28,7 +28,7 @@ from cortex.db.idle_file import is_outdated
 from cortex.db.readers import Readers
 from cortex.db.sqlite_errors import translate
 from cortex.db.writer import Scope, Writer
-from cortex.errors import Unavailable
+from cortex.errors import Corrupt, Unavailable
 
 SCRUB_WAIT_MS = 1_000
 SCHEMA_COPIES_MAX = 100
@@ -130,7 +130,11 @@ class Database:
 
     async def read_with(self, other: "Database", run: Callable[[Tx, Tx], T]) -> T:
         """Run `run` on snapshots of this database and `other`. Always nest two databases in the same order."""
-        result: T = await self.read(lambda tx: other._readers.submit(partial(run, tx)).future.result())  # noqa: SLF001
+        try:
+            result: T = await self.read(lambda tx: other._readers.submit(partial(run, tx)).future.result())  # noqa: SLF001
+        except Corrupt:
+            await asyncio.to_thread(self.check_structure)  # The error names `other`, whichever of the two is damaged.
+            raise
         return result
 
     def version(self) -> int | None:

@@ -13,7 +13,8 @@ from msgspec import Struct
 from cortex.base import limits, metrics, tracing
 from cortex.base.system.files import locate_restore_plan
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.errors import CortexError, Forbidden, Invalid
+from cortex.errors import Corrupt, CortexError, Forbidden, Internal, Invalid
+from cortex.memory.private_record import PrivateLoss
 from cortex.ops import consistency, spelling, validation_errors
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
@@ -75,18 +76,26 @@ async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> S
         return await _run_shared(ctx, operation, request)
     if not ctx.private.exists():
         if loss := ctx.private.find_loss():
-            from cortex.dispatch import missing_private  # a database is rarely lost
-
-            shared = partial(
-                _run_shared, replace(ctx, hides_user=loss.is_certain and loss.record.keeps_user), operation
-            )
-            answer = await missing_private.route_around(loss, operation, request, ctx.caller.project, shared)
-            return answer
+            return await _route_around(ctx, operation, request, loss)
         if not getattr(request, "private", False):
             return await _run_shared(ctx, operation, request)
     from cortex.dispatch import routing  # imported late: needed only for private facts
 
-    answer = await routing.route_locally(ctx, operation, request, _run_shared)
+    try:
+        answer = await routing.route_locally(ctx, operation, request, _run_shared)
+    except (Corrupt, Internal, Invalid) as error:
+        from cortex.dispatch import missing_private  # a database is rarely damaged
+
+        damage = await missing_private.require_damage(ctx.settings, error, operation, request, ctx.caller.project)
+        return await _route_around(ctx, operation, request, damage)
+    return answer
+
+
+async def _route_around(ctx: Context, operation: Operation, request: Request[Any], loss: PrivateLoss) -> Struct:
+    from cortex.dispatch import missing_private  # a database is rarely lost
+
+    shared = partial(_run_shared, replace(ctx, hides_user=loss.is_certain and loss.record.keeps_user), operation)
+    answer: Struct = await missing_private.route_around(loss, operation, request, ctx.caller.project, shared)
     return answer
 
 

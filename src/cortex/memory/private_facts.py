@@ -16,13 +16,6 @@ def has_private_user_project(tx: Tx) -> bool:
     return query_value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
 
 
-def set_keeps_user(tx: Tx, *, keeps: bool) -> None:
-    """Store the setting in the private database itself, so that backups include it."""
-    tx.execute("DELETE FROM hub_state WHERE name = 'keeps_user'")
-    if keeps:
-        tx.execute("INSERT INTO hub_state VALUES ('keeps_user', '1')")
-
-
 def merge_facts(
     shared: list[Fact], private: list[Fact], *, apart: Collection[str], by_type: bool, wants_sessions: bool = False
 ) -> list[Fact]:

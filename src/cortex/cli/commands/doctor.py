@@ -26,6 +26,7 @@ from cortex.memory import private_record
 from cortex.memory.project_location import locate_project
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
+from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
@@ -54,6 +55,7 @@ class DoctorCommand(OperationCommand):
             *repairs,
             *_check_database(settings),
             *_check_private(settings),
+            *_check_client_copies(settings),
             *_check_clients(settings),
             *_check_renamed_project(settings),
             *_check_former_distribution(),
@@ -99,6 +101,14 @@ def _check_private(settings: Settings) -> list[Check]:
         return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]
     message = f"`user` facts stay in {settings.private_db}" if is_private else SHARED_FOUND
     return [Check(name="personal facts", ok=True, found=message, hint="" if is_private else SHARED_HINT)]
+
+
+def _check_client_copies(settings: Settings) -> list[Check]:
+    """Name the copies of forgotten private facts on a server's client, which the server cannot know."""
+    copies = None if settings.url is None else diagnose_copies(settings, is_local=True)
+    if copies is None:
+        return []
+    return [Check(name="private forgetting", ok=not copies.is_certain, found=copies.finding, hint=copies.hint)]
 
 
 def _check_former_distribution() -> list[Check]:

@@ -13,7 +13,7 @@ from cortex import settings
 from cortex.base import ids, limits, times
 from cortex.base.system import invocation
 from cortex.base.system.files import stat_or_none
-from cortex.errors import CortexError, Forbidden
+from cortex.errors import Corrupt, CortexError, Forbidden, Invalid
 from cortex.integrations.hooks import activity, error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
@@ -226,7 +226,10 @@ def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsav
     from cortex.integrations.hooks import unsaved_notes  # parses the notes, which rarely change
 
     # Read the changes first. A change that is saved meanwhile then appears in at least one of the two results.
-    changes = unsaved_notes.read_changes(config, unsaved, event.host)
+    try:
+        changes = unsaved_notes.read_changes(config, unsaved, event.host)
+    except (Corrupt, Invalid):  # The private database is damaged, which the selection reports.
+        return _select(config, event, query)
     found = _select(config, event, query) if _has_memory(config) else HookFacts(facts=[])
     return unsaved_notes.apply_changes(found, changes, query.project)
 
@@ -243,6 +246,27 @@ def _select(config: Settings, event: Event, query: HookQuery) -> HookFacts:
 
 
 def _ask_memory(config: Settings, query: HookQuery, without_tag: str | None = None) -> HookFacts:
+    """Query both databases, or only the shared one if the private one is damaged."""
+    try:
+        return _ask_both(config, query, without_tag)
+    except CortexError as error:
+        from cortex.memory import private_damage  # a database is rarely damaged
+
+        damage = private_damage.find_damage(config, error)
+        if damage is None:
+            raise
+    error_log.write_line(settings.home(), damage.message)
+    hides_user = damage.record.keeps_user
+    with closing(HookFiles(config)) as files:
+        if config.url is None:
+            shared = files.select_facts(query, hides_user=hides_user)
+        else:
+            shared = _ask_shared(config, files, query, hides_user=hides_user)
+    notes = [] if query.anchored else [private_damage.describe_omission(damage)]
+    return merge_hook_facts(shared, HookFacts(facts=[], notes=notes), hides_user=hides_user, by_type=False)
+
+
+def _ask_both(config: Settings, query: HookQuery, without_tag: str | None) -> HookFacts:
     with closing(HookFiles(config, without_tag)) as files:
         if not files.has_private():
             if config.url is None and stat_or_none(config.db) is None:

@@ -1,7 +1,7 @@
 """Fact selection for hooks, directly from the databases. For speed, each database gets a single connection."""
 
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 import apsw
@@ -148,7 +148,15 @@ class HookFiles:
                 reading.add_placeholder_tables(tx)
             yield self._opened[path]
         except apsw.Error as error:
-            raise translate(error, str(path)) from error
+            raise translate(error, str(self._find_culprit(path, error))) from error
+
+    def _find_culprit(self, path: Path, error: apsw.Error) -> Path:
+        """Return the database that caused an error. A read of both databases fails inside the private one's block."""
+        if isinstance(error, apsw.CorruptError) and path == self._settings.private_db and len(self._opened) > 1:
+            with suppress(apsw.Error):
+                if query_value(self._opened[path], "PRAGMA quick_check(1)") == "ok":
+                    return self._settings.db
+        return path
 
 
 def keeps_user(settings: Settings) -> bool:

@@ -29,6 +29,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.erase import clear_activity, scrub
 from cortex.ops.node import letter_case_splits, model_advice
 from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
+from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.node_state import code_files
 from cortex.ops.node_state.api_key_expiry import diagnose_expiry
 from cortex.ops.node_state.devices import diagnose_devices
@@ -44,6 +45,7 @@ from cortex.votes.log import Log
 
 _SPACE_BYTES_MIN = 64 << 20
 _LOG_BYTES_MAX = 256 << 20
+_NO_TRACES = "no traces of forgotten facts remain in the raw files"
 
 
 class Check(Struct, frozen=True, kw_only=True):
@@ -373,10 +375,23 @@ def _format_times(count: int) -> str:
     return "once" if count == 1 else f"{count} times"
 
 
+async def _check_forgetting(ctx: Context, name: str) -> Check:
+    """Clean the live files, and name the copies. The shared database's check names those of both databases."""
+    live = await _check_scrubbed(ctx, name)
+    if ctx.settings.is_private_file:
+        return live
+    copies = await asyncio.to_thread(diagnose_copies, ctx.settings, is_local=ctx.caller.grant.key is None)
+    if copies is None:
+        return live
+    finding = copies.finding if live.found == _NO_TRACES else f"{live.found}; {copies.finding}"
+    hint = "; ".join(filter(None, [live.hint, copies.hint]))
+    return Check(name=name, ok=live.ok and not copies.is_certain, found=finding, hint=hint)
+
+
 async def _check_scrubbed(ctx: Context, name: str) -> Check:
     waiting = await ctx.database.read(erasure.list_unscrubbed)
     if not waiting:
-        return _report_ok(name, "no traces of forgotten facts remain in the raw files")
+        return _report_ok(name, _NO_TRACES)
     if not ctx.database.writable:
         finding = f"{format_count(len(waiting), 'forgotten fact')} may remain in the raw files, which are read-only"
         return _report_problem(name, finding, "run `cortex doctor` as a user who can write to them")
@@ -431,5 +446,5 @@ _CHECKS = {
     **dict.fromkeys(_VERIFIED, _check_verified),
     "admin key": _check_admin,
     "cluster": _check_cluster,
-    "forgetting": _check_scrubbed,
+    "forgetting": _check_forgetting,
 }

@@ -5,6 +5,7 @@ cleared by any commit from any process. On a hit, neither the API key nor the re
 request's bytes is enough.
 """
 
+import os
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -12,6 +13,7 @@ from msgspec import Struct
 from starlette.types import Scope
 
 from cortex.base import limits, metrics, times
+from cortex.base.system.files import locate_restore_plan
 from cortex.memory.project_location import may_follow_files
 from cortex.ops.context import Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess
@@ -53,6 +55,7 @@ class ResponseCache:
         # The paths that have a cached POST response. For other paths, a lookup need not wait for the body.
         self._posted: set[bytes] = set()
         self._bytes = 0
+        self._restore_plan = locate_restore_plan(context.settings.db)
         context.answers.followers.append(self._clear)
 
     def __len__(self) -> int:
@@ -67,7 +70,7 @@ class ResponseCache:
         entry = self._entries.get(_build_cache_key(scope, body))
         if entry is None:
             return None
-        if self._context.database.version() != self._version:
+        if self._context.database.version() != self._version or os.access(self._restore_plan, os.F_OK):
             self._clear()
             return None
         if (
