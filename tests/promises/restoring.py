@@ -3,16 +3,17 @@
 import json
 import os
 import random
+import subprocess
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import apsw
 import pytest
-from tests.cli.argv import drive, run
+from tests.cli.argv import run
+from tests.patient import PATIENT_CORTEX
 
 from cortex.backup import archive
-from cortex.integrations.hooks import save_queue
 
 PAGE_BYTES = 4096
 
@@ -34,7 +35,6 @@ def set_up_machine(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(archive, "KDF_MEMORY_BYTES", 8 << 10)
-    monkeypatch.setattr(save_queue, "start_saving", lambda _: None)  # no process may outlive its test
     (folder / "work").mkdir()
     monkeypatch.chdir(folder / "work")
     return folder / ".cortex"
@@ -60,7 +60,7 @@ def find_id(word: str) -> str:
 
 def run_hook(name: str, **fields: str) -> str:
     event = {"hook_event_name": name, "session_id": "one", "cwd": str(Path.cwd()), "source": "startup", **fields}
-    return drive(["hook", "claude-code", name], json.dumps(event).encode())[1].decode()
+    return subprocess.check_output([*PATIENT_CORTEX, "hook", "claude-code", name], input=json.dumps(event), text=True)
 
 
 def write_note(name: str, text: str) -> Path:

@@ -167,6 +167,22 @@ def test_new_laptop_follows_files_and_names_the_missing_ones(home: Path, options
     assert any(note.startswith(f"cannot follow {Path('lost.md').absolute()}") for note in notes)
 
 
+def test_changes_that_the_hub_has_stay_whole(tmp_path: Path) -> None:
+    with closing(Site(tmp_path / "hub").serve()) as hub:
+        ask("hub", "set", hub.url, "--key", hub.make_key())
+        mine = store(MINE, "--private")
+        old = store(GRAZ)
+        ask("backup", "b")
+        store(LINZ, "--private", "--replaces", old)
+        ask("private", "share", mine)
+        ask("hub", "sync")
+
+        ask("restore", "b")
+
+        ask("hub", "sync")
+        assert [MINE, LINZ] == list_texts()
+
+
 @pytest.fixture
 def client(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     with closing(Site(tmp_path / "server").serve()) as server:

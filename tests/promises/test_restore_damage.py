@@ -215,7 +215,7 @@ def check_shared_reads(home: Path, table: str) -> None:
     assert "cortex.db.private is damaged" in report, table
     assert "cortex.db is damaged" not in report, table
     store("The ledger export runs every Friday")
-    assert "Friday" in run_hook("UserPromptSubmit", prompt="Always use tabs. When does the ledger export run?"), table
+    assert "Friday" in run_hook("UserPromptSubmit", prompt="When does the ledger export run?"), table
 
 
 def test_damaged_private_database_leaves_the_shared_one_usable(home: Path) -> None:

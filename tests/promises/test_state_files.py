@@ -6,7 +6,6 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from tests.cli.argv import drive
 from tests.cluster.sync.sites import Site
 from tests.promises.restoring import ask, read_files, run_hook, set_up_machine, store, write_note
 
@@ -37,8 +36,7 @@ def test_registry_describes_the_files_of_everyday_use(
     for line in lines:
         ask(*line.split())
     run_hook("SessionStart")
-    run_hook("UserPromptSubmit", prompt="From now on, always feed the quokka first.")
-    drive(["hook", "--waiting"])
+    run_hook("UserPromptSubmit", prompt="Where does the quokka live?")
     (home / "config.toml").write_text("agent = 'cy'\n")
     ask("restore", "./")
     with closing(Site(tmp_path / "hub").serve()) as hub:

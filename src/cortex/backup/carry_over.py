@@ -201,13 +201,8 @@ class CarryOver:
         if self._side.lost & {"revision", "ledger_log", "api_key", "hub_state"}:
             self.dropped = None
             return
-        # Imported here because only a restore over an existing database needs it.
-        from cortex.ledger.exchange.heads import parse_size
-
-        info: Any = query_value(tx, "SELECT value ->> '$.have' FROM replaced.hub_state WHERE name = 'info'")
-        heads: Any = tx.execute("SELECT key, value FROM json_each(?)", (info or "{}",)).fetchall()
-        sent = {origin: parse_size(head) for origin, head in heads}
-        is_device = info is not None or self._settings.hub_file.exists()
+        sent = self._side.hub_sizes
+        is_device = bool(sent) or self._settings.hub_file.exists()
         rows: Any = tx.execute(
             "SELECT o.fact_id, l.origin, o.idx, EXISTS (SELECT 1 FROM main.fact WHERE id = o.fact_id), o.number"
             " FROM replaced.revision AS o JOIN replaced.ledger_log AS l ON l.id = o.log"
@@ -273,6 +268,8 @@ class CarryOver:
                 link = partial(histories.record_share, private_id=fact_id, shared_id=shared_id, project=project)
                 self._record_change(tx, link)
                 what = f"fact {fact_id} stays shared as {shared_id}"
+                if self._later.shared.is_on_hub(shared_id):
+                    what += ", which the hub has; run `cortex hub sync`"
             elif self._side is self._later.shared and self._later.is_private(fact_id):
                 what = f"fact {fact_id} stays private"
             yield CarriedChange("forget", fact_id, what)

@@ -16,12 +16,14 @@ import msgspec
 from cortex.base import times
 from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, query_value
+from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import CONTINUED_BY
-from cortex.memory import histories, import_marks, private_record, projects, replacements, slots
+from cortex.memory import change_order, histories, import_marks, private_record, projects, replacements, slots
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import undo_log
 from cortex.settings.project_detection import USER
 
+_SHARE_SECONDS_MAX = 60
 _VERSIONS = (
     "SELECT r.fact_id, r.project_id, r.content, r.key, r.source, r.meta, r.valid_from, r.valid_until, r.recorded_at,"
     " r.retired_at, coalesce(r.retired_log, r.log), coalesce(r.retired_idx, r.idx) FROM revision AS r"
@@ -112,6 +114,29 @@ class Side:
         names = select_ids(self.backup, "SELECT name FROM project")
         renamed = {projects.follow_renames(self.current, name): name for name in names}
         return {new: old for new, old in renamed.items() if new not in names}
+
+    @cached_property
+    def hub_sizes(self) -> dict[str, int]:
+        """The number of each log's entries that this device's hub has."""
+        query = "SELECT j.key, j.value FROM hub_state AS s, json_each(s.value, '$.have') AS j WHERE s.name = 'info'"
+        heads: Any = () if self.current is None else self.current.execute(query)
+        return {origin: parse_size(head) for origin, head in heads}
+
+    def is_on_hub(self, fact_id: str) -> bool:
+        """Check whether the next sync brings a fact back."""
+        query = "SELECT l.origin, r.idx FROM revision AS r JOIN ledger_log AS l ON l.id = r.log WHERE r.fact_id = ?"
+        rows: Any = () if self.current is None else self.current.execute(query, (fact_id,)).fetchall()
+        return any(idx < self.hub_sizes.get(origin, 0) for origin, idx in rows)
+
+    def may_have_synced(self, fact_id: str) -> bool:
+        """Check whether another node may have a fact's last change, so that a restore cannot undo it."""
+        version = read_version(self.current, fact_id)
+        if self.current is None or version is None:
+            return False
+        if not self.hub_sizes:
+            return change_order.is_merged(self.current)
+        origin = query_value(self.current, "SELECT origin FROM ledger_log WHERE id = ?", (version.log,))
+        return version.idx < self.hub_sizes.get(str(origin), 0)
 
     def is_dismissed(self, fact_id: str) -> bool:
         """Check whether a person retracted a fact and did not undo that. A file's next edit does not undo it."""
@@ -212,13 +237,16 @@ class LaterChanges:
         current = self.private.current
         if current is None or not self.private.erased:
             return {}
-        # Earlier versions recorded no link, but the shared fact has the private one's text and start.
-        copies = {(one.valid_from, import_marks.hash_text(one.content)): one.id for one in self.shared.list_newer()}
+        # Earlier versions recorded no link, but the shared fact has the private one's text and start, and was
+        # stored just before the erasure.
+        originals = reversed(list(self.shared.list_newer()))
+        copies = {(one.valid_from, import_marks.hash_text(one.content)): one for one in originals}
         shares = {}
         for fact_id in self.private.erased:
             shared_id = histories.find_shared_id(current, fact_id)
             if shared_id is None and (version := read_version(self.private.backup, fact_id)):
-                shared_id = copies.get((version.valid_from, import_marks.hash_text(version.content)))
+                copy = copies.get((version.valid_from, import_marks.hash_text(version.content)))
+                shared_id = copy.id if copy and _was_erased_after(current, fact_id, copy.recorded_at) else None
             if shared_id is not None and shared_id not in self.shared.erased:
                 shares[fact_id] = shared_id
         return shares
@@ -314,7 +342,8 @@ class LaterChanges:
             new = read_version(*self._find_current(side, link))
             if new is None or new.retired_at is not None:
                 return False
-            if side.is_restored:
+            # A sync repeats a shared fact's end together with its replacement, but never a private fact's.
+            if side.is_restored and not (self.private.survives(old.id) and side.is_on_hub(link)):
                 restored = read_version(side.backup, link)
                 return restored is not None and restored.content == new.content
             if not new.has_ended():
@@ -345,12 +374,17 @@ class LaterChanges:
         return {fact_id: kept[item] - {fact_id} for fact_id, item in retracted.items()}
 
     def list_other_halves(self, side: Side) -> list[str]:
-        """List the newer facts that must stay, because a fact made way for them in a database that is not restored."""
+        """List the newer facts that must stay, because a fact made way for them where the restore cannot undo it."""
         other = self.private if side is self.shared else self.shared
-        if other.is_restored:
-            return []
         if side is self.private:
-            wanted = [one.id for one in side.list_newer() if one.read_meta(replacements.REPLACES_SHARED)]
+            wanted = [
+                new.id
+                for new in side.list_newer()
+                if isinstance(replaced := new.read_meta(replacements.REPLACES_SHARED), list)
+                if not other.is_restored or any(other.may_have_synced(str(old)) for old in replaced)
+            ]
+        elif other.is_restored:
+            return []
         else:
             wanted = [shared_id for one, shared_id in self.shares.items() if read_version(other.backup, one)]
             ended = select_ids(other.current, "SELECT fact_id FROM revision WHERE valid_until IS NOT NULL")
@@ -359,7 +393,7 @@ class LaterChanges:
         halves = []
         for fact_id in wanted:  # The list grows while a chain of replacements is followed.
             last = read_version(*self._find_current(side, fact_id))
-            if last is None or last.retired_at or side.survives(last.id) or last.id in halves:
+            if last is None or last.retired_at or self._survives(side, last.id) or last.id in halves:
                 continue
             halves.append(last.id)
             wanted.append(str(last.read_meta(replacements.REPLACED_BY)))
@@ -380,7 +414,7 @@ class LaterChanges:
         return earlier
 
     def _survives(self, side: Side, fact_id: str) -> bool:
-        return (side is self.shared and self._is_remote) or side.survives(fact_id)
+        return (side is self.shared and self._is_remote) or side.survives(fact_id) or side.is_on_hub(fact_id)
 
 
 def read_version(tx: Tx | None, fact_id: str) -> Version | None:
@@ -393,6 +427,14 @@ def read_version(tx: Tx | None, fact_id: str) -> Version | None:
 
 def select_ids(tx: Tx | None, query: str) -> list[str]:
     return [] if tx is None else [str(fact_id) for (fact_id,) in tx.execute(query)]
+
+
+def _was_erased_after(tx: Tx, fact_id: str, at: str) -> bool:
+    query = (
+        "SELECT erased_at FROM fact WHERE id = ?1"
+        " UNION ALL SELECT ts FROM transactions WHERE subject = ?1 AND kind = 'erase'"
+    )
+    return at <= str(query_value(tx, query, (fact_id,))) <= times.add_seconds(at, seconds=_SHARE_SECONDS_MAX)
 
 
 def _is_recorded(tx: Tx | None, fact_id: str) -> bool:

@@ -5,13 +5,11 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.base import times
 from cortex.errors import Corrupt, CortexError
 from cortex.memory import kept_sessions, private_damage
 from cortex.memory.personal_preferences import is_about_person
 from cortex.memory.private_record import PrivateLoss
 from cortex.memory.recall import briefings
-from cortex.memory.recall.arranging import Arrangement
 from cortex.ops.facts import preferences
 from cortex.ops.node.doctor import Check
 from cortex.ops.operation import Operation
@@ -31,7 +29,9 @@ async def route_around(loss: PrivateLoss, operation: Operation, request: Any, pr
     if operation.name == "node.doctor":
         return structs.replace(result, ok=False, checks=[*result.checks, describe_loss(loss)])
     if operation.name == "memory.recall":
-        return _add_briefing_note(result, private_damage.describe_omission(loss))
+        facts = [briefings.restore_fact(fact) for fact in result.facts]
+        notes = [private_damage.describe_omission(loss)]
+        return briefings.rebuild_briefing(result, facts, notes, has_query=bool((request.query or "").strip()))
     if operation.name in _READS and hasattr(result, "notes"):
         return structs.replace(result, notes=[*result.notes, private_damage.describe_omission(loss)])
     return result
@@ -49,26 +49,6 @@ async def require_damage(
     if not is_repeatable or _needs_private_database(damage, operation, request, project):
         raise Corrupt(damage.message, damage.hint) from error
     return damage
-
-
-def _add_briefing_note(briefing: briefings.Briefing, note: str) -> briefings.Briefing:
-    """Build the briefing again, because a model reads only its text, and the note counts towards its budget."""
-    facts = [briefings.restore_fact(fact) for fact in briefing.facts]
-    links = Arrangement(
-        facts=facts,
-        later={fact.id: fact.later for fact in briefing.facts if fact.later},
-        repeats={fact.id: fact.repeats for fact in briefing.facts},
-    )
-    noted = briefings.build_briefing(
-        facts,
-        max_tokens=briefing.max_tokens,
-        now=times.now(),
-        apart={fact.id for fact in briefing.facts if not fact.vouched},
-        notes=[*briefing.notes, note],
-        links=links,
-        unread=briefing.omitted,
-    )
-    return structs.replace(noted, period=briefing.period)
 
 
 def describe_loss(loss: PrivateLoss) -> Check:

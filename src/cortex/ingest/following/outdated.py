@@ -5,7 +5,6 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from cortex.base import times
 from cortex.errors import Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
@@ -57,24 +56,12 @@ class OutdatedFiles(Struct):
 
     def mark_briefing(self, briefing: Any, *, has_query: bool) -> Any:
         """Write a briefing again, since the marks and notes count towards its token budget."""
-        from cortex.memory.recall import arranging, briefings  # other reads do not need them
+        from cortex.memory.recall import briefings  # other reads do not need them
 
         facts = [self.mark_fact(briefings.restore_fact(fact)) for fact in briefing.facts]
         if not (self.notes or any(fact.caveats for fact in facts)):
             return briefing
-        later = {fact.id: fact.later for fact in briefing.facts if fact.later}
-        repeats = {fact.id: fact.repeats for fact in briefing.facts}
-        marked = briefings.build_briefing(
-            facts,
-            max_tokens=briefing.max_tokens,
-            now=times.now(),
-            apart={fact.id for fact in briefing.facts if not fact.vouched},
-            notes=list(dict.fromkeys((*briefing.notes, *self.notes))),
-            links=arranging.Arrangement(facts=facts, later=later, repeats=repeats),
-            unread=None if has_query else briefing.omitted,
-        )
-        omitted = marked.omitted + briefing.omitted if has_query else marked.omitted
-        return structs.replace(marked, omitted=omitted, period=briefing.period)
+        return briefings.rebuild_briefing(briefing, facts, self.notes, has_query=has_query)
 
 
 def find_outdated(

@@ -2,14 +2,14 @@
 
 import time
 import zlib
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from typing import NamedTuple
 
 from cortex import settings
 from cortex.base import ids, times
 from cortex.base.quoting import quote
-from cortex.errors import CortexError
+from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.importers.transcripts import rules
 from cortex.importers.transcripts.private_text import PrivateWords, split_private, strip_client_text
 from cortex.integrations.hooks import activity, error_log, save_queue, sessions
@@ -113,6 +113,8 @@ def _enqueue_candidates(config: Settings, event: Event, flags: dict[str, str], t
 
 def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> list[QueuedRule]:
     # Imported here, because few prompts state a rule.
+    import apsw
+
     from cortex.db.connect import connect_reader
     from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
     from cortex.memory import captured
@@ -121,12 +123,14 @@ def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[
     queued = []
     for text in texts:
         kind, project = _classify(config, text, resolved_flags["project"])
+        fact_id = captured.choose_rule_id(None, project, text)
         if config.private_db.exists():
-            with closing(connect_reader(config.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx:
+            with (
+                suppress(Corrupt, Invalid, apsw.CorruptError),  # The rule waits in the queue for a restore.
+                closing(connect_reader(config.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx,
+            ):
                 # Another process may still be creating the database.
                 fact_id = captured.choose_rule_id(tx if tx.table_exists("main", "fact") else None, project, text)
-        else:
-            fact_id = captured.choose_rule_id(None, project, text)
         queued.append(
             QueuedRule(
                 id=fact_id,

@@ -152,6 +152,23 @@ def build_briefing(
     )
 
 
+def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str], *, has_query: bool) -> Briefing:
+    """Write a briefing again with changed facts or more notes, since both count towards its token budget."""
+    later = {fact.id: fact.later for fact in briefing.facts if fact.later}
+    repeats = {fact.id: fact.repeats for fact in briefing.facts}
+    rebuilt = build_briefing(
+        facts,
+        max_tokens=briefing.max_tokens,
+        now=times.now(),
+        apart={fact.id for fact in briefing.facts if not fact.vouched},
+        notes=list(dict.fromkeys((*briefing.notes, *notes))),
+        links=Arrangement(facts=facts, later=later, repeats=repeats),
+        unread=None if has_query else briefing.omitted,
+    )
+    omitted = rebuilt.omitted + briefing.omitted if has_query else rebuilt.omitted
+    return structs.replace(rebuilt, omitted=omitted, period=briefing.period)
+
+
 def restore_fact(recalled: Recalled) -> Fact:
     """Convert a briefing's fact back to a Fact for use in another briefing. Fields that are never shown stay empty."""
     unknown = dict.fromkeys(("meta", "seq", "valid_until", "retired_at"))
