@@ -95,7 +95,7 @@ def find_encoding(path: Path, encoding: str | None = None) -> FoundEncoding:
         return declared
     if head.isascii() and b"\x1b$B" in head:
         return FoundEncoding("iso2022_jp", "read as iso-2022-jp")
-    return FoundEncoding(UTF8) if _is_valid(path, UTF8) else _guess_encoding(path)
+    return FoundEncoding(UTF8) if _is_valid(path, UTF8) or _is_cut_utf8(path) else _guess_encoding(path)
 
 
 def _find_declared_encoding(path: Path, head: bytes) -> FoundEncoding | None:
@@ -129,6 +129,19 @@ def _is_valid(path: Path, codec: str) -> bool:
     except UnicodeDecodeError:
         return False
     return True
+
+
+def _is_cut_utf8(path: Path) -> bool:
+    """Check whether a file has other characters than ASCII, and is valid UTF-8 except that it ends inside one."""
+    decoder = codecs.getincrementaldecoder(UTF8)()
+    is_ascii = True
+    try:
+        with path.open("rb") as file:
+            while chunk := file.read(_CHUNK_BYTES):
+                is_ascii &= decoder.decode(chunk).isascii()
+    except UnicodeDecodeError:
+        return False
+    return not is_ascii
 
 
 def _guess_encoding(path: Path) -> FoundEncoding:

@@ -46,6 +46,10 @@ class _Merge:
         self._now = task.ctx.now()
         self._judge = EntryJudge(tx, task.ctx, task.decisions, self._now)
         self._project = file.header.project if task.request.project is None else task.project
+        if task.request.project is None:
+            first_id = next((entry.id for entry in file.entries if isinstance(entry, ExportedItem)), "-")
+            self._project = task.follow_rename(tx, file.header.project, first_id)
+            task.spellings[file.header.project] = self._project
         # The facts that have an item in the file, even if the user deleted its id comment.
         self._present: set[str] = set()
         # The facts whose text this merge changes.

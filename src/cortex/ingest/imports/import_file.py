@@ -81,7 +81,7 @@ def _read_entries(task: ImportTask) -> Iterator[Entry]:
 
 
 def _spell_projects(task: ImportTask, loop: asyncio.AbstractEventLoop) -> Iterator[Entry]:
-    """Yield the file's entries, and look up the existing spelling of each project that they name. Run it in a thread.
+    """Yield the file's entries, and look up the present name of each project that they name. Run it in a thread.
 
     Two spellings that both occur in the file stay apart.
     """
@@ -93,6 +93,9 @@ def _spell_projects(task: ImportTask, loop: asyncio.AbstractEventLoop) -> Iterat
             if existing != name and in_file is None:
                 in_file = {other.project for other in _read_entries(task) if isinstance(other, Item)}
             task.spellings[name] = name if existing in (in_file or ()) else existing
+            if isinstance(entry, Item) and entry.origin is not None:
+                follow = partial(task.follow_rename, name=task.spellings[name], origin_id=entry.origin.id)
+                task.spellings[name] = asyncio.run_coroutine_threadsafe(task.ctx.database.read(follow), loop).result()
         yield entry
 
 

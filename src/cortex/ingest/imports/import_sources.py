@@ -17,6 +17,7 @@ from cortex.importers import file_kinds, files
 from cortex.importers.notes import markdown, successors
 from cortex.importers.sources.collect import SourceFile, SourceFiles
 from cortex.importers.sources.folders import LOGSEQ_COPIES, SkippedFile
+from cortex.ingest.imports import notion_exports
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.settings.document_naming import NamingContext, escape_name
 
@@ -47,11 +48,16 @@ async def import_sources(
         await asyncio.to_thread(
             source_files.collect, request.paths, {request.paths[0]: request.name} if request.name else names
         )
+        is_notion = not (request.name or names) and notion_exports.has_pages(source_files.files)
+        pages = await target.list_documents() if is_notion else ()
+        notion_exports.keep_archive_names(source_files, pages)
         sources, extra_names = await _keep_known_names(source_files, target)
         sources, repeated = await asyncio.to_thread(_join_linked_files, sources, source_files, request)
         readable = [source for source in sources if source.error is None]
         # Deleted files end first, so that a file which was moved finds its earlier facts ready to be continued.
-        deleted = await _end_deleted(request, source_files, sources, target)
+        moved = notion_exports.list_moved(sources, pages)
+        deleted = [report_unread(name, "notion", ended=await target.end_document(name)) for name in moved]
+        deleted += await _end_deleted(request, source_files, sources, target)
         imported = await _import_readable(readable, repeated, request, target)
         reports = []
         for source in sources:

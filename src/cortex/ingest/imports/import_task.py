@@ -9,10 +9,12 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.sensitive import credentials
+from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.notes.exported import ExportedItem
 from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports import renamed_projects
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_cortex4_votes import VotesImport
 from cortex.ingest.imports.import_decisions import EntryJudge, UserDecisions, Verdict
@@ -135,6 +137,13 @@ class ImportTask:
             return None
         project = (item.former.project if self.request.project is None else None) or new.project
         return structs.replace(new, content=item.former.content, project=project)
+
+    def follow_rename(self, tx: Tx, name: str, origin_id: str) -> str:
+        """Return the present name of the project from which a fact was exported, and report a new one."""
+        present = renamed_projects.find_present_name(tx, self.ctx, name, origin_id)
+        if present != name:
+            self.notice(f"the project {name!r} is now called {present!r}")
+        return present
 
     def choose_project(self, item: Item) -> str:
         """Return an item's project. A project in the request overrides the one in the file."""

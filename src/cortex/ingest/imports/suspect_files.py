@@ -52,7 +52,9 @@ def is_cut_off(line: str, last: Entry | None, own: Fact | None, missing: list[Fa
     # Deleting the last sentence of a file, or the last words in quotes, leaves an ending that looks finished.
     if line.endswith('"') or (_FINISHED.search(line) and not (missing or is_row)):
         return False
-    start = _flatten(last.content).rstrip(")#<\ufffd ")
+    start = _flatten(last.content).rstrip(")#< ")
+    if line.endswith("\ufffd"):  # the first bytes of a character were read in another encoding
+        start = re.sub(r"[^ -~]{1,3}$", "", start)
     texts = [_flatten(fact.content) for fact in ([own] if own else missing)]
     return any(text.startswith(start) and text.rstrip(".)") != start for text in texts)
 
