@@ -64,6 +64,7 @@ def decide(statement: Statement | None, entry: str | None, *, has_moved: bool = 
 
 def _decide_edit(statement: Statement, entry: str) -> Outcome:
     from cortex.ingest import sentences  # most hooks find no edit
+    from cortex.memory import record_values
 
     if statement.decision == "restated":
         return Outcome("add", entry)
@@ -71,7 +72,9 @@ def _decide_edit(statement: Statement, entry: str) -> Outcome:
     overrules = False
     retracted = statement.retracted
     if statement.decision == "dismissed":
-        if statement.is_record and sentences.collect_values(statement.last_read) <= sentences.collect_cells(entry):
+        if statement.is_record and record_values.collect_values(statement.last_read) <= record_values.collect_cells(
+            entry
+        ):
             return Outcome("hold")
         retracted |= sentences.collect(statement.last_read) | sentences.collect(statement.text)
     elif statement.text != statement.last_read:

@@ -1,6 +1,5 @@
 """Comparison of texts sentence by sentence, so that an edit in one place leaves a decision about another alone."""
 
-import re
 from collections.abc import Collection, Iterator, Sequence
 from difflib import SequenceMatcher
 from typing import NamedTuple
@@ -10,8 +9,6 @@ from cortex.memory.text_lines import Line, Words
 
 # Comparing takes quadratic time. Texts with more sentences than this are not merged, and count as a conflict.
 MERGED_SENTENCES_MAX = 2_000
-
-_CELL_BREAK = re.compile(r"; |\n| ?\((?=[^():]{1,60}: |\w+\))|\):? ")
 
 
 class _Sentence(NamedTuple):
@@ -45,21 +42,6 @@ def remove(text: str, unwanted: Collection[Words]) -> str:
         if line.words in unwanted or _list_words(sentence) in unwanted or _repeats_after_label(line, unwanted)
     ]
     return text_lines.remove_lines(text, lines) if lines else text
-
-
-def collect_values(record: str) -> frozenset[Words]:
-    """Return the values in a record's text, without the names of their columns."""
-    first, *others = (cell.split(": ") for cell in _CELL_BREAK.split(record))
-    is_listed = len(first) > 1 and record.startswith("; ", len(": ".join(first)))
-    values = [*first[:-2], first[-1]] if is_listed else first
-    values += [value for cell in others for value in cell[1:] or cell]
-    return frozenset(filter(None, map(text_lines.split_words, values)))
-
-
-def collect_cells(record: str) -> frozenset[Words]:
-    """Return everything in a record's text that may be a value."""
-    pieces = (piece for cell in _CELL_BREAK.split(record) for piece in cell.split(": "))
-    return frozenset(map(text_lines.split_words, pieces))
 
 
 def merge(base: str, corrected: str, edited: str, *, is_record: bool = False) -> tuple[str, bool]:

@@ -20,7 +20,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory import histories, import_marks, projects, team, text_lines
+from cortex.memory import histories, import_marks, projects, record_values, team, text_lines
 from cortex.memory.import_marks import FilePart
 from cortex.memory.model import RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 # A phrase of this length is held back even inside a longer sentence of another document.
 _QUOTE_WORDS_MIN = 6
+_RARE_VALUE_MAX = 20
 # `meta` keys that say where an entry is, rather than what it states.
 _POSITION_KEYS = ("path", "imported")
 _REVISIONS = f"SELECT r.log, r.idx, {import_marks.COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number"
@@ -83,8 +84,9 @@ def _compute_marks(secret: bytes, part: FilePart) -> Iterator[bytes]:
         yield _hash(secret, b"line", words)
         if len(words) >= PHRASE_WORDS_MIN:
             yield _hash(secret, b"opening", words[:PHRASE_WORDS_MIN])
-    if part.is_record and len(phrases) > 1:
-        yield _hash_cells(secret, phrases)
+    if part.is_record and len(values := record_values.collect_values(part.content)) > 1:
+        yield from (_hash(secret, b"value", words) for words in values)
+        yield _hash_cells(secret, values)
 
 
 def _hash_cells(secret: bytes, phrases: Iterable[Words]) -> bytes:
@@ -161,7 +163,7 @@ class ForgottenLines:
             return None
         label, body = part.split_label()
         matches = list(self._match(body, new.project, is_record=part.is_record))
-        if part.is_record and self._has_all_cells(matches, new.project):
+        if part.is_record and self._find_cells(body, new.project):
             return None
         held = [match for match in matches if self._is_held(tx, match, part, new.project)]
         if not held:
@@ -188,6 +190,7 @@ class ForgottenLines:
         part = FilePart.from_revision(new)
         matches = self._match(part.split_label()[1], new.project, is_record=part.is_record)
         marks = [*import_marks.compute_marks(self._secret, part), *(match.mark for match in matches)]
+        marks += self._find_cells(part.content, new.project) if part.is_record else []
         rows = [(mark, fact_id) for mark in marks for fact_id in self._find(mark, new.project)]
         # The caller deletes these rows, so each is returned only once.
         self._by_project.update({(mark, new.project): set() for mark in marks})
@@ -224,14 +227,15 @@ class ForgottenLines:
                     lines = sentence[numbers[start] : numbers[end - 1] + 1]
                     yield _Match(words[start:end], mark, lines, sum(len(one.words) for one in lines) == end - start)
 
-    def _has_all_cells(self, matches: list[_Match], project: str) -> bool:
-        """Check whether a record has every cell of a forgotten one, as it does after a column was added."""
-        owners = {match.words: self._find(match.mark, project) for match in matches if match.is_whole}
-        for fact_id in min(owners.values(), key=len, default=set()):
-            cells = [words for words, ids in owners.items() if fact_id in ids]
-            if fact_id in self._find(_hash_cells(self._secret, cells), project):
-                return True
-        return False
+    def _find_cells(self, record: str, project: str) -> list[bytes]:
+        """Return the marks of the forgotten records whose values are all in this one, whatever its columns are."""
+        cells = record_values.collect_cells(record)
+        owners = {words: self._find(_hash(self._secret, b"value", words), project) for words in cells}
+        # A value that many rows share, such as a status, would make this quadratic.
+        rarest = sorted(filter(None, owners.values()), key=len)
+        candidates = set().union(*rarest[:1], *(ids for ids in rarest if len(ids) <= _RARE_VALUE_MAX))
+        found = {frozenset(words for words, ids in owners.items() if fact_id in ids) for fact_id in candidates}
+        return [mark for values in found if self._find(mark := _hash_cells(self._secret, values), project)]
 
     def _is_held(self, tx: Tx, match: _Match, part: FilePart, project: str) -> bool:
         owners = self._find(match.mark, project)

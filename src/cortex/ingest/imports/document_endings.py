@@ -154,6 +154,9 @@ async def end_entries(
     if dry_run:
         return count
     if missing:
+        # The retraction must be found again if the entry returns in another file.
+        reduced = [one.fact for one in ended if statements.HELD_BACK_KEY in (one.fact.meta or ())]
+        await mark_gone(ctx, [(fact.id, fact.project) for fact in reduced])
         changes += await ctx.database.read(lambda tx: [build_ending(tx, ctx, ending, now) for ending in ended])
     else:
         for ending in ended:

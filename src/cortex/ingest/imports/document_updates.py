@@ -185,11 +185,11 @@ class DocumentUpdate:
         known = None
         if isinstance(last, Item) and own is None:
             known = self._known.find(self._task.choose_project(last), last, last.content, last.key)
-            own = lookup.get_current(tx, known.id) if known else None
+            own = next(reversed(lookup.read_history(tx, known.id)), None) if known else None
         paired = set(pairs.values())
         lacking = (one.statement for one in old if one not in paired)
         missing = [one.entry for one in lacking if not statements.is_loose(tx, one)]
-        if not suspect_files.is_cut_off(line, last, own, missing):
+        if (known and known.is_edited) or not suspect_files.is_cut_off(line, last, own, missing):
             return
         self._is_damaged = self._is_cut_off = True
         if isinstance(last, Item | Skip):

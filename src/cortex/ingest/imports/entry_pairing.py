@@ -16,7 +16,7 @@ from cortex.ingest.imports import document_facts, document_matching, statements
 from cortex.ingest.imports.document_matching import IMPORT_COMPARED_MAX, NewEntries
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ingest.imports.statements import StoredStatement
-from cortex.memory import histories, text_lines
+from cortex.memory import histories, record_values, text_lines
 from cortex.memory.import_marks import FilePart
 from cortex.memory.text_lines import Words
 
@@ -181,13 +181,13 @@ class _Matcher:
     def match_values(self) -> None:
         """Pair a row with one that has all its values, whatever happened to the columns."""
         rows = [old for old in self._old if old.part.is_record]
-        cells = {new: sentences.collect_cells(new.body) for new in self._new if rows and new.part.is_record}
+        cells = {new: record_values.collect_cells(new.body) for new in self._new if rows and new.part.is_record}
         holders: dict[Words, list[NewEntry]] = defaultdict(list)
         for new, own in cells.items():
             for words in own:
                 holders[words].append(new)
         for old in rows:
-            values = sentences.collect_values(old.body)
+            values = record_values.collect_values(old.body)
             for new in min((holders[words] for words in values), key=len, default=[])[:_CANDIDATES_MAX]:
                 has_other_id = old.anchor and new.anchor
                 if new in self._new and values <= cells[new] and not has_other_id and _has_same_date(new, old):

@@ -27,6 +27,7 @@ from cortex.ingest.imports import (
     import_changes,
     import_cortex4_votes,
     import_edits,
+    renamed_projects,
 )
 from cortex.ingest.imports.document_updates import DocumentUpdate
 from cortex.ingest.imports.import_changes import NewVersion, VersionsImported
@@ -182,6 +183,7 @@ class _BatchWriter:
         self.run = run
         self._task, self._document = task, document
         self._recorded = run.position > 0
+        self._project_names: dict[str, list[str]] = {}
         # The entries of the present batch that continue earlier facts.
         self._versions: tuple[NewVersion, ...] = ()
         # Hashes of the facts that a dry run would have stored, so that it counts duplicates as a real import does.
@@ -244,7 +246,9 @@ class _BatchWriter:
         if isinstance(entry, Item) and entry.origin is not None:
             with suppress(CortexError):  # `accept` reports an inaccessible project.
                 project = fields.project_name(self._task.ctx, self._task.choose_project(entry))
-                if restored_facts.was_forgotten(tx, entry.origin.id, project):
+                if project not in self._project_names:
+                    self._project_names[project] = renamed_projects.list_names(tx, self._task.ctx, project)
+                if any(restored_facts.was_forgotten(tx, entry.origin.id, one) for one in self._project_names[project]):
                     return Skip(entry.where, "it was forgotten here; --restore-forgotten stores it again", loss=False)
         return entry
 

@@ -87,7 +87,7 @@ class KnownFacts:
         statement = hash((project, content, kind, key, thread, seq, until, since))
         imported_at = history[0].recorded_at if history else recorded_at
         is_own = len(files) == 1 or document_names.find_document(key, source) is not None
-        has_file_date = is_own and not (edits or is_exported) and _is_dated(since, imported_at, self.now)
+        has_file_date = is_own and not (edits or is_exported) and is_dated(since, imported_at, self.now)
         known = KnownFact(
             fact_id, number, key, since, bool(is_current), statement, summary, files, has_file_date, bool(edits)
         )
@@ -111,7 +111,7 @@ def shorten_key(key: str | None, files: Sequence[str]) -> str | None:
     return key.removeprefix(files[0]) if key and files and key.startswith(f"{files[0]}#") else key
 
 
-def _is_dated(valid_from: str, recorded_at: str, now: str) -> bool:
+def is_dated(valid_from: str, recorded_at: str, now: str) -> bool:
     """Check whether a fact was stored with a date. That cannot be told while the clock is behind the ledger."""
     if valid_from == recorded_at or recorded_at > now:
         return False

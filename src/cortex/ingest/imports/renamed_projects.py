@@ -33,6 +33,18 @@ def find_present_name(tx: Tx, ctx: Context, name: str, origin_id: str) -> str:
     return next((each for each in (*later, name) if each in homes), existing[0] if existing else name)
 
 
+def list_names(tx: Tx, ctx: Context, project: str) -> list[str]:
+    """Return a project's present and former names. A database in which it had no facts left has kept a former one."""
+    names = {project: None}
+    with holding_back.open_counterpart(ctx) as other:
+        for one in [tx] if other is None else [tx, other]:
+            renames: list[Any] = one.execute(_RENAMES).fetchall()
+            for old, new in reversed(renames):
+                if new in names:
+                    names[old] = None
+    return list(filter(ctx.reach.includes, names))
+
+
 def _list_later_names(tx: Tx, name: str) -> list[str]:
     """Return the present names of the projects that once had this name, latest first."""
     names: list[str] = []

@@ -17,7 +17,7 @@ from cortex.ingest import sentences
 from cortex.ingest.imports import document_facts
 from cortex.ingest.reconcile import Decision, Statement
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTATED
-from cortex.memory import entry_marks, histories, import_marks, lookup, slots, text_lines
+from cortex.memory import entry_marks, histories, import_marks, lookup, record_values, slots, text_lines
 from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.text_lines import Words
@@ -48,6 +48,7 @@ _ORIGINAL = (
     " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id) ORDER BY r.retired_at DESC LIMIT 1"
 )
 _UNDOS_MAX = 50
+_CLUE_CHARS = 24
 
 
 class StoredStatement(NamedTuple):
@@ -134,8 +135,10 @@ def find_anchor(part: FilePart) -> str | None:
 
 
 def list_clues(part: FilePart) -> list[Hashable]:
-    """Return what may lead from an entry to the file that it was in: its text, and its anchor."""
-    return [hash(split_label(part)[1]), find_anchor(part)]
+    """Return what may lead from an entry to the file that it was in: its text, its anchor and its file's name."""
+    body = split_label(part)[1]
+    name = str(find_document(part)).rpartition("/")[2]
+    return [hash(body), hash(body[:_CLUE_CHARS]), hash(body[-_CLUE_CHARS:]), find_anchor(part), name[-_CLUE_CHARS:]]
 
 
 def list_distinctive(text: str) -> list[Words]:
@@ -175,14 +178,14 @@ class PastEntries:
         if self._outlived is None:
             self._outlived = defaultdict(dict)
             for fact_id in sorted(entry_marks.list_marked(tx, ENTRY_GONE)):
-                statement = read_statement(tx, fact_id, now)
+                statement = None if histories.list_later(tx, fact_id) else read_statement(tx, fact_id, now)
                 if statement is not None and statement.fact.project == self._project:
                     last_read = statement.describe().last_read
-                    for words in (*list_distinctive(last_read), *sentences.collect_values(last_read)):
+                    for words in (*list_distinctive(last_read), *record_values.collect_values(last_read)):
                         self._outlived[words][fact_id] = None
         if not self._outlived:
             return []
-        holders = (self._outlived.get(words) for words in (*list_distinctive(text), *sentences.collect_cells(text)))
+        holders = (self._outlived.get(words) for words in (*list_distinctive(text), *record_values.collect_cells(text)))
         return list(min(filter(None, holders), key=len, default=()))
 
 

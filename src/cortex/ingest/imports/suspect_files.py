@@ -5,10 +5,12 @@ import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from cortex.base import times
 from cortex.importers import decoding, likeness
 from cortex.importers.items import Entry, Item, Skip
-from cortex.ingest import sentences
+from cortex.ingest.imports import known_facts
 from cortex.ingest.imports.entry_pairing import NewEntry, OldEntry, Pairs
+from cortex.memory import record_values
 from cortex.memory.model import Fact
 
 CUT_OFF = "the file seems to be cut off here, so its earlier facts stay; if it is complete, end it with a line break"
@@ -21,6 +23,7 @@ _UNDELIMITED = frozenset({
     "logseq", "notion",
 })  # fmt: skip
 _TAIL_BYTES = 4_096
+_BARE_MARKER = re.compile(r"#+|[-*=]|- \w+:?")
 _FINISHED = re.compile(r"""(?:(?<!\d)[.!?。！？]["'”)*_`]*|</\w+>|```)$""")
 
 
@@ -45,10 +48,14 @@ def is_cut_off(line: str, last: Entry | None, own: Fact | None, missing: list[Fa
     if not isinstance(last, Item):
         return bool(missing) and (last is None or (isinstance(last, Skip) and last.loss))
     is_row = last.row is not None or last.record_id is not None
-    if is_row and own is not None and _ends_inside_value(line, own):
-        return bool(missing) or own.content != last.content
+    if is_row and own is not None:
+        has_less = _has_lost_details(last, own)
+        if (has_less and missing) or ((has_less or own.content != last.content) and _ends_inside_value(line, own)):
+            return True
+    if is_row and own is None and missing and _BARE_MARKER.fullmatch(line.strip()):  # the name of a YAML field
+        return True
     if own is not None and own.content == last.content:
-        return bool(missing) and not is_row and not any(map(str.isalnum, line)) and line.strip() != "```"
+        return bool(missing) and _BARE_MARKER.fullmatch(line.strip()) is not None and line.strip() not in own.content
     # Deleting the last sentence of a file, or the last words in quotes, leaves an ending that looks finished.
     if line.endswith('"') or (_FINISHED.search(line) and not (missing or is_row)):
         return False
@@ -73,9 +80,23 @@ def count_unrelated(pairs: Pairs, unchanged: int) -> int:
 def _are_related(new: NewEntry, old: OldEntry) -> bool:
     if old.body in new.body or old.body in (new.item.meta or {}).values():  # it is read with other columns
         return True
-    ours, theirs = (" ".join(map(" ".join, sorted(sentences.collect_values(side.body)))) for side in (new, old))
+    ours, theirs = (" ".join(map(" ".join, sorted(record_values.collect_values(side.body)))) for side in (new, old))
     subject = getattr(new.item, "subject", "")
     return likeness.are_alike(ours, theirs) or (bool(subject) and subject in old.body)
+
+
+def _has_lost_details(row: Item, fact: Fact) -> bool:
+    """Check whether a row's date, a tag or another column is missing or shorter than it was."""
+    cells = [
+        (str((row.meta or {}).get(name, "")), old) for name, old in (fact.meta or {}).items() if isinstance(old, str)
+    ]
+    cells.append((",".join(row.tags), ",".join(fact.tags)))
+    has_other_date = row.valid_from != fact.valid_from and known_facts.is_dated(
+        fact.valid_from, fact.recorded_at, times.LAST
+    )
+    return (has_other_date and (row.valid_from or "") < fact.valid_from) or any(
+        new != old and old.startswith(new) for new, old in cells
+    )
 
 
 def _ends_inside_value(line: str, fact: Fact) -> bool:
