@@ -187,3 +187,40 @@ def test_bare_clone_names_the_missing_refspec(team: Team, ana: Teammate) -> None
     ana.push()
     ben.git("fetch")
     assert ben.list_texts() == ["The build needs Node 20", NEW]
+
+
+@pytest.mark.parametrize("decision", ["forget", "retract"])
+def test_edit_does_not_bring_back_a_removed_sentence(ana: Teammate, decision: str) -> None:
+    ana.write("orlo.md", "Orlo is ill. The office opens at 8.")
+    ana.push()
+    ana.run("share", "--follow")
+    ana.run(decision, ana.list_facts()[0]["id"])
+    ana.git("mv", ".cortex/team/orlo.md", ".cortex/team/orlo-is-ill.md")
+    ana.commit()
+    for hour in (9, 10):
+        ana.edit(f"at {hour - 1}", f"at {hour}")
+        ana.push()
+        assert ana.list_texts() == [f"The office opens at {hour}."]
+    if decision == "forget":
+        assert "orlo" not in ana.run("export").lower()
+    ana.list_files()[0].unlink()
+    ana.push()
+    assert ana.list_texts() == []
+
+
+def test_correction_survives_or_goes_to_the_review(ana: Teammate) -> None:
+    ana.write("office.md", "Orlo has the keys. The office opens at 8.")
+    ana.push()
+    ana.run("share", "--follow")
+    ana.run("revise", ana.list_facts()[0]["id"], "Mia has the keys. The office opens at 8.")
+    ana.edit("at 8", "at 9")
+    ana.push()
+    assert ana.list_texts() == ["Mia has the keys. The office opens at 9."]
+    ana.edit("Orlo", "Nils")
+    ana.push()
+    (item,) = (item for item in ana.ask("review")["items"] if item["kind"] == "changed")
+    assert "still has the old text" in ana.run("review", item["id"], "--decide", "revert")
+    assert MARK in ana.run("list")
+    ana.list_files()[0].unlink()
+    ana.push()
+    assert ana.list_texts() == ["Mia has the keys. The office opens at 9."]

@@ -53,8 +53,10 @@ def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
         rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
         parts = [FilePart(*row[2:]) for row in rows]
         is_team_fact = team.is_team_fact(tx, fact_id)
-        if is_team_fact:  # a team file is recognized by its text alone
-            parts += [FilePart(team.normalize_text(part.content), None, None, None, None, None) for part in parts]
+        if is_team_fact:  # a team file is recognized by its text alone, and after an edit by its id
+            texts = {team.normalize_text(part.content) for part in parts}
+            entries = [None, *map(team.name_entry, team.list_file_ids(tx, fact_id))]
+            parts += [FilePart(text, entry, None, None, None, None) for text in texts for entry in entries]
         has_origin = any(part.source or part.thread or import_marks.list_files(part.meta) for part in parts)
         if parts and (is_team_fact or has_origin or import_marks.is_bulk_entry(tx, *rows[0][:2])):
             store_marks(tx, secret, fact_id, parts)
@@ -173,6 +175,10 @@ class ForgottenLines:
             return None
         meta = _remove_from_meta(new.meta, {match.words for match in held})
         return structs.replace(new, content=label + rest, meta=meta)
+
+    def has_entry(self, name: str, project: str) -> bool:
+        """Check whether a fact of this entry was forgotten."""
+        return bool(self._find(_hash(self._secret, b"entry", [name]), project))
 
     def find_shared(self, new: RevisionContent) -> tuple[str, bool] | None:
         """Return the private id of an entry that was shared, and whether the entry's text is still the same."""

@@ -129,6 +129,18 @@ def is_team_fact(tx: Tx, fact_id: str) -> bool:
     return bool(is_linked or query_value(tx, f"SELECT 1 FROM revision WHERE fact_id = ? AND {HAS_STATE}", (fact_id,)))
 
 
+def list_file_ids(tx: Tx, fact_id: str) -> set[str]:
+    """Return the ids of the files that a fact was ever read from or written to."""
+    links: Any = tx.execute("SELECT digest FROM transactions WHERE subject = ?", (TEAM_LINK + fact_id[8:],)).fetchall()
+    states = tx.execute(f"""SELECT meta ->> '$."{META_KEY}".file' FROM revision WHERE fact_id = ?""", (fact_id,))
+    return {digest[24:30].hex() for (digest,) in links} | {str(file_id) for (file_id,) in states if file_id}
+
+
+def name_entry(file_id: str) -> str:
+    """Name a file in the marks of forgotten lines."""
+    return f"{TEAM_FOLDER}/{file_id}.md"
+
+
 def write_version(log: "LogAppender", project: str, repository: str, version: bytes) -> None:
     log.add(ENTRY_KIND, subject=_name_version(repository), project=project, digest=version)
 

@@ -133,6 +133,10 @@ def parse_file(path: str, data: bytes) -> tuple[TeamFile | None, list[str]]:
     content = normalize_text(_CODE_OR_COMMENT.sub(lambda m: m[1] or ("<!--" if m[2] else ""), "\n".join(lines)))
     if text.startswith("---") and not values and _UNREAD_PROPERTY.match(content):
         raise Invalid("its front matter is not valid", "put only `name: value` lines between two lines of ---")
+    if "private" in content.lower():
+        from cortex.ingest import privacy  # it loads discovery, and few files need it
+
+        content = normalize_text(privacy.remove_marked_text(content))
     ignored = sorted(map(sanitize_label, values.keys() - {"id", *FILE_FIELDS[1:]}))
     if not content:
         return None, ignored

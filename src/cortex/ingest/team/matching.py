@@ -2,13 +2,16 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any, Literal
 
 from cortex.db.connect import Tx
+from cortex.ingest import reconcile
 from cortex.ingest.team.files import TeamFile, compute_sums, describe_fact
 from cortex.ingest.team.model import TeamFileState, read_state
-from cortex.memory import lookup, team
+from cortex.ledger.mark_entries import RESTATED
+from cortex.memory import entry_marks, histories, lookup, team
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
 from cortex.memory.unvouched import APART
@@ -29,6 +32,10 @@ class LinkedFact:
     shared_as: str | None
     standing: Standing
     local_sums: list[list[str]]
+    # The text that was written to the file here, if that happened after the file was last read.
+    shared_text: str | None
+    # True if it ended because its file was gone. A fact that a person corrected outlives its file.
+    has_lapsed: bool
 
     @property
     def fact(self) -> Fact:
@@ -63,6 +70,7 @@ class Statement:
     match: LinkedFact | None = None
     # A fact with the same text that the team does not own.
     twin: str | None = None
+    former_ids: list[str] = field(default_factory=list)
 
 
 def group_files(files: Iterable[TeamFile]) -> list[Statement]:
@@ -81,6 +89,8 @@ def read_linked_facts(tx: Tx, project: str, now: str) -> list[LinkedFact]:
     linked = []
     for fact_id in sorted({*links, *(fact_id for (fact_id,) in rows)}):
         history = lookup.read_history(tx, fact_id)
+        if history and history[-1].retired_at and _is_continued(tx, fact_id):
+            continue
         state, since = read_state(history)
         if not history or (state is None and fact_id not in links):
             continue
@@ -91,8 +101,43 @@ def read_linked_facts(tx: Tx, project: str, now: str) -> list[LinkedFact]:
             is_visible = tx.execute(query, {**bindings, "id": fact_id}).fetchall()
             standing = "deleted" if state.deleted else "current" if is_visible else "overruled"
         local_sums = [compute_sums(describe_fact(one)) for one in history if one.revision > since]
-        linked.append(LinkedFact(history, state, shared_as, standing, local_sums))
+        shared = (one for one in history[since:] if shared_as and one.revision == links[fact_id][1])
+        shared_text = next((team.normalize_text(one.content) for one in shared), None)
+        has_lapsed = standing == "deleted" and has_ended(history[since - 1], now) and has_ended(history[-1], now)
+        linked.append(LinkedFact(history, state, shared_as, standing, local_sums, shared_text, has_lapsed))
     return linked
+
+
+def _is_continued(tx: Tx, fact_id: str) -> bool:
+    return any(team.is_team_fact(tx, later) for later in histories.list_later(tx, fact_id))
+
+
+def has_ended(fact: Fact, now: str) -> bool:
+    return fact.valid_until is not None and fact.valid_until <= now
+
+
+def describe_statement(tx: Tx, linked: LinkedFact, now: str) -> reconcile.Statement:
+    """Say what a fact's file last held, and what a person has done to the fact since."""
+    from cortex.ingest import sentences  # every server loads this module, and few have team files
+
+    fact = linked.fact
+    state = linked.state
+    text = team.normalize_text(fact.content)
+    versions = list(filter(None, (lookup.read_history(tx, one) for one in histories.list_versions(tx, fact.id))))
+    texts = (team.normalize_text(one.content) for history in versions for one in history)
+    read = (one for one in texts if state and team.compute_sum(one) == state.sums[0])
+    last_read = linked.shared_text or next(read, text)
+    decision: reconcile.Decision = "none"
+    if fact.retired_at or linked.standing == "overruled" or (has_ended(fact, now) and not linked.has_lapsed):
+        decision = "dismissed"
+    elif text != last_read and not (state and state.trimmed == team.compute_sum(text)):
+        decision = "corrected"
+    elif entry_marks.is_marked(tx, RESTATED, fact.id):
+        decision = "restated"
+    # An undone retraction is followed by a copy of the same text.
+    retracted = (old[-1] for old, new in pairwise(versions) if old[-1].retired_at and old[-1].content != new[0].content)
+    withdrawn = frozenset(words for one in retracted for words in sentences.collect(one.content))
+    return reconcile.Statement(last_read, text, decision, linked.has_lapsed, withdrawn - sentences.collect(text))
 
 
 def find_twins(tx: Tx, project: str, now: str, statements: list[Statement], owned: set[str]) -> None:
@@ -123,6 +168,9 @@ class StatementMatcher:
 
     def match_ids(self, standing: Standing) -> None:
         self._match(standing, lambda one: one.file_ids, lambda statement: [file.id for file in statement.files])
+
+    def match_renames(self, standing: Standing) -> None:
+        self._match(standing, lambda one: one.file_ids, lambda statement: statement.former_ids)
 
     def match_paths(self, standing: Standing) -> None:
         self._match(

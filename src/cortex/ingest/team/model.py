@@ -13,6 +13,7 @@ from cortex.ops import fields
 from cortex.ops.operation import Request
 
 TEAM_SHARE_MAX = 200
+TEAM_RENAMES_MAX = 20
 TEAM_REPOSITORIES_MAX = 50
 
 Repository = Annotated[
@@ -31,6 +32,8 @@ class TeamFileState(Struct, frozen=True, kw_only=True, omit_defaults=True):
     deleted: bool = False
     # Who committed the text. It is empty if the clone could not tell, and None if the text was first stored here.
     author: str | None = None
+    # The checksum of the fact's text, if it differs from the file's only by leaving out retracted sentences.
+    trimmed: str = ""
 
 
 class TextOrigin(Struct, frozen=True, kw_only=True):
@@ -38,6 +41,9 @@ class TextOrigin(Struct, frozen=True, kw_only=True):
 
     micros: Annotated[int, Meta(description="The Unix time in microseconds.", ge=0)]
     author: Annotated[str, Meta(description="The author's name in git.", max_length=limits.AGENT_CHARS_MAX)] = ""
+    former_ids: Annotated[
+        list[FileId], Meta(description="The ids that the file's earlier paths imply.", max_length=TEAM_RENAMES_MAX)
+    ] = []
 
 
 class TeamVersion(Struct, frozen=True, kw_only=True):

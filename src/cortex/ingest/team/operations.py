@@ -5,6 +5,7 @@ from typing import ClassVar
 from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, NotFound, RevisionConflict
+from cortex.ingest import versions
 from cortex.ingest.imports.import_changes import ImportedChange
 from cortex.ingest.team import matching
 from cortex.ingest.team.model import (
@@ -51,6 +52,7 @@ class TeamFilesRead(Command[None], frozen=True, kw_only=True, tag="team_files_re
     after: TeamVersion
     changes: tuple[ImportedChange, ...]
     twins: tuple[str, ...]
+    continued: tuple[tuple[str, str], ...] = ()
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
         is_stale = any(one.if_revision is None and captured.is_used(tx, one.new.id) for one in self.changes)
@@ -61,6 +63,8 @@ class TeamFilesRead(Command[None], frozen=True, kw_only=True, tag="team_files_re
                 facts.insert(tx, log, change.new)
             else:
                 facts.revise(tx, log, change.new, change.if_revision)
+        for earlier_id, later_id in self.continued:
+            versions.continue_statement(tx, log, earlier_id, later_id, self.project)
         for fact_id in self.twins:
             team.write_link(tx, log, fact_id, self.project, team.NO_FILE, 1)
         encoded = self.after.seconds.to_bytes(8) + self.after.number.to_bytes(4) + bytes.fromhex(self.after.commit)
@@ -141,7 +145,7 @@ async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpd
         )
         command = TeamFilesRead(
             actor=ctx.caller.actor, at=plan.now, project=project, before=before, after=after,
-            changes=tuple(plan.changes), twins=tuple(plan.twins),
+            changes=tuple(plan.changes), twins=tuple(plan.twins), continued=tuple(plan.continued),
         )  # fmt: skip
         await ctx.journal.commit(command)
     stored = sum(change.if_revision is None for change in plan.changes)

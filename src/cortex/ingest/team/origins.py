@@ -10,6 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
 
+from msgspec import structs
+
 from cortex.base import limits
 from cortex.code.trees import git_layout
 from cortex.code.trees.git import Git
@@ -17,7 +19,7 @@ from cortex.errors import CortexError, Unavailable
 from cortex.importers.items import sanitize_label
 from cortex.ingest.team import clone, files
 from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import TextOrigin
+from cortex.ingest.team.model import TEAM_RENAMES_MAX, TextOrigin
 from cortex.memory.team import TEAM_FOLDER
 
 # Texts that are older than this many changes of the team files have an unknown author.
@@ -64,7 +66,23 @@ def find_origins(git: Git, tip: str, tip_seconds: int, team_files: Sequence[Team
                 author = "" if commit.id in cut_off else commit.author
                 origins |= dict.fromkeys(paths, TextOrigin(micros=commit.micros, author=author))
     unknown = TextOrigin(micros=min((commit.micros for commit in commits), default=tip_seconds * _MICROS))
-    return {file.path: origins.get(file.path, unknown) for file in team_files}
+    former_ids = _list_former_ids(commits)
+    return {
+        file.path: structs.replace(origins.get(file.path, unknown), former_ids=former_ids.get(file.path, []))
+        for file in team_files
+    }
+
+
+def _list_former_ids(commits: Sequence[_Commit]) -> dict[str, list[str]]:
+    """Follow renames. A file without an `id` of its own gets another with each path."""
+    former: dict[str, list[str]] = {}
+    for commit in reversed(commits):
+        deleted = {path for path, blob in commit.added if not blob.strip("0")}
+        old_paths = {blob: path for path, blob in commit.removed if path in deleted and blob.strip("0")}
+        for path, blob in commit.added:
+            if old := old_paths.pop(blob, None):
+                former[path] = [files.derive_file_id(old), *former.pop(old, [])][:TEAM_RENAMES_MAX]
+    return former
 
 
 def _list_commits(git: Git, tip: str) -> list[_Commit]:

@@ -10,18 +10,18 @@ from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
 from cortex.importers.items import sanitize_label
+from cortex.ingest import reconcile
 from cortex.ingest.imports.import_changes import ImportedChange
 from cortex.ingest.team import files, matching
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.matching import LinkedFact, Statement, StatementMatcher
 from cortex.ingest.team.model import TeamFileState, TextOrigin, UpdateTeamMemory
-from cortex.memory import captured, import_marks, replacements, slots, team
-from cortex.memory.import_marks import FilePart
+from cortex.memory import captured, replacements, slots, team
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.team import FILE_FIELDS
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
-from cortex.ops.facts import replacing
+from cortex.ops.facts import holding_back, replacing
 from cortex.ops.facts.write import NewFact, decide
 
 _ERASED_UNSEEN = (
@@ -46,7 +46,10 @@ class TeamPlan:
         self.forgotten: list[str] = []
         self.outdated: list[str] = []
         self.revised = self.ended = 0
-        self._secret = import_marks.derive_secret(ctx.node_key)
+        # The ids of retracted facts, each with the new fact that continues it.
+        self.continued: list[tuple[str, str]] = []
+        self._forgotten_lines = holding_back.read(tx, ctx)
+        self._origins = {file.id: request.origins[file.path] for file in request.files if file.path in request.origins}
         self._links = team.read_links(tx, project)
         # A device that never had the text of a forgotten fact can only recognize its file.
         self._erased_files = {
@@ -57,9 +60,14 @@ class TeamPlan:
         self._build()
 
     def _build(self) -> None:
-        statements = matching.group_files(self._accept_files())
-        statements.sort(key=self._find_date)
         linked = matching.read_linked_facts(self._tx, self._project, self.now)
+        current = {digest for one in linked if one.standing in {"current", "awaited"} for digest in one.text_sums}
+        held = (self._hold_back(file, current) for file in self._accept_files())
+        statements = sorted(matching.group_files(filter(None, held)), key=self._find_date)
+        for statement in statements:
+            statement.former_ids = self._list_ids(statement.files[0])[1:]
+        self._unusable = {*self.problems, *self._request.unread}
+        self._unusable |= {team.name_entry(one) for path in self._unusable for one in files.list_path_ids(path)}
         names = {self._request.repository, *self._request.former_names}
         own = [one for one in linked if one.state is None or one.state.repository in names]
         unmatched = self._match(statements, own)
@@ -95,12 +103,33 @@ class TeamPlan:
                 self.problems[file.path] = error.message
         return accepted
 
+    def _hold_back(self, file: TeamFile, current_sums: set[str]) -> TeamFile | None:
+        """Return a file without its forgotten lines, or None if it has no others. A current fact keeps its text."""
+        if not self._forgotten_lines:
+            return file
+        names = map(team.name_entry, self._list_ids(file))
+        entries = [name for name in names if self._forgotten_lines.has_entry(name, self._project)]
+        text = file.content
+        if team.compute_sum(text) not in current_sums:
+            new = self._decide(file)
+            for entry in (None, *entries):
+                rest = self._forgotten_lines.remove_from(self._tx, structs.replace(new, content=text, key=entry))
+                text = team.normalize_text(rest.content) if rest else ""
+        if text == file.content and not entries:
+            return file
+        # The path is not stored, because a file's name repeats the start of its first text.
+        self.forgotten.append(file.path)
+        return structs.replace(file, content=text, path=team.name_entry(file.id)) if text else None
+
+    def _list_ids(self, file: TeamFile) -> list[str]:
+        return [file.id, *(self._origins[file.id].former_ids if file.id in self._origins else ())]
+
     def _match(self, statements: list[Statement], own: list[LinkedFact]) -> list[LinkedFact]:
         """Match by text before id, so that a rename, a copy or a second file with the same text changes no fact."""
         matcher = StatementMatcher(statements, own)
         matcher.match_texts("current")
         matcher.match_texts("awaited")
-        owned = {one.fact.id for one in matcher.unmatched if one.standing != "twin"}
+        owned = {one.fact.id for one in matcher.unmatched if one.standing not in {"twin", "deleted"}}
         matching.find_twins(self._tx, self._project, self.now, statements, owned)
         matcher.match_texts("twin")
         matcher.match_ids("current")
@@ -111,12 +140,13 @@ class TeamPlan:
         matcher.match_paths("overruled")
         matcher.match_texts("deleted")
         matcher.match_ids("deleted")
+        matcher.match_renames("current")
+        matcher.match_renames("overruled")
         return list(matcher.unmatched)
 
     def _has_lost_file(self, linked: LinkedFact, taken: dict[str, Statement]) -> bool:
         if linked.state is not None:
-            is_unread = linked.state.path in self.problems or linked.state.path in self._request.unread
-            return not (linked.state.deleted or is_unread)
+            return not (linked.state.deleted or linked.state.path in self._unusable)
         if linked.shared_as not in taken:
             return linked.shared_as in self._request.deleted
         # Its file now repeats another fact. But a successor waits while the file still has its predecessor's text.
@@ -125,10 +155,16 @@ class TeamPlan:
 
     def _end(self, linked: LinkedFact) -> None:
         fact = linked.fact
-        if fact.retired_at is not None or (fact.valid_until is not None and fact.valid_until <= self.now):
+        if fact.retired_at is not None or matching.has_ended(fact, self.now):
             return
         file = files.describe_fact(fact)
         state = linked.state or self._describe(structs.replace(file, id=linked.shared_as), files.compute_sums(file))
+        known = matching.describe_statement(self._tx, linked, self.now)
+        # A value that another has displaced under its key must end too, or it could come back without a file.
+        if known.decision != "dismissed" and reconcile.decide(known, None).action == "keep":
+            if not state.deleted:
+                self._revise(fact, structs.replace(state, deleted=True), {})
+            return
         end = max(self.now, times.add_seconds(fact.valid_from, seconds=1e-6))
         self._revise(fact, structs.replace(state, deleted=True), {"valid_until": end})
         if fact.key is not None and self._find_holder(fact.key) == fact.id:
@@ -136,43 +172,84 @@ class TeamPlan:
         self.ended += 1
 
     def _follow(self, statement: Statement, linked: LinkedFact) -> None:
-        """Apply the fields that changed in the file. A change that was made here stands until then."""
+        """Apply the fields that changed in the file. `reconcile` decides about the text."""
         if linked.standing == "twin":
             return
-        first, fact, before = statement.files[0], linked.fact, linked.state
+        file = statement.files[0]
+        seen = [*linked.local_sums, *([linked.state.sums] if linked.state else [])]
         edits = {
-            name: getattr(first, name)
+            name: getattr(file, name)
             for number, name in enumerate(FILE_FIELDS)
-            if statement.sums[number]
-            not in {sums[number] for sums in (*linked.local_sums, *([before.sums] if before else []))}
+            if statement.sums[number] not in {sums[number] for sums in seen}
         }
-        if fact.retired_at is not None:
-            if "content" in edits:
-                self._add(statement)
+        if "content" not in edits and not linked.has_lapsed:
+            if linked.fact.retired_at is None:
+                self._apply_edits(statement, linked, edits)
             return
-        if "content" in edits and self._is_forgotten(first):
-            self.forgotten += [one.path for one in statement.files]
+        known = matching.describe_statement(self._tx, linked, self.now)
+        outcome = reconcile.decide(known, file.content)
+        if outcome.action == "add":
             self._end(linked)
+            self._add(statement)
+        elif outcome.action == "continue":
+            self._continue(statement, linked, edits, known, outcome)
+
+    def _continue(
+        self,
+        statement: Statement,
+        linked: LinkedFact,
+        edits: dict[str, Any],
+        known: reconcile.Statement,
+        outcome: reconcile.Outcome,
+    ) -> None:
+        """Store the file's text, and after it the text that also respects the person's decision, if that differs."""
+        file = statement.files[0]
+        if linked.fact.retired_at is None:
+            if known.has_lapsed or known.decision == "dismissed":
+                edits |= {"valid_from": self.now, "valid_until": file.valid_until, "key": file.key}
+            self._apply_edits(statement, linked, edits)
+        elif new_id := self._add(statement):
+            self.continued.append((linked.fact.id, new_id))
+        else:
             return
-        if linked.standing == "deleted" or ("content" in edits and linked.standing == "overruled"):
-            edits |= {"valid_from": self.now, "valid_until": first.valid_until, "key": first.key}
+        change = self.changes[-1]
+        meta = msgspec.json.decode(change.new.meta or "{}")
+        if outcome.overrules:
+            meta[reconcile.OVERRULES_KEY] = linked.fact.revision
+            self.changes[-1] = structs.replace(change, new=structs.replace(change.new, meta=fields.encode_meta(meta)))
+        if outcome.text != team.normalize_text(change.new.content):
+            if known.decision != "corrected":
+                meta[team.META_KEY]["trimmed"] = team.compute_sum(team.normalize_text(outcome.text))
+            merged = structs.replace(change.new, content=outcome.text, salt=self._ctx.new_salt(), dated=True)
+            number = (change.if_revision or 0) + 1
+            if outcome.overrules:  # the review compares the person's text with that of the next revision
+                number += 1
+                own = structs.replace(merged, content=linked.fact.content, salt=self._ctx.new_salt())
+                self.changes.append(ImportedChange(own, number - 1))
+                meta[reconcile.OVERRULES_KEY] = number
+            self.changes.append(ImportedChange(structs.replace(merged, meta=fields.encode_meta(meta)), number))
+
+    def _apply_edits(self, statement: Statement, linked: LinkedFact, edits: dict[str, Any]) -> None:
+        first = statement.files[0]
+        fact = linked.fact
+        before = linked.state
         own = next((file for file in statement.files if file.id in linked.file_ids), first)
         state = self._describe(own, statement.sums)
         edits = self._merge_edits(fact, first, edits)
-        author = before.author if before and before.sums[0] == state.sums[0] else None
+        if before and before.sums[0] == state.sums[0]:
+            state = structs.replace(state, author=before.author, trimmed=before.trimmed)
         if (origin := self._find_origin(statement)) and _needs_origin(linked, origin, edits):
-            author = origin.author
+            state = structs.replace(state, author=origin.author)
             start = self._choose_start(statement, edits.get("key", fact.key), fact.id)
             if start < (edits.get("valid_until", fact.valid_until) or times.LAST):
                 edits["valid_from"] = start
-        state = structs.replace(state, author=author)
         if edits or state != before or team.META_KEY not in (fact.meta or {}):
             self._revise(fact, state, edits)
             self.revised += bool(edits)
 
     def _find_origin(self, statement: Statement) -> TextOrigin | None:
         """Return the origin of a statement's oldest file. Older clients send none."""
-        origins = filter(None, (self._request.origins.get(file.path) for file in statement.files))
+        origins = filter(None, (self._origins.get(file.id) for file in statement.files))
         origin = min(origins, key=lambda one: one.micros, default=None)
         return origin and structs.replace(origin, author=sanitize_label(origin.author))
 
@@ -200,6 +277,8 @@ class TeamPlan:
     def _revise(self, fact: Fact, state: TeamFileState, edits: dict[str, Any]) -> None:
         meta = replacements.strip_links(fact.meta) if "valid_from" in edits else fact.meta
         meta = {**(meta or {}), team.META_KEY: msgspec.to_builtins(state)}
+        if "content" in edits:
+            meta.pop(reconcile.OVERRULES_KEY, None)
         is_from_file = (fact.source or "").startswith(f"{team.TEAM_FOLDER}/")
         source = _name_source(state.path) if is_from_file else fact.source
         values = fields.as_stored(structs.replace(fact, meta=meta, source=source, **edits))
@@ -209,18 +288,19 @@ class TeamPlan:
         new = RevisionContent(id=fact.id, project=self._project, salt=salt, dated=True, **values)
         self.changes.append(ImportedChange(new, fact.revision))
 
-    def _add(self, statement: Statement) -> None:
+    def _add(self, statement: Statement) -> str | None:
+        """Store a new fact and return its id, unless another device forgot the file's text."""
         file = statement.files[0]
-        if self._is_forgotten(file) or any(one.id in self._erased_files for one in statement.files):
+        if any(one.id in self._erased_files for one in statement.files):
             self.forgotten += [one.path for one in statement.files]
-            return
+            return None
         # Synced devices derive the same id, so they store one fact even if both read the file while offline.
         for number in itertools.count():
             fact_id = ids.uuid8(f"team\n{self._project}\n{file.id}\n{number}")
             if not captured.is_used(self._tx, fact_id):
                 break
             if query_value(self._tx, _ERASED_UNSEEN, (fact_id,)):
-                return
+                return None
         if file.key is not None and self._newest_by_key.get(file.key, statement) is not statement:
             self.problems[file.path] = "a later file has its key, so it was stored without one"
             file = structs.replace(file, key=None)
@@ -231,6 +311,7 @@ class TeamPlan:
             state = structs.replace(state, author=origin.author)
         new = structs.replace(new, meta=fields.encode_meta({team.META_KEY: msgspec.to_builtins(state)}))
         self.changes.append(ImportedChange(new))
+        return fact_id
 
     def _decide(self, file: TeamFile) -> RevisionContent:
         """Build the fact of a file. Raises Sensitive for a secret."""
@@ -256,16 +337,10 @@ class TeamPlan:
         self._holders[file.key] = fact_id
         return file.key
 
-    def _is_forgotten(self, file: TeamFile) -> bool:
-        if self._secret is None:
-            return False
-        mark = import_marks.compute_mark(self._secret, FilePart(file.content, None, None, None, None, None))
-        return bool(import_marks.find_forgotten(self._tx, mark, self._project))
-
 
 def _needs_origin(linked: LinkedFact, origin: TextOrigin, edits: dict[str, Any]) -> bool:
     """Check whether a fact takes its date and author from git now. A text that was written here keeps its own."""
-    if "content" in edits or linked.standing == "deleted":
+    if "content" in edits or linked.has_lapsed:
         return True
     if linked.state is None or linked.standing != "current" or not linked.is_from_git:
         return False

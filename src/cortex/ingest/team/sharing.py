@@ -141,7 +141,10 @@ def _read_shareable(call: Call, settings: Settings, project: str, name: str) -> 
         for field, text in _list_texts(file):
             refuse_secrets.refuse_secret(field, text, "revise it to say where the secret is stored instead")
         if files.parse_file(file.path, files.format_file(file))[0] != file:
-            raise Conflict("it would not be read back unchanged from Markdown", "simplify its tags, key or comments")
+            raise Conflict(
+                "it would not be read back unchanged from Markdown",
+                "simplify its tags, key, comments or <private> parts",
+            )
     except CortexError as error:
         error.message = f"cannot share {shorten_id(fact.id)}: {error.message}"
         raise
