@@ -52,8 +52,9 @@ def test_every_kind_of_read_imports_changes(ana: Teammate) -> None:
     ana.run(*FOLDER)
     write(ana, RULES, NEW)
     assert NEW in ana.run("export")
+    before = ana.ask("status")["facts"]
     write(ana, "docs/deploy.md", "We deploy on Tuesdays.")
-    assert ana.ask("status")["facts"] == 2
+    assert ana.ask("status")["facts"] == before + 1
     refreshing = {operation.name for operation in OPERATIONS if reads_facts(operation)}
     assert {"fact.show", "fact.history", "graph.show", "review.list", "memory.days", "code.facts"} <= refreshing
 

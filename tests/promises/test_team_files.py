@@ -220,6 +220,7 @@ def test_correction_survives_or_goes_to_the_review(ana: Teammate) -> None:
     ana.push()
     (item,) = (item for item in ana.ask("review")["items"] if item["kind"] == "changed")
     assert "still has the old text" in ana.run("review", item["id"], "--decide", "revert")
+    ana.push()
     assert MARK in ana.run("list")
     ana.list_files()[0].unlink()
     ana.push()

@@ -2,12 +2,14 @@
 
 from typing import ClassVar, NamedTuple
 
+from msgspec import structs
+
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.memory import change_versions, histories, lookup, marks
 from cortex.memory.changes import facts
-from cortex.memory.model import Fact, RevisionContent, StoredFact
+from cortex.memory.model import TEAM_META_KEY, Fact, RevisionContent, StoredFact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.undo_log import ReviewStep
@@ -58,7 +60,10 @@ class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_r
     if_revision: int
 
     def apply(self, tx: Tx, log: LogAppender) -> Fact:
-        earlier = lookup.read_history(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))[self.number - 1]
+        history = lookup.read_history(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
+        earlier = history[self.number - 1]
+        if state := (history[-1].meta or {}).get(TEAM_META_KEY):  # the team's file is not reverted with the fact
+            earlier = structs.replace(earlier, meta={**(earlier.meta or {}), TEAM_META_KEY: state})
         facts.revise(tx, log, copy_revision(earlier, replacing.read_salt(tx, earlier)), self.if_revision)
         # The replacement scored this link as certain. Reset that score.
         tx.execute(f"UPDATE fact_link SET score = 0 WHERE earlier = ? AND score >= {REPLACED_SCORE}", (self.fact_id,))
