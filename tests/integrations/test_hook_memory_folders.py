@@ -1,13 +1,16 @@
 """Following the memory folders of Claude Code and Codex."""
 
 import json
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 from homes import Home
 
 from cortex.base.system.client_folders import locate_claude_notes
-from cortex.integrations.hooks import memory_notes
+from cortex.ingest.notes import splitting
+from cortex.requests import ListFacts
 
 FOLLOW = "--follow-memory"
 FACT = "Integration tests need a real database."
@@ -118,13 +121,54 @@ def test_retracted_and_forgotten_notes_stay_gone(home: Home, notes: Path) -> Non
     assert [] == follow(home)
 
 
+def test_pin_and_correction_survive_a_move_an_edit_and_a_deletion(home: Home, notes: Path) -> None:
+    path = write_note(notes / "a.md", "The office opens at 8. Lunch is at noon.")
+    follow(home)
+    (fact,) = home.private_facts()
+    with home.open() as memory:
+        memory.pin(fact.id)
+        memory.revise(fact.id, content="The office opens at 9. Lunch is at noon.")
+    moved = path.rename(notes / "b.md")
+    follow(home)
+    write_note(moved, "The office opens at 8. Lunch is at one.")
+    assert ["The office opens at 9. Lunch is at one."] == follow(home)
+    assert home.private_facts()[0].pinned
+    moved.unlink()
+    write_note(path)
+    assert [FACT, "The office opens at 9. Lunch is at one."] == follow(home)
+
+
+def test_forgotten_line_stays_out_of_edited_and_moved_notes(home: Home, notes: Path) -> None:
+    for hour in "89":
+        (notes / "MEMORY.md").write_text(f"- Orlo is ill until the end of March. The office opens at {hour}.\n")
+        follow(home)
+    with home.open() as memory:
+        memory.forget(home.private_facts()[0].id)
+        assert "Orlo" not in str(memory.call(ListFacts(every=True)))
+    write_note(notes / "other.md", f"Orlo is ill until the end of March. {FACT}")
+
+    assert "Orlo" not in start(home, "codex", "1")
+    assert [FACT] == follow(home)
+
+
+@pytest.mark.parametrize("hooks_first", [True, False])
+def test_discovery_does_not_double_a_note(home: Home, notes: Path, *, hooks_first: bool) -> None:
+    write_note(notes / "tests.md")
+    if hooks_first:
+        follow(home)
+    command = [sys.executable, "-m", "cortex", "import", "--discover", "--yes"]
+    for _ in range(2):
+        subprocess.run(command, cwd=home.work, env=home.environ, check=True, capture_output=True)
+        assert 1 == len(follow(home))
+
+
 def test_unreadable_notes_end_nothing(home: Home, notes: Path) -> None:
     linked, huge = write_note(notes / "a.md", "Alpha is first."), write_note(notes / "b.md", "Beta is second.")
     before = follow(home)
 
     linked.unlink()
     linked.symlink_to(write_note(home.folder / "elsewhere.md", "Not a note."))
-    huge.write_bytes(b"x" * (memory_notes.MEMORY_FILE_BYTES_MAX + 1))
+    huge.write_bytes(b"x" * (splitting.MEMORY_FILE_BYTES_MAX + 1))
     assert before == follow(home)
     assert "symbolic link" in home.trouble()
     notes.rename(notes.with_name("away"))

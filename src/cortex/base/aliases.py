@@ -89,6 +89,8 @@ ALIASES = {
     "ids": "base.ids",
     "importers.batches": "ingest.imports.import_file",
     "index": "retrieval.index",
+    "integrations.hooks.memory_changes": "ingest.notes.changes",
+    "integrations.hooks.memory_notes": "ingest.notes.splitting",
     "integrations.access_check": "integrations.find_installed",
     "integrations.hooks.output": "integrations.hooks.command",
     "limits": "base.limits",

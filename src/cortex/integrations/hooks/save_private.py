@@ -2,32 +2,27 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
-
-from msgspec import structs, to_builtins
 
 from cortex.app import open_private_app
 from cortex.base import times
 from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Invalid, NotFound, TooLarge
 from cortex.importers.transcripts import rules
+from cortex.ingest.notes import folders, saving
+from cortex.ingest.notes.changes import FolderChanges, list_changes
 from cortex.integrations import clients
-from cortex.integrations.hooks import activity, error_log, memory_folders, session_summary, sessions
-from cortex.integrations.hooks.memory_changes import FolderChanges, NoteChange, NoteOrigin, compare_folders
+from cortex.integrations.hooks import activity, error_log, session_summary, sessions
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
 from cortex.integrations.hooks.session_summary import Lesson
 from cortex.memory import captured, kept_sessions, lookup, private_record
-from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
-from cortex.ops.facts.write import NewFact, ReviseFact, revise
+from cortex.ops.facts.write import NewFact
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing, moving
 from cortex.settings import Settings
-from cortex.settings.project_detection import USER
 
 
 async def save_lessons(config: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:
@@ -124,62 +119,17 @@ async def save_folders(config: Settings, queued: QueuedFolders) -> None:
     """Update the facts that come from the memory folders. Do not create a private database for empty folders."""
     root = Path(queued.root)
     # Stamp first, so that any later change is noticed.
-    stamps = {folder: memory_folders.stamp_folder(Path(folder.path)) for folder in queued.folders}
-    changes = FolderChanges() if config.private_db.exists() else compare_folders(None, queued.folders, root)
+    stamps = {folder: folders.stamp_folder(Path(folder.path)) for folder in queued.folders}
+    changes = FolderChanges() if config.private_db.exists() else list_changes(None, config, queued.folders, root)
     if changes.changed or config.private_db.exists():
         async with _open(config) as ctx:
-            changes = await ctx.database.read(partial(compare_folders, folders=queued.folders, root=root))
-            await _apply_changes(ctx, changes)
-    if not memory_folders.are_saved(config, queued.folders, root):
+            changes = await ctx.database.read(partial(list_changes, settings=config, listed=queued.folders, root=root))
+            await saving.apply_changes(ctx, changes, clients.get_agent_name)
+    if not folders.are_saved(config, queued.folders, root):
         for path, reason in changes.unread.items():
             error_log.write_line(config.home, f"skipped the memory notes in {path}: {reason}")
         for folder, before in stamps.items():
-            memory_folders.mark_saved(config, folder, root, before, changes.unread)
-
-
-async def _apply_changes(ctx: Context, changes: FolderChanges) -> None:
-    for fact, origin in changes.deleted:
-        until = Deadline(max(ctx.now(), times.add_seconds(fact.valid_from, seconds=1e-6)))
-        meta = _add_origin(fact, structs.replace(origin, deleted=True))
-        await _revise(ctx, ReviseFact(id=fact.id, valid_until=until, meta=meta, if_revision=fact.revision))
-    for change in changes.changed:
-        try:
-            await _save_note(
-                replace(ctx, caller=replace(ctx.caller, actor=clients.get_agent_name(change.client))), change
-            )
-        except (Invalid, TooLarge) as error:  # a retry would be rejected too
-            changes.unread[Path(change.origin.file)] = error.message
-
-
-async def _save_note(ctx: Context, change: NoteChange) -> None:
-    note, before = change.note, change.before
-    meta, since = _add_origin(before, change.origin), Instant(change.at)
-    if before is None:
-        fact = NewFact(
-            content=note.text,
-            type=note.type,
-            tags=[captured.make_memory_tag(change.client)],
-            source=change.client,
-            meta=meta,
-            confidence="inferred",
-            valid_from=since,
-            project=USER if change.personal else None,
-        )
-        await capturing.store_once(ctx, note.id, fact)
-        return
-    request = ReviseFact(id=note.id, content=note.text, type=note.type, meta=meta, valid_from=since)
-    await _revise(ctx, structs.replace(request, clear=["valid_until"], if_revision=before.revision))
-
-
-async def _revise(ctx: Context, request: ReviseFact) -> None:
-    try:
-        await revise.run(ctx, request)
-    except (NotFound, Conflict):
-        return  # The user changed the fact meanwhile. The next comparison starts from that version.
-
-
-def _add_origin(fact: Fact | None, origin: NoteOrigin) -> dict[str, object]:
-    return (fact.meta or {} if fact else {}) | {captured.ORIGIN_KEY: to_builtins(origin)}
+            folders.mark_saved(config, folder, root, before, changes.unread)
 
 
 @asynccontextmanager

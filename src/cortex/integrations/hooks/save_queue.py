@@ -18,6 +18,7 @@ from cortex.base import ids, times
 from cortex.base.system import file_lock, files
 from cortex.errors import CortexError, Unavailable
 from cortex.importers.transcripts import cues
+from cortex.ingest.notes import MemoryFolder
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event
@@ -69,13 +70,6 @@ class QueuedCandidate(Struct, frozen=True, kw_only=True):
     host: str
     at: str
     flags: dict[str, str]
-
-
-class MemoryFolder(Struct, frozen=True):
-    """A folder in which a client keeps its own memory."""
-
-    client: str
-    path: str
 
 
 class QueuedFolders(Struct, frozen=True, kw_only=True):

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from msgspec import structs
 
+from cortex.ingest.notes.changes import FolderChanges, NoteChange, list_changes
 from cortex.integrations import clients
-from cortex.integrations.hooks.memory_changes import FolderChanges, NoteChange, compare_folders
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
 from cortex.memory import captured
@@ -24,34 +24,36 @@ UNSAVED_NOTES_MAX = 30
 
 def read_changes(config: Settings, queued: QueuedFolders, client: str) -> FolderChanges:
     others = [folder for folder in queued.folders if folder.client != client]
+    config = structs.replace(config, project=queued.flags["project"])
     with closing(HookFiles(config)) as files, files.read_private() as tx:
-        return compare_folders(tx, others, Path(queued.root), deadline=time.monotonic() + UNSAVED_SECONDS)
+        return list_changes(tx, config, others, Path(queued.root), deadline=time.monotonic() + UNSAVED_SECONDS)
 
 
 def apply_changes(found: HookFacts, changes: FolderChanges, project: str) -> HookFacts:
     notes = [_make_fact(change, project) for change in changes.changed[:UNSAVED_NOTES_MAX]]
-    outdated = {*(change.note.id for change in changes.changed), *(fact.id for fact, _ in changes.deleted)}
+    outdated = {*(change.fact_id for change in changes.changed), *(fact.id for fact, _ in changes.deleted)}
     current = [fact for fact in found.facts if fact.id not in outdated]
     return structs.replace(found, facts=merge_facts(current, notes, apart=found.unvouched, by_type=True))
 
 
 def _make_fact(change: NoteChange, project: str) -> Fact:
-    note, before = change.note, change.before
+    entry = change.entry
+    before = change.before
     if before is not None:
-        changed = {"content": note.text, "type": note.type, "valid_from": change.at, "valid_until": None}
+        changed = {"content": change.outcome.text, "type": entry.note.type, "valid_from": entry.at, "valid_until": None}
         return structs.replace(before, revision=before.revision + 1, **changed)
     return Fact(
-        id=note.id,
-        project=USER if change.personal else project,
-        content=note.text,
-        type=note.type,
-        tags=[captured.make_memory_tag(change.client)],
-        source=change.client,
+        id=change.fact_id,
+        project=USER if entry.personal else project,
+        content=change.outcome.text,
+        type=entry.note.type,
+        tags=[captured.make_memory_tag(entry.client)],
+        source=entry.client,
         confidence="inferred",
-        valid_from=change.at,
-        recorded_at=change.at,
+        valid_from=entry.at,
+        recorded_at=entry.at,
         revision=1,
-        actor=clients.get_agent_name(change.client),
+        actor=clients.get_agent_name(entry.client),
         key=None,
         meta=None,
         thread=None,
