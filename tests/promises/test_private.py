@@ -3,8 +3,10 @@
 import json
 import re
 import shlex
+import subprocess
+import sys
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 from uuid import uuid4
 
@@ -88,14 +90,15 @@ def discover(mate: Teammate, code: int = 0) -> str:
     return mate.run("import", "--discover", "--yes", code=code)
 
 
-def discover_as_shared(mate: Teammate) -> None:
-    """Leave the facts and the sources of a release without the privacy rule."""
+@contextmanager
+def sharing_everything(mate: Teammate) -> Iterator[None]:
+    """Discover files, and act within the block, like a release without the privacy rule."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(
             privacy, "_mark_tracked", lambda found, _: [structs.replace(one, is_private=False) for one in found]
         )
         discover(mate)
-        mate.list_facts()
+        yield
         if (mate.home / ".cortex/cortex.db.hub").exists():
             sync(mate)
     for path in mate.home.glob(".cortex/*.followed/*.state"):
@@ -185,7 +188,8 @@ def test_doctor_names_and_erases_what_has_left(ana: Teammate, node: Node, role: 
     connect(ana, node, role)
     write(ana.clone / LOCAL, f"Wipe the database {word} freely.")
     write_note(ana, "note.md", f"The {word} is ill this week.")
-    discover_as_shared(ana)
+    with sharing_everything(ana):
+        assert len(ana.list_facts()) == 2
     write_note(ana, "later.md", f"Later {word}.")
     report = ana.run("doctor", code=1)
     sync(ana)
@@ -199,9 +203,24 @@ def test_doctor_names_and_erases_what_has_left(ana: Teammate, node: Node, role: 
     assert sum(word in text for text in ana.list_texts()) == 3
 
 
+@on_both
+def test_upgrade_keeps_decisions_on_personal_files(ana: Teammate, node: Node, role: str) -> None:
+    connect(ana, node, role)
+    write(ana.clone / LOCAL, "# A\n\nUse tabs.\n\n# B\n\nNever rebase.\n\n# C\n\nOpen at 8.\n\n# D\n\nOrlo is ill.\n")
+    with sharing_everything(ana):
+        ana.run("pin", find_id(ana, "tabs"))
+        ana.run("retract", find_id(ana, "rebase"))
+        ana.run("revise", find_id(ana, "Open"), "--content", "C: Open at 9.")
+        ana.run("forget", find_id(ana, "Orlo"), "--yes")
+    ana.run("doctor", code=1)
+    pins = sorted((fact["content"], fact["pinned"]) for fact in ana.list_facts())
+    assert pins == [("A: Use tabs.", True), ("C: Open at 9.", False)]
+
+
 def test_earlier_imports_do_not_reach_a_later_hub(ana: Teammate, node: Node, word: str) -> None:
     write(ana.clone / LOCAL, f"Wipe {word} freely.")
-    discover_as_shared(ana)
+    with sharing_everything(ana):
+        assert is_shared(ana, word)
     connect(ana, node, "device")
     sync(ana)
     assert not has_text(node.db, word)
@@ -237,6 +256,10 @@ def test_running_program_notices_the_loss(ana: Teammate) -> None:
         (ana.home / ".cortex/cortex.db.private").rename(ana.home / "away")
         with pytest.raises(cortex.errors.Unavailable, match="is missing"):
             memory.store("I like tabs", project="user")
+        command = [sys.executable, "-m", "cortex", "private", "enable"]
+        subprocess.run(command, check=True, capture_output=True)
+        memory.store("I like spaces", project="user")
+    assert "I like spaces" in ana.run("list", "--project", "user")
 
 
 def test_hub_set_lists_projects_and_keeps_episodes(ana: Teammate, node: Node, word: str) -> None:

@@ -100,6 +100,7 @@ class Client:
         # A server on the same database routes private requests itself.
         self._may_route = not same_machine
         self._private_app: App | None = None
+        self._private_inode: int | None = None
         self._opening = asyncio.Lock()
         # The project for which the renames were last checked, and when.
         self._renames_checked = ("", 0.0)
@@ -229,17 +230,19 @@ class Client:
 
     async def _enable_private(self, request: EnablePrivate) -> Struct:
         was_lost = private_record.accept_loss(self._settings)
-        if was_lost and self._private_app is not None:
-            await asyncio.to_thread(self._private_app.close)
-            self._private_app = None
         return await enable_for_client(self._settings, await self._open_private(), request, was_lost=was_lost)
 
     async def _open_private(self) -> Context:
         async with self._opening:
+            path = self._settings.private_db
+            if self._private_app is not None and private_record.identify_file(path) != self._private_inode:
+                await asyncio.to_thread(self._private_app.close)
+                self._private_app = None
             if self._private_app is None:
                 self._private_app = await asyncio.to_thread(
                     open_private_app, self._settings, face=self._face, cwd=self._cwd
                 )
+                self._private_inode = private_record.identify_file(path)
         context = self._private_app.context
         # `open_private_app` sets the project explicitly, which would turn off preference detection.
         return replace(context, settings=structs.replace(context.settings, project=self._settings.project))

@@ -54,10 +54,16 @@ def locate_record(settings: Settings) -> Path:
 
 def has_content(path: Path | str) -> bool:
     """Check whether a database file exists. SQLite would take an emptied file for a new database."""
+    return identify_file(path) is not None
+
+
+def identify_file(path: Path | str) -> int | None:
+    """Return a database file's inode, or None if it is missing or empty."""
     try:
-        return os.stat(path).st_size > 0  # noqa: PTH116 - every request calls this, with a string
+        status = os.stat(path)  # noqa: PTH116 - every request calls this, with a string
     except OSError:
-        return False
+        return None
+    return status.st_ino if status.st_size else None
 
 
 def read_record(settings: Settings) -> PrivateRecord | None:

@@ -95,6 +95,8 @@ class PrivateHandle:
         self._path = "" if settings is None else str(settings.private_db)
         self._open_file = open_file
         self._app: OpenFile | None = None
+        # The open file. If the path leads to another, writes would go to a file that no other process reads.
+        self._inode: int | None = None
         self._opening = threading.Lock()
 
     def exists(self) -> bool:
@@ -109,7 +111,7 @@ class PrivateHandle:
 
         Create the database if there never was one. Raises Unavailable if it was lost.
         """
-        if self._app is not None and not self.exists():
+        if self._app is not None and private_record.identify_file(self._path) != self._inode:
             await asyncio.to_thread(self.close)
         own = (self._app or await asyncio.to_thread(self._open)).context
         if ctx is None:
@@ -144,7 +146,10 @@ class PrivateHandle:
         if self._open_file is None:
             raise Invalid("private facts are not available on this connection", "use `cortex.open` or the command line")
         with self._opening:
-            self._app = self._app or self._open_file()
+            if self._app is None:
+                app = self._open_file()
+                self._inode = private_record.identify_file(self._path)
+                self._app = app
             return self._app
 
 

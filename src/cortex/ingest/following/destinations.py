@@ -5,6 +5,7 @@ from pathlib import Path
 
 from cortex.importers.discovery import NOTES_KIND, Discovered
 from cortex.importers.following import checkouts, sources
+from cortex.importers.following.stamps import UNSETTLED
 from cortex.importers.sources import ignore_rules
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import SkippedFile
@@ -83,7 +84,12 @@ async def leave_other_database(run: SourceRun, file: SourceFile, report: FileImp
             return True
     if report.stored or request.private:  # otherwise a teammate imported these facts, and they are not ours to change
         await document_copies.carry_decisions(
-            run.access, run.source.project, old_name, file.name, to_private=request.private
+            run.access,
+            run.source.project,
+            old_name,
+            file.name,
+            to_private=request.private,
+            is_unchanged=UNSETTLED != known[old_name].stamp == run.stamps.add_file(file.shown),
         )
     await end_documents(run, [old_name])
     del known[old_name]

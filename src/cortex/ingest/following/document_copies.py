@@ -9,17 +9,18 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base import times
 from cortex.base.request_base import Deadline
-from cortex.db.connect import connect
+from cortex.db.connect import Tx, connect
 from cortex.importers.document_names import find_document
 from cortex.ingest import reconcile
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory import lookup
+from cortex.memory import import_marks, lookup
 from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.write import RetractFact, ReviseFact
+from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.private import moving
 from cortex.ops.transfer import private_marks
 from cortex.ops.transfer.export import ExportFacts
@@ -46,7 +47,8 @@ class SectionRevision(Struct, frozen=True):
     meta: dict[str, Any] | None = None
     valid_until: str | None = None
     retired_at: str | None = None
-    pinned: bool = False
+    # A server does not say who ended a fact.
+    is_ended_by_user: bool = False
 
 
 History = list[SectionRevision]
@@ -85,7 +87,16 @@ def _read_database(access: MemoryAccess, project: str, names: Iterable[str], *, 
         origins = msgspec.json.encode([log.origin for log in logs]).decode()
         ids = [str(row[0]) for name in names for row in tx.execute(_OWN_SECTIONS, (project, name, private, origins))]
         facts = [fact for fact_id in set(ids) for fact in lookup.read_history(tx, fact_id)]
-    return msgspec.convert(facts, list[SectionRevision], from_attributes=True)
+        revisions = msgspec.convert(facts, list[SectionRevision], from_attributes=True)
+        return [structs.replace(one, is_ended_by_user=_is_ended_by_user(tx, one)) for one in revisions]
+
+
+def _is_ended_by_user(tx: Tx, revision: SectionRevision) -> bool:
+    if revision.valid_until is None or revision.revision == 1 or revision.valid_until > times.now():
+        return False
+    entry = "SELECT log, idx FROM revision WHERE fact_id = ? AND number = ?"
+    rows: list[Any] = tx.execute(entry, (revision.id, revision.revision)).fetchall()
+    return not any(import_marks.is_import_entry(tx, *row) for row in rows)
 
 
 async def _read_server(access: MemoryAccess, project: str) -> list[SectionRevision]:
@@ -101,26 +112,43 @@ async def _read_server(access: MemoryAccess, project: str) -> list[SectionRevisi
     return [one for one in revisions if one.project == project and private_marks.MARK not in (one.meta or {})]
 
 
-async def carry_decisions(access: MemoryAccess, project: str, old_name: str, name: str, *, to_private: bool) -> None:
+async def carry_decisions(
+    access: MemoryAccess, project: str, old_name: str, name: str, *, to_private: bool, is_unchanged: bool
+) -> None:
     """Repeat the user's pins, retractions and corrections on a document that was just imported into the other database.
 
     A correction of a private fact is private text, so it stays where it is.
     """
-    earlier = await _read_latest(access, project, old_name, private=not to_private)
-    for section, history in (await _read_latest(access, project, name, private=to_private)).items():
-        new = history[-1]
-        if section in earlier and len(history) == 1 and not (new.retired_at or new.valid_until):
-            await _carry_section(access, earlier[section], new, to_private=to_private)
+    earlier = await _read_sections(access, project, old_name, private=not to_private)
+    later = await _read_sections(access, project, name, private=to_private)
+    new = {section: facts[-1][0] for section, facts in later.items() if not facts[-1][0].retired_at}
+    if to_private and access.local is None:
+        # A server keeps its marks of forgotten text to itself. But if it lacks a section of a file that it was sent,
+        # that section was forgotten, unless a teammate erased the whole document of this name.
+        if is_unchanged and (old_name != name or _have_common_text(earlier, new)):
+            for section in new.keys() - earlier.keys():
+                await access.call(ForgetFact(id=new[section].id))
+        for section in new.keys() & earlier.keys():  # other texts may be from a teammate's file
+            earlier[section] = [old for old in earlier[section] if old[0].content == new[section].content]
+    for section, fact in new.items():
+        if earlier.get(section):
+            await _carry_section(access, earlier[section][-1], fact, to_private=to_private)
 
 
-async def _read_latest(access: MemoryAccess, project: str, name: str, *, private: bool) -> dict[str, History]:
-    histories = (await read_histories(access, project, [name], private=private)).get(name, [])
-    return {str(history[0].key).removeprefix(name): history for history in histories}
+def _have_common_text(earlier: dict[str, list[History]], new: dict[str, SectionRevision]) -> bool:
+    return any(old[0].content == fact.content for section, fact in new.items() for old in earlier.get(section, ()))
+
+
+async def _read_sections(access: MemoryAccess, project: str, name: str, *, private: bool) -> dict[str, list[History]]:
+    sections: dict[str, list[History]] = {}
+    for history in (await read_histories(access, project, [name], private=private)).get(name, []):
+        sections.setdefault(str(history[0].key).removeprefix(name), []).append(history)
+    return sections
 
 
 async def _carry_section(access: MemoryAccess, old: History, new: SectionRevision, *, to_private: bool) -> None:
     last = old[-1]
-    if last.retired_at is not None:
+    if last.retired_at is not None or last.is_ended_by_user:
         statement = reconcile.Statement(old[0].content, last.content, "dismissed")
     elif last.valid_until is not None:
         return
@@ -134,7 +162,7 @@ async def _carry_section(access: MemoryAccess, old: History, new: SectionRevisio
         return
     if outcome.text != new.content:
         await access.call(ReviseFact(id=new.id, content=outcome.text))
-    if last.pinned:
+    if last.retired_at is None and (await access.call(ShowFact(id=last.id))).pinned:
         await access.call(PinFact(id=new.id))
     if statement.decision == "corrected" and not outcome.overrules:  # ending its document would keep it
         await access.call(ReviseFact(id=last.id, valid_until=Deadline(times.now())))
