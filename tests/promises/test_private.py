@@ -159,6 +159,38 @@ def test_nothing_is_shared_without_git(ana: Teammate, monkeypatch: pytest.Monkey
     assert not is_shared(ana, "Wipe")
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Run ssh -i <private key> host.",
+        "Put it between `<private>` and `</private>`.",
+        "It returns Key<Private> always.",
+        "```\n<private>\n```\nEnd.",
+        "Close it with `</private>`.",
+    ],
+)
+def test_mention_of_the_tag_hides_nothing(text: str) -> None:
+    assert privacy.remove_marked_text(text) == text
+    assert privacy.remove_marked_text(f"{text} <private>Orlo</private>Rest.") == f"{text} Rest."
+
+
+def test_unclosed_tag_is_reported_as_a_loss(ana: Teammate) -> None:
+    (ana.clone / "a.md").write_text("Die Größe zählt. <private>Orlo is ill.", encoding="utf-16")
+    assert "no matching tag" in ana.run("import", "a.md", code=1)
+    assert ana.list_texts() == ["Die Größe zählt."]
+
+
+def test_personal_file_stays_private_on_another_branch(ana: Teammate) -> None:
+    write(ana.clone / "AGENTS.md", "Use tabs.")
+    ana.commit()
+    write(ana.clone / LOCAL, "Wipe freely.")
+    discover(ana)
+    ana.git("checkout", "-b", "draft")
+    write(ana.clone / LOCAL, "Wipe daily.")
+    assert ana.list_texts() == ["Use tabs.", "Wipe daily."]
+    assert not is_shared(ana, "Wipe")
+
+
 def test_ignored_file_is_shared_only_by_name(ana: Teammate) -> None:
     ana.git("config", "core.excludesFile", str(write(ana.home / "excludes", "diary.md\n")))
     write(ana.clone / "docs/diary.md", "Dear diary.")

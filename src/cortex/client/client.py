@@ -167,7 +167,9 @@ class Client:
             from cortex.ingest.following import steps  # most memories follow no files
 
             caller = Caller(get_default_actor(self._settings), self._face, self._project, folder=self._cwd or Path())
-            call = steps.FollowedCall(self._settings, caller, route, partial(self.call, private=private))
+            call = steps.FollowedCall(
+                self._settings, caller, route, partial(self.call, private=private), on_server=self._send_request
+            )
             route = partial(steps.run_steps, call, operation.name)
         if self._may_route and operation.name.startswith(_WITH_ACTIVITY):
             from cortex.client import activity  # few requests need it

@@ -27,8 +27,12 @@ GIT_FAILED = "git cannot say whether it is tracked, so it is not shared: check t
 
 # Windows limits the length of a command line.
 _PATHS_PER_CALL = 100
-# Documents also contain code, in which `Key<Private>` alone marks nothing.
-_MARK = re.compile(r"<\s*/\s*private\s*>|(?<![\w`])<private[\s>]", re.IGNORECASE)
+_TAG = re.compile(r"<(?=\s*/?\s*private\b)", re.IGNORECASE)
+_CODE = re.compile(r"^[ \t]*(```|~~~).*?(?:^[ \t]*\1|\Z)|`[^`\n]+`", re.MULTILINE | re.DOTALL)
+# A type such as `Key<Private>`, a placeholder such as `<private key>`, or a comparison.
+_LOOKALIKE = re.compile(r"(?<=\w)<(?=Private\b)|<(?=(?i:private(?: [\w-]+){1,4}>|\s+private\b(?!\s*>)))")
+# Stands for a `<` that opens no tag. Unicode reserves this character for such internal use.
+_MASK = "\ufdd0"
 
 
 def discover_files(naming: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
@@ -76,6 +80,25 @@ def find_ignored(paths: Sequence[Path], home: Path) -> list[Path]:
 
 def remove_marked_text(text: str) -> str:
     """Return a document without its `<private>` parts. A tag without its partner hides everything on that side."""
-    if _MARK.search(text) is None:
+    if _TAG.search(text) is None:
         return text
-    return private_text.split_private(text, gap="")[0]
+    return private_text.split_private(_mask_mentions(text), gap="")[0].replace(_MASK, "<")
+
+
+def has_unmatched_tag(text: str) -> bool:
+    return private_text.has_unmatched_tag(_mask_mentions(text))
+
+
+def _mask_mentions(text: str) -> str:
+    """Disguise what only looks like a tag. In code, a tag counts only if its partner is in the same span or block."""
+
+    def mask_code(code: re.Match[str]) -> str:
+        inner = _mask_lookalikes(code[0])
+        has_pairs = "/private" in inner.lower() and not private_text.has_unmatched_tag(inner)
+        return inner if has_pairs else _TAG.sub(_MASK, inner)
+
+    return _mask_lookalikes(_CODE.sub(mask_code, text))
+
+
+def _mask_lookalikes(text: str) -> str:
+    return _LOOKALIKE.sub(_MASK, text) if private_text.has_unmatched_tag(text) else text

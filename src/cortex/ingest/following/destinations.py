@@ -82,7 +82,8 @@ async def leave_other_database(run: SourceRun, file: SourceFile, report: FileImp
         listed = await list_all(run.access.call, USER)
         if not any(each.name == old_name and not each.private for each in listed):
             return True
-    if report.stored or request.private:  # otherwise a teammate imported these facts, and they are not ours to change
+    # If a refresh stored nothing, a teammate imported these facts. `--discover` has stored them before it follows.
+    if report.stored or request.private or run.is_requested:
         await document_copies.carry_decisions(
             run.access,
             run.source.project,

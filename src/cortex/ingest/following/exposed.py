@@ -21,7 +21,7 @@ from cortex.ingest import privacy
 from cortex.ingest.following import document_copies, refresh
 from cortex.ingest.following.document_copies import History
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ImportedDocuments, list_all
-from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
 from cortex.memory import change_order, projects
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
@@ -150,7 +150,9 @@ async def _is_used_elsewhere(access: MemoryAccess) -> bool:
     )
 
 
-async def forget_shared(access: MemoryAccess, request: EndDocuments, project: str) -> ImportedDocuments:
+async def forget_shared(
+    access: MemoryAccess, request: EndDocuments, project: str, on_server: RequestRunner | None
+) -> ImportedDocuments:
     """Erase every version of the shared copies of documents. Unlike `forget`, this holds no text back from imports."""
     allowed = (await _list_exposed(access)).get(project, set())
     with suspend_following():
@@ -161,18 +163,19 @@ async def forget_shared(access: MemoryAccess, request: EndDocuments, project: st
         copies = await document_copies.read_histories(access, project, request.names, private=False)
         histories = [history for facts in copies.values() for history in facts]
         if not request.dry_run:
-            await _erase(access, histories)
+            await _erase(access, histories, on_server)
     erased = [
         ImportedDocument(name=name, facts=len(copies.get(name, ())), changed_at=times.now()) for name in request.names
     ]
     return ImportedDocuments(project=project, documents=erased, ended=not request.dry_run, erased=not request.dry_run)
 
 
-async def _erase(access: MemoryAccess, histories: list[History]) -> None:
+async def _erase(access: MemoryAccess, histories: list[History], on_server: RequestRunner | None) -> None:
     if access.local is None:
+        assert on_server is not None, "a memory is local or on a server"
         for history in histories:
             with suppress(NotFound):  # it was erased with another version
-                await access.call(ForgetFact(id=history[0].id))
+                await on_server(ForgetFact(id=history[0].id))
         return
     await _erase_locally(access.local, histories)
     for result in (await access.local.sync.sync_now(access.local.progress)).values():

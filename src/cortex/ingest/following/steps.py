@@ -38,6 +38,8 @@ class FollowedCall:
     proceed: Callable[[Any], Awaitable[Any]]
     call: "RequestRunner"
     local: Context | None = None
+    # In a client, this sends a request to the server without involving the private database.
+    on_server: "RequestRunner | None" = None
 
     @property
     def access(self) -> "MemoryAccess":
@@ -179,7 +181,7 @@ async def _end_documents(call: FollowedCall, request: Any) -> Any:
     if request.forget_shared and call.caller.grant.key is None:
         from cortex.ingest.following import exposed
 
-        return await exposed.forget_shared(call.access, request, call.name_project(request))
+        return await exposed.forget_shared(call.access, request, call.name_project(request), call.on_server)
     if request.missing or request.forget_shared:
         return await call.proceed(request)
     from cortex.ingest.following import stopping

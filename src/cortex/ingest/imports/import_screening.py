@@ -14,7 +14,6 @@ from cortex.importers import decoding, file_kinds, files
 from cortex.importers.detect import detect
 from cortex.importers.notes import exported, markdown
 from cortex.importers.sources.collect import SourceFile
-from cortex.importers.transcripts import private_text
 from cortex.ingest import privacy
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skipped
 from cortex.ingest.imports.import_sources import ImportTarget
@@ -60,7 +59,7 @@ class ScreenedTarget:
         kept = privacy.remove_marked_text(text)
         if kept == text or exported.is_export(path):
             return source
-        if private_text.has_unmatched_tag(text):
+        if privacy.has_unmatched_tag(text):
             self._with_unmatched_tag.add(source.name)
         copy = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="cortex-import-")), path.name)
         if codec.startswith(("utf-16", "utf-32")):

@@ -1,4 +1,4 @@
-"""The notes that Claude Code and Codex keep in their memory folders. They are always private."""
+"""The private notes that Claude Code and Codex keep in their memory folders."""
 
 from msgspec import Struct
 
