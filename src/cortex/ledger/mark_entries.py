@@ -25,6 +25,8 @@ OVERRULES_KEY = "cortex.overrules"
 # The marks of a fact from a file (`ingest/DESIGN.md`): it was also stored by hand, or it has outlived its entry.
 RESTATED = f"{PREFIX}20"
 ENTRY_GONE = f"{PREFIX}21"
+# The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
+VERSIONS_EXPORT_KEY = "cortex.versions"
 
 ENDING_DIGITS = 12
 # Decision topics. A dismissed link is marked on the later fact, and its topic is the earlier fact's id suffix.

@@ -20,7 +20,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory import histories, import_marks, projects, record_values, team, text_lines
+from cortex.memory import histories, import_marks, lookup, projects, record_values, slots, team, text_lines
 from cortex.memory.import_marks import FilePart
 from cortex.memory.model import RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
@@ -168,13 +168,20 @@ class ForgottenLines:
         if part.is_record and self._find_cells(body, new.project):
             return None
         held = [match for match in matches if self._is_held(tx, match, part, new.project)]
+        if held and (current_id := slots.find_current_id(tx, new.project, new.key, self._now)):
+            # This entry's own fact was not forgotten, so an edit must not cost it the lines that it already has.
+            current = lookup.get_current(tx, current_id)
+            held = [one for one in held if current.source != new.source or not _contains(current.content, [one.words])]
         if not held:
             return new
         rest = text_lines.remove_lines(body, {line for match in held for line in match.lines})
-        if not text_lines.list_phrases(rest):
+        phrases = {match.words for match in held}
+        is_in_title = _contains(f"{label} {new.key or ''}", filter(text_lines.is_distinctive, phrases))
+        if is_in_title or not text_lines.list_phrases(rest):
             return None
-        meta = _remove_from_meta(new.meta, {match.words for match in held})
-        return structs.replace(new, content=label + rest, meta=meta)
+        tags = [tag for tag in msgspec.json.decode(new.tags) if f"#{tag}" in rest or f"#{tag}" not in body]
+        meta = _remove_from_meta(new.meta, phrases)
+        return structs.replace(new, content=label + rest, tags=msgspec.json.encode(tags).decode(), meta=meta)
 
     def has_entry(self, name: str, project: str) -> bool:
         """Check whether a fact of this entry was forgotten."""

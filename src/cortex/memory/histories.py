@@ -10,11 +10,20 @@ digest holds the marked fact's id and then the other id. Links contain no text, 
 from collections.abc import Iterable
 from contextlib import suppress
 from graphlib import CycleError, TopologicalSorter
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from cortex.base.ids import to_hex
 from cortex.db.connect import Tx, query_value
-from cortex.ledger.mark_entries import CONTINUED_BY, CONTINUES, ENTRY_KIND, SHARE_FORGOTTEN, SHARED_AS, SHARED_FROM
+from cortex.ledger.mark_entries import (
+    CONTINUED_BY,
+    CONTINUES,
+    ENTRY_KIND,
+    SHARE_FORGOTTEN,
+    SHARED_AS,
+    SHARED_FROM,
+    is_of_kind_sql,
+)
 from cortex.memory import marks
 
 if TYPE_CHECKING:
@@ -22,6 +31,7 @@ if TYPE_CHECKING:
 
 _LINKS = f"SELECT digest FROM transactions WHERE subject = ? AND kind = '{ENTRY_KIND}' ORDER BY ts, log, idx"
 _PROJECT = "SELECT project_id FROM fact WHERE id = ?"
+_IS_KEPT = "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL"
 _FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
 
 
@@ -66,6 +76,21 @@ def list_versions(tx: Tx, fact_id: str) -> list[str]:
     with suppress(CycleError):
         ordered = list(TopologicalSorter({one: list_earlier(tx, one) for one in ordered}).static_order())
     return [one for one in ordered if revs.get(one) is not None]
+
+
+def map_neighbours(tx: Tx) -> dict[str, list[str | None]]:
+    """Map each version to the previous and the next one, for an export. Retracted versions are passed over."""
+    rows: list[Any] = tx.execute(f"SELECT m.digest FROM transactions AS m WHERE {is_of_kind_sql(CONTINUES)}").fetchall()
+    neighbours: dict[str, list[str | None]] = {}
+    seen: set[str] = set()
+    for fact_id in (marks.read_fact_id(digest) for (digest,) in rows if digest):
+        if fact_id in seen:
+            continue
+        seen.update(collect_ids(tx, [fact_id]))
+        for earlier, later in pairwise(one for one in list_versions(tx, fact_id) if query_value(tx, _IS_KEPT, (one,))):
+            neighbours.setdefault(earlier, [None, None])[1] = later
+            neighbours[later] = [earlier, None]
+    return neighbours
 
 
 def record_share(tx: Tx, log: "LogAppender", private_id: str, shared_id: str, project: str) -> None:

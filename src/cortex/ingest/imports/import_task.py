@@ -21,7 +21,7 @@ from cortex.ingest.imports.import_decisions import EntryJudge, UserDecisions, Ve
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skipped
 from cortex.ingest.imports.import_reviews import ImportedReviews
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
+from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY
 from cortex.memory import import_marks
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.changes.restored_facts import RestoredFact
@@ -31,7 +31,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, decide
 from cortex.settings.project_detection import USER
 
-EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY})
+EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY})
 
 # An entry of a file, and the fact that was built for it.
 Part = tuple[Item, RevisionContent]
@@ -157,6 +157,8 @@ class ImportTask:
         meta = {name: value for name, value in item.meta.items() if name not in EXPORT_KEYS}
         is_exported = item.origin is not None or isinstance(item, ExportedItem)
         new = self._decide(structs.replace(item, meta=meta or None), now)
+        if isinstance(new, RestoredFact) and isinstance(versions := item.meta.get(VERSIONS_EXPORT_KEY), list):
+            new = structs.replace(new, neighbours=tuple(one if isinstance(one, str) else "" for one in versions[:2]))
         return structs.replace(new, pinned=is_exported and item.meta.get(PIN_EXPORT_KEY) is True)
 
     def _decide(self, item: Item, now: str) -> RevisionContent:

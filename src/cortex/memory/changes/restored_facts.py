@@ -43,6 +43,8 @@ class RestoredFact(RevisionContent, frozen=True, kw_only=True):
     retracted: bool
     keep_ending: bool
     nested: bool = False
+    # The original ids of the previous and the next version in its history. An empty id means that there is none.
+    neighbours: tuple[str, ...] = ()
 
 
 class _Plan(NamedTuple):
@@ -117,7 +119,21 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
         facts.retract(tx, log, plan.fact_id, None)
     elif new.pinned:
         pins.add_pin(tx, log, plan.fact_id, new.project)
+    _join_neighbours(tx, log, new, plan.fact_id)
     return True
+
+
+def _join_neighbours(tx: Tx, log: LogAppender, new: RestoredFact, fact_id: str) -> None:
+    """Link a fact to the versions next to it. Whichever of two neighbours arrives second records their link."""
+    from cortex.memory import histories  # imported late: a store does not need it
+
+    for origin_id, is_earlier in zip(new.neighbours, (True, False), strict=False):
+        if len(origin_id) != len(fact_id):
+            continue
+        for other in (one for ending in derive_endings(origin_id, new.project) for one in _find_by_ending(tx, ending)):
+            if lookup.get_current(tx, other).project == new.project:
+                pair = (other, fact_id) if is_earlier else (fact_id, other)
+                histories.join(tx, log, *pair, new.project)
 
 
 def _plan(tx: Tx, new: RestoredFact, now: str, actor: str) -> _Plan | None:

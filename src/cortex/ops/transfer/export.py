@@ -12,7 +12,7 @@ from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.importers.records import exported_facts
-from cortex.memory import lookup
+from cortex.memory import histories, lookup
 from cortex.memory.model import Fact
 from cortex.memory.review import exporting
 from cortex.ops import fields
@@ -135,12 +135,14 @@ def _write_facts(
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
     retired = RetiredRevisions(tx, filters) if request.nests_retired() else None
     mark = partial(exporting.mark_for_export, decisions=exporting.read_all_decisions(tx))
+    neighbours = histories.map_neighbours(tx)
     # Order by `rev`, not by arrival. Among a key's values with the same date, `rev` decides which is current.
     rows: Any = tx.execute(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
     )
     for count, (row_id, fact_id) in enumerate(rows, start=1):
         revisions = lookup.read_history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
+        revisions = [exporting.add_versions(one, neighbours) for one in revisions]
         for revision in sorted(map(mark, revisions), key=lambda one: one.retired_at is None):
             write(_encode_row(revision) if as_csv else _encode_line(revision, retired))
         yield count
