@@ -1,0 +1,373 @@
+"""One statement has one history: `forget`, `retract`, pins and corrections reach all of its ids."""
+
+import json
+from collections.abc import Iterator
+from contextlib import closing, nullcontext
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import pytest
+from tests.cluster.sync.sites import Site
+from tests.model.world import World
+
+import cortex
+from cortex.errors import NotFound, RevisionConflict
+from cortex.integrations.hooks import save_queue
+from cortex.memory import histories
+from cortex.ops.facts import erase_files
+from cortex.requests import ForgetFact, ListFacts
+from cortex.settings import state_files
+
+ILL = "Orlo is ill."
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    with closing(World()) as opened:
+        yield opened
+
+
+@pytest.fixture
+def memory(world: World) -> Any:
+    return world.memory
+
+
+@pytest.fixture
+def hub(world: World) -> Iterator[Site]:
+    with closing(Site(world.root / "hub", "node").serve()) as site:
+        yield site
+        world.close_memory()
+
+
+def import_text(memory: Any, text: str, name: str = "notes.md", **options: Any) -> None:
+    Path(name).write_text(text, "utf-8")
+    memory.import_files([name], **options)
+
+
+def import_office(memory: Any, *bodies: str, **options: Any) -> list[str]:
+    """Import successive versions of one section, and return their ids."""
+    ids = []
+    for body in bodies:
+        import_text(memory, f"## Office\n\n{body}\n", **options)
+        ids += [fact.id for fact in memory.list_facts() if fact.content.startswith("Office")][:1]
+    return ids
+
+
+def opens_at(hour: int) -> str:
+    return f"{ILL} The office opens at {hour}"
+
+
+def list_texts(memory: Any) -> list[str]:
+    return sorted(fact.content for fact in memory.list_facts(all_projects=True))
+
+
+def find_traces(world: World, word: bytes = b"orlo") -> list[str]:
+    world.close_memory()
+    return [one.name for one in world.state_folder.rglob("*") if one.is_file() and word in one.read_bytes().lower()]
+
+
+def retract_and_undo(memory: Any) -> tuple[str, str]:
+    with cortex.open(agent="codex") as agent:
+        first = agent.store(opens_at(8)).id
+    assert memory.review_decide([memory.review().items[0].id], "retract").ok
+    assert memory.review_undo().ok
+    return first, memory.list_facts()[0].id
+
+
+def without_links() -> Any:
+    """Write data as earlier versions of Cortex did."""
+    return mock.patch.object(histories, "_write_link")
+
+
+@pytest.mark.parametrize("private", [False, True])
+@pytest.mark.parametrize("named", [0, 2])
+def test_forget_erases_every_version(world: World, memory: Any, named: int, private: bool) -> None:
+    ids = import_office(memory, "Orlo has a cough.", opens_at(8), opens_at(9), private=private)
+    assert ids[:2] == [one.id for one in memory.history(ids[2]).versions]
+
+    receipt = memory.forget(ids[named])
+
+    assert ("scrubbed", ids) == (receipt.state, receipt.erased)
+    assert "notes.md" in receipt.note
+    assert [] == list_texts(memory)
+    assert memory.verify().ok
+    assert [] == find_traces(world)
+
+
+def test_bulk_forget_previews_and_erases_versions(world: World, memory: Any) -> None:
+    ids = import_office(memory, "Orlo has a cough.", opens_at(9))
+    memory.revise(ids[1], tags=["health"])
+
+    preview = memory.forget_tagged(["health"])
+    assert set(ids) == {fact.id for fact in preview.newest}
+    assert 2 == memory.forget_tagged(["health"], yes=True, if_digest=preview.digest).facts
+    assert [] == find_traces(world)
+
+
+def test_decisions_about_an_earlier_id_reach_the_current_version(memory: Any) -> None:
+    first, second = import_office(memory, opens_at(8), opens_at(9))
+
+    assert second == memory.pin(first).id
+    assert second == memory.unpin(first).id
+    assert second == memory.revise(first, content="The office is closed").id
+    with pytest.raises(RevisionConflict, match=second):
+        memory.revise(first, content="The office is open", if_revision=1)
+    assert second == memory.retract(first).id
+    assert [] == list_texts(memory)
+
+
+@pytest.mark.parametrize("many", [False, True])
+def test_retract_revives_no_unlinked_version(memory: Any, many: bool) -> None:
+    with without_links():
+        ids = import_office(memory, opens_at(7), opens_at(8), opens_at(9))
+
+    if many:
+        memory.retract_many(ids=ids[2:], yes=True)
+    else:
+        memory.retract(ids[2])
+
+    assert [] == list_texts(memory)
+
+
+def test_unlinked_versions_are_erased_only_with_a_forgotten_line(world: World, memory: Any) -> None:
+    with without_links():
+        ids = import_office(memory, "The office opens at 7", opens_at(8), opens_at(9))
+        Path("notes.md").unlink()
+        memory.end_documents(missing=True)
+        ids += import_office(memory, opens_at(9), name="moved.md")
+
+    receipt = memory.forget(ids[3])
+
+    assert (ids[1:], ids[:1]) == (receipt.erased, receipt.kept)
+    assert [] == list_texts(memory)
+    assert "opens at 7" in memory.show(ids[0]).content
+    assert [] == find_traces(world)
+
+
+def test_a_key_a_replacement_and_similarity_join_nothing(memory: Any) -> None:
+    replaced = memory.store(opens_at(7))
+    earlier = memory.store(opens_at(8), key="office")
+    latest = memory.store(opens_at(9), key="office", replaces=[replaced.id])
+    private = memory.store(ILL, private=True)
+
+    receipt = memory.forget(latest.id)
+
+    assert ("erased", [latest.id]) == (receipt.state, receipt.erased)
+    assert {replaced.id, earlier.id, private.id} == set(receipt.copies)
+    assert f"current again: {earlier.id[-8:]}" in receipt.note
+
+
+@pytest.mark.parametrize("named", [0, 1])
+@pytest.mark.parametrize("is_linked", [False, True])
+def test_forget_erases_both_sides_of_an_undo(world: World, memory: Any, named: int, is_linked: bool) -> None:
+    with without_links() if not is_linked else nullcontext():
+        ids = retract_and_undo(memory)
+
+    assert "scrubbed" == memory.forget(ids[named]).state
+    assert [] == find_traces(world)
+
+
+def test_a_correction_survives_an_undo_and_an_edit_elsewhere(memory: Any) -> None:
+    (first,) = import_office(memory, opens_at(8))
+    memory.revise(first, content="The office is closed on Fridays")
+    memory.vote(first, -1, reason="It is open")
+    assert memory.review_decide([memory.review().items[0].id], "retract").ok
+    assert memory.review_undo().ok
+
+    import_office(memory, f"{opens_at(8)}\n\n## Lunch\n\nLunch is at noon")
+
+    assert ["Lunch: Lunch is at noon", "The office is closed on Fridays"] == list_texts(memory)
+
+
+@pytest.mark.parametrize(
+    ("body", "options"),
+    [
+        (opens_at(10), {}),
+        ("Orlo\nis **ill**. The office opens at 10", {}),
+        ("1. Orlo is ill\n\nThe office opens at 10", {}),
+        ("Sadly, Orlo is ill again. The office opens at 10", {}),
+        (opens_at(10), {"name": "moved.md"}),
+        (opens_at(10), {"private": True}),
+    ],
+)
+def test_forgotten_lines_are_held_back(world: World, memory: Any, body: str, options: dict[str, Any]) -> None:
+    memory.forget(*import_office(memory, opens_at(9)))
+
+    import_office(memory, body, **options)
+
+    assert ["Office: The office opens at 10"] == [" ".join(text.split()) for text in list_texts(memory)]
+    assert [] == find_traces(world)
+
+
+def test_private_lines_are_held_back_after_a_rename_until_restored(memory: Any) -> None:
+    memory.store("Lunch is at noon")
+    memory.forget(*import_office(memory, opens_at(9), private=True))
+    memory.rename_project("shop", "store")
+
+    import_office(memory, opens_at(10), name="other.md", project="store")
+    assert "Office: The office opens at 10" in list_texts(memory)
+    import_office(memory, opens_at(10), name="other.md", project="store", restore_forgotten=True)
+    import_office(memory, opens_at(11), name="other.md", project="store")
+    assert ["Lunch is at noon", f"Office: {opens_at(11)}"] == list_texts(memory)
+
+
+def test_an_independent_entry_keeps_its_lines_when_edited(memory: Any) -> None:
+    (shared,) = import_office(memory, opens_at(9))
+    import_office(memory, opens_at(8), name="mine.md", private=True)
+    memory.forget(shared)
+
+    import_office(memory, opens_at(10), name="mine.md", private=True)
+
+    assert [f"Office: {opens_at(10)}"] == list_texts(memory)
+
+
+def test_common_lines_stay_in_other_documents(memory: Any) -> None:
+    import_text(memory, "## Lunch\n\nLunch is at noon. Ask the front desk.", "lunch.md")
+    memory.forget(*import_office(memory, f"{ILL} Thanks. Ask the front desk. Run the tests."))
+    text = "Office. Thanks. Ask the front desk. Run the tests before you push."
+
+    import_text(memory, f"## Rules\n\n{text}", "rules.md")
+
+    assert f"Rules: {text}" in list_texts(memory)
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        ["name,city,age", "Orlo,Graz,33", "Bo,Graz,33"],
+        ["id,text,status", "1,Orlo is ill,open", "2,Bo is in Graz,open"],
+        ["text,status", "Orlo is ill,open", "Bo is in Graz,open"],
+    ],
+)
+def test_an_added_column_revives_no_forgotten_row(world: World, memory: Any, rows: list[str]) -> None:
+    import_text(memory, "\n".join(rows), "people.csv")
+    memory.forget(memory.search("Orlo")[0].fact.id)
+
+    widened = [row.replace(",", f",{cell},", 1) for row, cell in zip(rows, ["team", "red", "blue"], strict=True)]
+    import_text(memory, "\n".join(widened), "people.csv", end_missing=True)
+
+    (text,) = list_texts(memory)
+    assert "Graz" in text
+    assert [] == find_traces(world)
+
+
+@pytest.mark.parametrize("named", ["first", "private", "shared"])
+def test_a_shared_fact_continues_the_private_one(world: World, memory: Any, named: str) -> None:
+    first, second = import_office(memory, "Zed has a cough.", opens_at(9), private=True)
+    shared = memory.share_private([second]).facts[0].id
+    import_office(memory, f"{opens_at(9)}\n\n## Lunch\n\nAt noon", private=True)
+    assert ["Lunch: At noon", f"Office: {opens_at(9)}"] == list_texts(memory)
+    assert shared == memory.pin(second).id
+    assert [] == memory.history(shared).versions
+    import_office(memory, opens_at(10), private=True)
+    assert f"Office: {opens_at(10)}" in list_texts(memory)
+
+    assert "scrubbed" == memory.forget({"first": first, "private": second, "shared": shared}[named]).state
+
+    import_office(memory, f"Zed has a cough. {opens_at(11)}", private=True)
+    assert [] == find_traces(world) + find_traces(world, b"cough")
+
+
+def test_revising_a_former_private_id_publishes_nothing(memory: Any) -> None:
+    private = memory.store(ILL, private=True).id
+    shared = memory.share_private([private]).facts[0].id
+
+    with pytest.raises(NotFound) as refusal:
+        memory.revise(private, content="Orlo has measles")
+
+    assert shared in refusal.value.hint
+
+
+def test_an_export_keeps_the_history(world: World, memory: Any) -> None:
+    import_office(memory, "Orlo has a cough.", opens_at(9))
+    memory.export_facts("all.jsonl")
+
+    with cortex.open(world.root / "other.db") as other:
+        other.import_files(["all.jsonl"])
+        other.import_files(["all.jsonl"])
+        assert 2 == len(other.forget(other.list_facts()[0].id).erased)
+        assert [] == other.list_facts(every=True)
+
+
+def test_a_device_with_a_write_key_forgets_a_history(memory: Any, hub: Site) -> None:
+    memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["write"]))
+    ids = import_office(memory, "Orlo has a cough.", opens_at(8), opens_at(9))
+    memory.sync_hub()
+
+    assert [] == memory.forget(ids[2]).unconfirmed
+    assert [] == hub.call(ListFacts(all_projects=True, every=True)).facts
+
+
+def test_an_erasure_from_the_hub_covers_a_concurrent_edit_and_later_ones(memory: Any, hub: Site) -> None:
+    memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["write"]))
+    (first,) = import_office(memory, opens_at(8))
+    memory.sync_hub()
+    import_office(memory, opens_at(9))
+
+    hub.call(ForgetFact(id=first))
+    memory.sync_hub()
+
+    assert [] == list_texts(memory)
+    import_office(memory, opens_at(10))
+    assert ["Office: The office opens at 10"] == list_texts(memory)
+
+
+def test_a_client_holds_back_what_it_forgot_on_its_server(hub: Site) -> None:
+    with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["write"])) as client:
+        private = client.store(ILL, private=True).id
+        ids = import_office(client, opens_at(8), opens_at(9))
+
+        receipt = client.forget(ids[0])
+
+        assert (ids, [private]) == (receipt.erased, receipt.copies)
+        import_office(client, opens_at(10), private=True)
+        assert ["Office: The office opens at 10", ILL] == list_texts(client)
+
+
+def test_a_limited_key_learns_of_no_other_project_or_path(hub: Site) -> None:
+    hub.store(ILL, project="secret")
+    Path(f"{hub.db}.schema-2.bak").touch()
+
+    with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["write"], projects=["shop"])) as client:
+        receipt = client.forget(client.store(ILL).id)
+
+    assert ("erased", []) == (receipt.state, receipt.copies)
+    assert "schema-2" not in receipt.note
+
+
+def test_forget_names_backups_and_holds_after_a_restore(world: World, memory: Any) -> None:
+    import_office(memory, opens_at(8))
+    backup = world.root / "saved.db"
+    memory.backup(str(backup))
+    saved = backup.read_bytes()
+
+    receipt = memory.forget(*import_office(memory, opens_at(9)))
+
+    assert ("erased", True) == (receipt.state, receipt.traces_left)
+    assert str(backup) in receipt.note
+    assert saved == backup.read_bytes()
+    world.close_memory()
+    world.run_command("restore", backup)
+    ids = import_office(world.memory, opens_at(10))
+    assert ["Office: The office opens at 10"] == list_texts(world.memory)
+    assert ".before-restore-" in world.memory.forget(*ids).note
+
+
+def test_forget_cleans_the_save_queue(world: World, memory: Any) -> None:
+    fact = memory.store(ILL)
+    for text in (ILL, opens_at(9)):
+        flags = {"project": "shop"}
+        queued = save_queue.QueuedCandidate(text=text, type="decision", host="codex", at=fact.recorded_at, flags=flags)
+        save_queue.enqueue_candidate(world.state_folder, queued)
+
+    assert "scrubbed" == memory.forget(fact.id).state
+
+    (left,) = save_queue.list_queued_paths(world.state_folder)
+    assert "The office opens at 9" == json.loads(left.read_bytes())["text"]
+
+
+def test_forget_cleans_every_file_that_the_registry_promises() -> None:
+    promised = {row.name for row in state_files.STATE_FILES if row.text == "erased"}
+
+    assert promised == {*erase_files.CLEANED_BY_ID, "save queue"}
