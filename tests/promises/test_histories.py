@@ -134,7 +134,7 @@ def test_unlinked_versions_are_erased_only_with_a_forgotten_line(world: World, m
     with without_links():
         ids = import_office(memory, "The office opens at 7", opens_at(8), opens_at(9))
         Path("notes.md").unlink()
-        memory.end_documents(missing=True)
+        memory.end_documents(names=["notes.md"])
         ids += import_office(memory, opens_at(9), name="moved.md")
 
     receipt = memory.forget(ids[3])
@@ -170,14 +170,13 @@ def test_forget_erases_both_sides_of_an_undo(world: World, memory: Any, named: i
 
 def test_a_correction_survives_an_undo_and_an_edit_elsewhere(memory: Any) -> None:
     (first,) = import_office(memory, opens_at(8))
-    memory.revise(first, content="The office is closed on Fridays")
-    memory.vote(first, -1, reason="It is open")
+    memory.revise(first, content="The office is closed at the moment")
     assert memory.review_decide([memory.review().items[0].id], "retract").ok
     assert memory.review_undo().ok
 
     import_office(memory, f"{opens_at(8)}\n\n## Lunch\n\nLunch is at noon")
 
-    assert ["Lunch: Lunch is at noon", "The office is closed on Fridays"] == list_texts(memory)
+    assert ["Lunch: Lunch is at noon", "The office is closed at the moment"] == list_texts(memory)
 
 
 @pytest.mark.parametrize(

@@ -108,7 +108,8 @@ def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str
     text = ForgottenText(one.part for revisions in erased.values() for one in revisions)
     copies = _read_facts(tx, text.find_facts(tx, reach, erased))
     kept: dict[str, list[_Revision]] = {}
-    added = dict(erased)
+    recorded = dict(erased)
+    added = recorded
     while added:
         same_entry = {other for fact_id in added for other in versions.list_same_entry(tx, fact_id)}
         kept |= _read_facts(tx, same_entry - erased.keys() - kept.keys())
@@ -126,7 +127,7 @@ def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str
         kept=sorted(kept),
         shadowed=[one for one in kept if versions.is_shadowed(tx, one, now)],
         copies=list(copies),
-        files=_list_files(tx, erased),
+        files=_list_files(tx, recorded),
         projects={revisions[0].project for revisions in erased.values()},
         keys=[(one.project, one.part.key) for one in current if one.part.key],
         first_recorded_at=min((revisions[0].recorded_at for revisions in erased.values()), default=now),
