@@ -145,6 +145,22 @@ def test_unlinked_versions_are_erased_only_with_a_forgotten_line(world: World, m
     assert [] == find_traces(world)
 
 
+def store_as_old_import(memory: Any, *texts: str, **options: Any) -> list[str]:
+    """Store versions of a section that only their key puts in order."""
+    return [memory.store(text, key="notes.md#office", source="notes.md#office", **options).id for text in texts]
+
+
+@pytest.mark.parametrize("removal", ["forget", "retract"])
+@pytest.mark.parametrize("valid_from", [None, "2024-01-01"])
+def test_a_shadowed_version_neither_revives_nor_hides(memory: Any, removal: str, valid_from: str | None) -> None:
+    ids = store_as_old_import(memory, "It opens at 6", "It opens at 7", ILL, "It opens at 9", valid_from=valid_from)
+
+    getattr(memory, removal)(ids[2])
+    assert ["It opens at 9"] == list_texts(memory)
+    getattr(memory, removal)(ids[3])
+    assert [] == list_texts(memory)
+
+
 def test_a_key_a_replacement_and_similarity_join_nothing(memory: Any) -> None:
     replaced = memory.store(opens_at(7))
     earlier = memory.store(opens_at(8), key="office")

@@ -125,7 +125,7 @@ def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str
     return ErasurePlan(
         erased=sorted(erased, key=lambda one: (erased[one][-1].valid_from, erased[one][0].rev)),
         kept=sorted(kept),
-        shadowed=[one for one in kept if versions.is_shadowed(tx, one, now)],
+        shadowed=[one for one in kept if versions.is_shadowed(tx, one, now, erased)],
         copies=list(copies),
         files=_list_files(tx, recorded),
         projects={revisions[0].project for revisions in erased.values()},

@@ -1,6 +1,6 @@
 """The current version of a statement, and the earlier versions that must not take its place."""
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import TYPE_CHECKING, Any
 
 from cortex.db.connect import Tx, query_value
@@ -18,6 +18,10 @@ _SAME_KEY = (
     f"SELECT r.fact_id, r.recorded_at = o.recorded_at, {import_marks.COLUMNS} FROM revision AS o"
     " CROSS JOIN revision AS r INDEXED BY revision_slot ON r.project_id = o.project_id AND r.key = o.key"
     " WHERE o.fact_id = ? AND o.number = 1 AND r.number = 1 AND r.fact_id <> o.fact_id"
+)
+_SAME_START = (
+    "SELECT o.fact_id FROM revision AS r JOIN revision AS o USING (project_id, key, valid_from)"
+    " WHERE r.fact_id = ? AND r.retired_at IS NULL AND o.retired_at IS NULL ORDER BY o.rev DESC LIMIT 1"
 )
 _IS_RETRACTED = "SELECT min(retired_at IS NOT NULL) FROM revision WHERE fact_id = ?"
 # A fact that is still valid, and the start of the next value of its key.
@@ -67,11 +71,20 @@ def list_same_entry(tx: Tx, fact_id: str) -> list[str]:
 def list_shadowed(tx: Tx, fact_id: str, now: str) -> list[str]:
     """Return the other versions of a fact that only a later value of their key keeps from being current."""
     others = dict.fromkeys([*histories.collect_ids(tx, [fact_id])[1:], *list_same_entry(tx, fact_id)])
-    return [one for one in others if is_shadowed(tx, one, now)]
+    return [one for one in others if is_shadowed(tx, one, now, [fact_id])]
 
 
-def is_shadowed(tx: Tx, fact_id: str, now: str) -> bool:
-    return bool(tx.execute(_SHADOWED, (fact_id, now)).fetchall()) and not is_current(tx, fact_id, now)
+def is_shadowed(tx: Tx, fact_id: str, now: str, removed: Container[str]) -> bool:
+    """Check whether a version has to end before the facts in `removed` go."""
+    return _can_end(tx, fact_id, now, removed) and not is_current(tx, fact_id, now)
+
+
+def _can_end(tx: Tx, fact_id: str, now: str, removed: Container[str]) -> bool:
+    if not tx.execute(_SHADOWED, (fact_id, now)).fetchall():
+        return False
+    # Among values with the same start the latest revision wins, so ending this one would hide a current one.
+    tied: list[Any] = tx.execute(_SAME_START, (fact_id,)).fetchall()
+    return not any(other not in removed and is_current(tx, other, now) for (other,) in tied)
 
 
 def list_revived(tx: Tx, fact_ids: Iterable[str], now: str) -> list[str]:
@@ -82,7 +95,7 @@ def list_revived(tx: Tx, fact_ids: Iterable[str], now: str) -> list[str]:
         if histories.list_later(tx, fact_id) or not query_value(tx, _IS_RETRACTED, (fact_id,)):
             continue
         earlier = [one for one in histories.collect_ids(tx, [fact_id]) if histories.list_later(tx, one)]
-        revived += [one for one in earlier if tx.execute(_SHADOWED, (one, now)).fetchall()]
+        revived += [one for one in earlier if _can_end(tx, one, now, earlier)]
     return revived
 
 

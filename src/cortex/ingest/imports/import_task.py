@@ -157,8 +157,6 @@ class ImportTask:
         meta = {name: value for name, value in item.meta.items() if name not in EXPORT_KEYS}
         is_exported = item.origin is not None or isinstance(item, ExportedItem)
         new = self._decide(structs.replace(item, meta=meta or None), now)
-        if isinstance(new, RestoredFact) and isinstance(versions := item.meta.get(VERSIONS_EXPORT_KEY), list):
-            new = structs.replace(new, neighbours=tuple(one if isinstance(one, str) else "" for one in versions[:2]))
         return structs.replace(new, pinned=is_exported and item.meta.get(PIN_EXPORT_KEY) is True)
 
     def _decide(self, item: Item, now: str) -> RevisionContent:
@@ -221,6 +219,13 @@ class ImportTask:
         )
 
 
+def _read_neighbours(item: Item) -> tuple[str, ...]:
+    versions = (item.meta or {}).get(VERSIONS_EXPORT_KEY)
+    if not isinstance(versions, list):
+        return ()
+    return tuple(one if isinstance(one, str) else "" for one in versions[:2])
+
+
 def _decide_history(
     ctx: Context, item: Item, decide: Callable[[Item], RevisionContent], skip: Callable[[str, str], None]
 ) -> RevisionContent:
@@ -244,5 +249,6 @@ def _decide_history(
         earlier=tuple(earlier),
         retracted=item.origin.retracted,
         nested=item.origin.nested,
+        neighbours=_read_neighbours(item),
         keep_ending=not ctx.reach.limited,
     )
