@@ -117,6 +117,24 @@ def test_decisions_about_an_earlier_id_reach_the_current_version(memory: Any) ->
     assert [] == list_texts(memory)
 
 
+def test_replacing_an_earlier_id_ends_the_current_version(memory: Any) -> None:
+    first, _ = import_office(memory, opens_at(8), opens_at(9))
+
+    memory.store("The office is closed", replaces=[first])
+
+    assert ["The office is closed"] == list_texts(memory)
+
+
+def test_a_history_moves_to_the_private_database(world: World, memory: Any) -> None:
+    for text in ("Orlo has a cough.", "All are well."):
+        import_text(memory, f"## Health\n\n{text}", project="user")
+    world.run_command("private", "enable")
+
+    memory.forget(memory.list_facts(project="user")[0].id)
+
+    assert [] == find_traces(world)
+
+
 @pytest.mark.parametrize("many", [False, True])
 def test_retract_revives_no_unlinked_version(memory: Any, many: bool) -> None:
     with without_links():
@@ -134,7 +152,7 @@ def test_unlinked_versions_are_erased_only_with_a_forgotten_line(world: World, m
     with without_links():
         ids = import_office(memory, "The office opens at 7", opens_at(8), opens_at(9))
         Path("notes.md").unlink()
-        memory.end_documents(names=["notes.md"])
+        memory.end_documents(names=["~/shop/notes.md"], missing=True)
         ids += import_office(memory, opens_at(9), name="moved.md")
 
     receipt = memory.forget(ids[3])

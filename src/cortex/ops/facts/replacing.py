@@ -40,8 +40,11 @@ _TIED = (
 )
 
 
-def resolve_all(tx: Tx, names: Iterable[str], reach: ProjectAccess) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(lookup.resolve(tx, name, reach) for name in names))
+def resolve_all(tx: Tx, names: Iterable[str], reach: ProjectAccess, now: str) -> tuple[str, ...]:
+    """Resolve the ids of the facts to replace. An earlier version stands for the latest one."""
+    from cortex.memory import versions  # imported late: most stores replace nothing
+
+    return tuple(dict.fromkeys(versions.find_latest(tx, lookup.resolve(tx, name, reach), now) for name in names))
 
 
 def choose_time(tx: Tx, now: str) -> str:

@@ -284,7 +284,7 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
 async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
     def read(tx: Tx) -> tuple[Fact, bytes, tuple[str, ...], str]:
         fact = lookup.get_current(tx, lookup.resolve(tx, request.id, ctx.reach))
-        replaced = replacing.resolve_all(tx, request.replaces, ctx.reach)
+        replaced = replacing.resolve_all(tx, request.replaces, ctx.reach, ctx.now())
         return fact, replacing.read_salt(tx, fact), replaced, replacing.choose_time(tx, ctx.now()) if replaced else ""
 
     for _ in range(_REVISE_ATTEMPTS_MAX):
@@ -436,7 +436,7 @@ async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[
         facts = []
         for number, (new, named) in enumerate(zip(command.facts, names, strict=True)):
             with name_position(number, is_batch=len(names) > 1):
-                facts.append(structs.replace(new, replaces=replacing.resolve_all(tx, named, ctx.reach)))
+                facts.append(structs.replace(new, replaces=replacing.resolve_all(tx, named, ctx.reach, ctx.now())))
         at = replacing.choose_time(tx, command.at)
         return structs.replace(command, facts=tuple(facts), at=at, reach=ctx.reach.patterns)
 

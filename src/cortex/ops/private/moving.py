@@ -15,6 +15,7 @@ from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory import change_versions, kept_sessions, lookup, pins, private_record
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
+from cortex.memory.histories import join, list_earlier
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.review import exporting
 from cortex.ops import fields
@@ -119,6 +120,7 @@ async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collectio
         histories = await ctx.database.read(partial(_read_histories, fact_ids=left))
         if steps := list_steps(histories, ctx.caller.actor, ctx.new_salt):
             await private.journal.commit(FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps))
+        await _copy_links(ctx, private, histories)
         await _copy_decisions(ctx, await ctx.private.open(ctx), histories)
         leaving, left = [one for one in histories if one not in keep], []
         for start in range(0, len(leaving), ERASE_BATCH_FACTS):
@@ -137,6 +139,28 @@ async def erase_copies(ctx: Context, fact_ids: list[str]) -> None:
                 CopiedFactsErased(actor=ctx.caller.actor, at=ctx.now(), histories=histories)
             )
     await scrub_erased(ctx)
+
+
+class LinksCopied(Command[None], frozen=True, kw_only=True, tag="links_copied"):
+    """The command that joins copied facts into their histories. A link is (earlier id, later id, project)."""
+
+    order: ClassVar[Order] = "local"
+
+    links: tuple[tuple[str, str, str], ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for link in self.links:
+            join(tx, log, *link)
+
+
+async def _copy_links(ctx: Context, private: Context, histories: dict[str, list[Fact]]) -> None:
+    def read(tx: Tx) -> list[tuple[str, str, str]]:
+        return [(earlier, one, histories[one][0].project) for one in histories for earlier in list_earlier(tx, one)]
+
+    links = await ctx.database.read(read)
+    for start in range(0, len(links), ERASE_BATCH_FACTS):
+        batch = tuple(links[start : start + ERASE_BATCH_FACTS])
+        await private.journal.commit(LinksCopied(actor=ctx.caller.actor, at=ctx.now(), links=batch))
 
 
 async def _copy_decisions(ctx: Context, private: Context, histories: dict[str, list[Fact]]) -> None:
