@@ -156,7 +156,7 @@ def test_text_shared_with_another_fact_is_not_residue(path: Path) -> None:
 
         receipt = asyncio.run(app.call(ForgetFact(id=first)))
 
-    assert ("erased", 0, False) == (receipt.state, receipt.residue, receipt.traces_left)
+        assert ("scrubbed", 0) == (receipt.state, receipt.residue)
         assert [SECRET] == _left(path, SECRET)
         asyncio.run(app.call(ForgetFact(id=second)))
         assert [] == _left(path, SECRET)
@@ -237,7 +237,7 @@ def test_text_contained_in_another_fact_is_not_residue(path: Path, other: NewFac
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-    assert (0, False) == (receipt.residue, receipt.traces_left)
+        assert ("scrubbed", 0) == (receipt.state, receipt.residue)
         assert [SECRET] == _left(path, SECRET)
 
 

@@ -187,7 +187,7 @@ def test_a_key_a_replacement_and_similarity_join_nothing(memory: Any) -> None:
 
     receipt = memory.forget(latest.id)
 
-    assert ("erased", [latest.id]) == (receipt.state, receipt.erased)
+    assert ("scrubbed", [latest.id]) == (receipt.state, receipt.erased)
     assert {replaced.id, earlier.id, private.id} == set(receipt.copies)
     assert f"current again: {earlier.id[-8:]}" in receipt.note
 
@@ -296,7 +296,7 @@ def test_a_shared_fact_continues_the_private_one(world: World, memory: Any, name
     import_office(memory, opens_at(10), private=True)
     assert f"Office: {opens_at(10)}" in list_texts(memory)
 
-    assert "scrubbed" == memory.forget({"first": first, "private": second, "shared": shared}[named]).state
+    assert [] == memory.forget({"first": first, "private": second, "shared": shared}[named]).copies
 
     import_office(memory, f"Zed has a cough. {opens_at(11)}", private=True)
     assert [] == find_traces(world) + find_traces(world, b"cough")
@@ -377,7 +377,7 @@ def test_forget_names_backups_and_holds_after_a_restore(world: World, memory: An
 
     receipt = memory.forget(*import_office(memory, opens_at(9)))
 
-    assert ("erased", True) == (receipt.state, receipt.traces_left)
+    assert "erased" == receipt.state
     assert str(backup) in receipt.note
     assert saved == backup.read_bytes()
     world.close_memory()

@@ -188,14 +188,13 @@ ErasedIds = Annotated[list[str], Meta(description="Ids of all erased facts, incl
 KeptIds = Annotated[list[str], Meta(description="Ids of inferred versions that have none of the forgotten lines.")]
 CopyIds = Annotated[list[str], Meta(description="Ids of independent facts that still contain some of the text.")]
 SourceFiles = Annotated[list[str], Meta(description="Imported files that the text came from. They are unchanged.")]
-TracesLeft = Annotated[bool, Meta(description="One of Cortex's own files, such as a .bak, may still have the text.")]
 
 
 class ForgetReceipt(Struct, frozen=True, kw_only=True):
     """The result of forgetting a fact.
 
     `state` is `erased` once text, salt and index rows are deleted from the database, and `scrubbed` once they are also
-    gone from the raw files and the write-ahead log, and no other fact or `.bak` file may have the text.
+    gone from the raw files and the write-ahead log, and no backup or `.bak` file of Cortex may have the text.
     `residue` counts samples of the text still found in the raw files.
     """
 
@@ -213,7 +212,6 @@ class ForgetReceipt(Struct, frozen=True, kw_only=True):
     kept: KeptIds = []
     copies: CopyIds = []
     files: SourceFiles = []
-    traces_left: TracesLeft = False
 
     @property
     def exit_code(self) -> int:

@@ -191,7 +191,7 @@ def test_vector_shared_with_another_fact_is_not_residue(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=gone))
 
-    assert (0, False) == (receipt.residue, receipt.traces_left)
+    assert ("scrubbed", 0) == (receipt.state, receipt.residue)
 
 
 def test_a_fact_that_is_forgotten_while_it_is_embedded_leaves_no_vector(opening: Opening) -> None:

@@ -79,7 +79,6 @@ class ErasureCleanup(Struct, frozen=True):
     confirmed: list[str] = []
     unconfirmed: list[str] = []
     reasons_left: bool = False
-    traces_left: bool = False
 
 
 async def make_plan(ctx: Context, fact_ids: Sequence[str]) -> ErasurePlan:
@@ -204,7 +203,7 @@ async def _end_versions(ctx: Context, fact_ids: Sequence[str]) -> None:
 async def _check_copies(
     ctx: Context, cleanup: ErasureCleanup, plan: ErasurePlan, selected: Sequence[str]
 ) -> ErasureCleanup:
-    """Clean the other live files and name every known copy of the text. With a copy, the state is not `scrubbed`."""
+    """Clean the other live files and name every known copy of the text. A file with a copy prevents `scrubbed`."""
     notes = erasure_notes.describe_plan(plan, selected)
     holders = await ctx.database.read(lambda tx: [slots.find_current_id(tx, *key, ctx.now()) for key in plan.keys])
     if revived := [one for one in holders if one is not None]:
@@ -217,12 +216,10 @@ async def _check_copies(
     copies = await asyncio.to_thread(kept_copies.list_kept_copies, ctx.settings)
     if copies := [one for one in copies if one.made_at is None or one.made_at >= plan.first_recorded_at]:
         traces.append(erasure_notes.describe_kept_copies(copies, is_local=is_local))
-    traces_left = bool(traces) or cleanup.state != "scrubbed"
     return structs.replace(
         cleanup,
-        state="erased" if traces_left or plan.copies else "scrubbed",
+        state="erased" if traces else cleanup.state,
         note=". ".join([*notes, *traces, cleanup.note]),
-        traces_left=traces_left,
     )
 
 

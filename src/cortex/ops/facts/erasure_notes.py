@@ -44,9 +44,7 @@ def drop_copies(result: Any, erased: Collection[str]) -> Any:
     if copies == result.copies:
         return result
     note = result.note.replace(f"{_describe_copies(result.copies)}.", f"{_describe_copies(copies)}." if copies else "")
-    is_clear = result.state == "erased" and not (copies or result.traces_left)
-    state = "scrubbed" if is_clear else result.state
-    return structs.replace(result, copies=copies, note=note.replace(".  ", ". ").strip(), state=state)
+    return structs.replace(result, copies=copies, note=note.replace(".  ", ". ").strip())
 
 
 def add_copies(result: Any, fact_ids: list[str], paths: list[Path]) -> Any:
@@ -56,9 +54,7 @@ def add_copies(result: Any, fact_ids: list[str], paths: list[Path]) -> Any:
     copies = [*result.copies, *fact_ids]
     notes = [_describe_copies(copies)] if copies else []
     note = ". ".join([*notes, *describe_files(paths), drop_copies(result, set(result.copies)).note])
-    return structs.replace(
-        result, state="erased", copies=copies, note=note, traces_left=result.traces_left or bool(paths)
-    )
+    return structs.replace(result, state="erased" if paths else result.state, copies=copies, note=note)
 
 
 def describe_files(paths: list[Path]) -> list[str]:

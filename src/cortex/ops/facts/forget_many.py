@@ -7,7 +7,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.errors import NotFound
-from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, SourceFiles, TracesLeft
+from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, SourceFiles
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import erase, erasure_notes, selection
@@ -35,7 +35,6 @@ class ForgottenFacts(Struct, frozen=True, kw_only=True):
     kept: KeptIds = []
     copies: CopyIds = []
     files: SourceFiles = []
-    traces_left: TracesLeft = False
 
     @property
     def exit_code(self) -> int:
@@ -150,5 +149,4 @@ async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
         confirmed=cleanup.confirmed,
         unconfirmed=cleanup.unconfirmed,
         reasons_left=cleanup.reasons_left,
-        traces_left=cleanup.traces_left,
     )

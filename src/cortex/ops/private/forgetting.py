@@ -134,7 +134,6 @@ def _merge_results(main: Any, results: list[Any], linked_ids: list[str]) -> Any:
         state="erased" if any(one.state == "erased" for one in results) else results[0].state,
         note=" ".join(f"{sentence}." for sentence in dict.fromkeys(sentences)),
         reasons_left=any(one.reasons_left for one in results),
-        traces_left=any(one.traces_left for one in results),
         **{name: list(dict.fromkeys(item for one in results for item in getattr(one, name))) for name in _LISTS},
     )
 
