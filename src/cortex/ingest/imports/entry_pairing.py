@@ -112,7 +112,7 @@ class EntryPairing:
     def _pair_moved_file(self, new: list[NewEntry], own: list[OldEntry]) -> Pairs:
         """Find a vanished file with at least half of the same text, as git does. It may have had the same name."""
         task = self._task
-        clues = task.decisions.read_past(self._tx, task.project).documents_by_clue
+        clues = task.decisions.read_past(self._tx, task.project).read_clues(self._tx)
         votes: Counter[str] = Counter()
         for entry in new[:IMPORT_COMPARED_MAX]:
             for clue in statements.list_clues(entry.part):

@@ -153,7 +153,8 @@ class PastEntries:
         self._read_until = ""
         self._by_identity: dict[bytes, dict[str, None]] = defaultdict(dict)
         self._outlived: dict[Words, dict[str, None]] | None = None
-        self.documents_by_clue: dict[Hashable, dict[str, None]] = defaultdict(dict)
+        self._clues_read_until = ""
+        self._documents_by_clue: dict[Hashable, dict[str, None]] = defaultdict(dict)
 
     def __bool__(self) -> bool:
         return bool(self._by_identity)
@@ -161,13 +162,20 @@ class PastEntries:
     def refresh(self, tx: Tx) -> None:
         rows: Any = tx.execute(_RETIRED, (self._project, self._read_until))
         for retired_at, fact_id, *values in rows:
-            part = FilePart(*values)
-            self._by_identity[_hash_part(part)][fact_id] = None
+            self._by_identity[_hash_part(FilePart(*values))][fact_id] = None
             self._read_until = retired_at
+
+    def read_clues(self, tx: Tx) -> dict[Hashable, dict[str, None]]:
+        """Map each of `list_clues` to the files that once had such an entry, the latest last."""
+        rows: Any = tx.execute(_RETIRED, (self._project, self._clues_read_until))
+        for retired_at, _, *values in rows:
+            self._clues_read_until = retired_at
+            part = FilePart(*values)
             if name := find_document(part):
                 for clue in list_clues(part):
-                    self.documents_by_clue[clue].pop(name, None)  # the latest comes last
-                    self.documents_by_clue[clue][name] = None
+                    self._documents_by_clue[clue].pop(name, None)
+                    self._documents_by_clue[clue][name] = None
+        return self._documents_by_clue
 
     def list_same(self, part: FilePart) -> list[str]:
         """Return the facts that had this text in a revision that is no longer current, oldest first."""
