@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 from tests.cluster.sync.sites import Site
-from tests.promises.restoring import ask, find_id, list_texts, set_up_machine, store, write_note
+from tests.promises.restoring import ask, destroy_root_page, find_id, list_texts, set_up_machine, store, write_note
 
 import cortex
+from cortex.memory import histories
 
 GRAZ = "The office is in Graz"
 LINZ = "We moved to Linz"
@@ -94,6 +95,27 @@ def test_statement_with_a_new_id_or_place_returns_unless_removed(home: Path, cha
 
     assert ([] if removal else [GRAZ]) == list_texts()
     assert (b"Graz" in (home / "cortex.db").read_bytes()) == (change == "undo" and removal != "forget")
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_share_and_undo_without_recorded_links_are_recognized(
+    home: Path, monkeypatch: pytest.MonkeyPatch, is_damaged: bool
+) -> None:
+    monkeypatch.setattr(histories, "_write_link", lambda *_: None)  # as in data of earlier versions
+    store(GRAZ)
+    with cortex.open() as memory:
+        (item,) = memory.review().items
+        mine = store(MINE, "--private")
+        ask("backup", "b")
+        memory.review_decide([item.id], "retract")
+        memory.review_undo()
+    ask("private", "share", mine)
+    if is_damaged:
+        destroy_root_page(home / "cortex.db", "revision")
+
+    ask("restore", "b")
+
+    assert [MINE, GRAZ] == list_texts()
 
 
 def test_part_that_the_backup_lacks_is_untouched(home: Path) -> None:

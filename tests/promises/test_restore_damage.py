@@ -132,6 +132,19 @@ def test_failed_restore_changes_nothing(home: Path, monkeypatch: pytest.MonkeyPa
     assert before == read_files(home)
 
 
+def test_open_process_continues_after_a_damaged_table_is_restored(home: Path) -> None:
+    destroy_root_page(home / "cortex.db", "revision")
+    with cortex.open() as memory:
+        with pytest.raises(cortex.Corrupt, match=r"cortex\.db is damaged"):
+            memory.search("kept")
+
+        ask("restore", "plain")
+
+        memory.store("kept later")
+        assert 3 == len(memory.search("kept"))
+    assert ["kept later", *KEPT] == list_texts()
+
+
 def kill_restore(step: int = -1, renaming: str = "?") -> bool:
     """Return False if the restore ended before the kill."""
     command = [sys.executable, "-c", KILLED_RESTORE, str(step), renaming]

@@ -17,8 +17,8 @@ from cortex.base import times
 from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.heads import parse_size
-from cortex.ledger.mark_entries import CONTINUED_BY
-from cortex.memory import change_order, histories, import_marks, private_record, projects, replacements, slots
+from cortex.ledger.mark_entries import CONTINUED_BY, UNDO_STEP, is_of_kind_sql
+from cortex.memory import change_order, histories, import_marks, marks, private_record, projects, replacements, slots
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import undo_log
 from cortex.settings.project_detection import USER
@@ -39,6 +39,10 @@ _MOVED_BY = {
     "keeps_user": f"SELECT fact_id FROM revision WHERE project_id = (SELECT id FROM project WHERE name = '{USER}')",
     "keeps_episodes": "SELECT fact_id FROM revision WHERE type = 'episode'",
 }
+_ERASED_AT = (
+    "SELECT erased_at FROM fact WHERE id = ?1"
+    " UNION ALL SELECT ts FROM transactions WHERE subject = ?1 AND kind = 'erase'"
+)
 _RECORDED = "SELECT 1 FROM fact WHERE id = ?1 UNION ALL SELECT 1 FROM transactions WHERE subject = ?1"
 
 
@@ -90,6 +94,7 @@ class Side:
     current: Tx | None
     is_restored: bool
     lost: frozenset[str] = frozenset()
+    starts: frozenset[str] = frozenset()  # see `Salvaged`
 
     def survives(self, fact_id: str) -> bool:
         return read_version(self.backup if self.is_restored else self.current, fact_id) is not None
@@ -169,6 +174,20 @@ class Side:
             erased += select_ids(self.current, "SELECT subject FROM transactions WHERE kind = 'erase'")
         return set(erased)
 
+    @cached_property
+    def retracted_in_ledger(self) -> set[str]:
+        """The facts with a retraction that no review has undone."""
+        if self.current is None:
+            return set()
+        rows: Any = self.current.execute("SELECT subject, ts FROM transactions WHERE kind = 'retract'")
+        retracted = dict(rows)
+        rows = self.current.execute(
+            f"SELECT digest, ts FROM transactions AS m WHERE {is_of_kind_sql(UNDO_STEP)}"
+            " AND substr(digest, 25) = zeroblob(8)"
+        )
+        undone = [(marks.read_fact_id(digest), at) for digest, at in rows]
+        return set(retracted).difference(one for one, at in undone if at >= retracted.get(one, at))
+
     def list_newer(self) -> Iterator[Version]:
         """Yield every revision of the facts that the backup lacks."""
         if self.backup is None or self.current is None:
@@ -237,19 +256,40 @@ class LaterChanges:
         current = self.private.current
         if current is None or not self.private.erased:
             return {}
-        # Earlier versions recorded no link, but the shared fact has the private one's text and start, and was
-        # stored just before the erasure.
-        originals = reversed(list(self.shared.list_newer()))
-        copies = {(one.valid_from, import_marks.hash_text(one.content)): one for one in originals}
         shares = {}
         for fact_id in self.private.erased:
             shared_id = histories.find_shared_id(current, fact_id)
             if shared_id is None and (version := read_version(self.private.backup, fact_id)):
-                copy = copies.get((version.valid_from, import_marks.hash_text(version.content)))
-                shared_id = copy.id if copy and _was_erased_after(current, fact_id, copy.recorded_at) else None
+                shared_id = self._find_unlinked_share(current, version)
             if shared_id is not None and shared_id not in self.shared.erased:
                 shares[fact_id] = shared_id
         return shares
+
+    def _find_unlinked_share(self, private: Tx, old: Version) -> str | None:
+        """Find a share by an earlier version, which recorded no link.
+
+        The shared fact has the private one's start and text, and was stored just before the erasure.
+        """
+        if self.shared.current is None:
+            return None
+        erased_at = str(query_value(private, _ERASED_AT, (old.id,)))
+        stored: Any = self._newer_shared.get((old.valid_from, import_marks.hash_text(old.content)))
+        if stored is None and old.valid_from in self.shared.starts and old.valid_from == old.recorded_at:
+            # The texts are lost, but no other fact starts at the microsecond at which this one was recorded.
+            query = "SELECT subject, ts FROM transactions WHERE kind = 'fact' AND ts <= ? ORDER BY ts DESC LIMIT 1"
+            stored = self.shared.current.execute(query, (erased_at,)).fetchone()
+        if stored is None:
+            return None
+        fact_id, at = stored
+        return str(fact_id) if at <= erased_at <= times.add_seconds(at, seconds=_SHARE_SECONDS_MAX) else None
+
+    @cached_property
+    def _newer_shared(self) -> dict[tuple[str, str], tuple[str, str]]:
+        """The id and recorded time of the newer shared facts, by their start and text."""
+        found: dict[tuple[str, str], tuple[str, str]] = {}
+        for one in self.shared.list_newer():
+            found.setdefault((one.valid_from, import_marks.hash_text(one.content)), (one.id, one.recorded_at))
+        return found
 
     @cached_property
     def unshared(self) -> set[str]:
@@ -292,8 +332,7 @@ class LaterChanges:
         if side.current is None or (last_id != old.id and old.has_ended()):
             return None
         if "revision" in side.lost:
-            query = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'retract'"
-            is_retracted = query_value(side.current, query, (last_id,)) and not self._was_merged_into_newer(last_id)
+            is_retracted = last_id in side.retracted_in_ledger and not self._was_merged_into_newer(last_id)
             return Removal(old.id) if is_retracted else None
         last = read_version(side.current, last_id)
         if last is None:
@@ -427,14 +466,6 @@ def read_version(tx: Tx | None, fact_id: str) -> Version | None:
 
 def select_ids(tx: Tx | None, query: str) -> list[str]:
     return [] if tx is None else [str(fact_id) for (fact_id,) in tx.execute(query)]
-
-
-def _was_erased_after(tx: Tx, fact_id: str, at: str) -> bool:
-    query = (
-        "SELECT erased_at FROM fact WHERE id = ?1"
-        " UNION ALL SELECT ts FROM transactions WHERE subject = ?1 AND kind = 'erase'"
-    )
-    return at <= str(query_value(tx, query, (fact_id,))) <= times.add_seconds(at, seconds=_SHARE_SECONDS_MAX)
 
 
 def _is_recorded(tx: Tx | None, fact_id: str) -> bool:

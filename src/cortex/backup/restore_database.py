@@ -179,12 +179,13 @@ def stage_restore(
             later = LaterChanges(*sides, is_remote=settings.url is not None, switches=_guess_switches(settings))
             notes += staged_following.stage_following(staging, settings, state_files, later)
             reports, erased = _carry_over(staging, later, shared, private, options, progress)
-    staged = stage_workspaces(staging, settings, workspaces, restore_forgotten=options.restore_forgotten)
+    staged, errors = stage_workspaces(staging, settings, workspaces, restore_forgotten=options.restore_forgotten)
     restored = structs.replace(
         reports[0],
         private=reports[1] if len(reports) > 1 else None,
         notes=notes,
         workspaces=len(staged),
+        workspace_errors=errors,
         files_before=[one.before for one in staged if one.before],
         workspace_notes=[one.note for one in staged if one.note],
     )
@@ -302,6 +303,7 @@ def _open_side(staging: Staging, stack: ExitStack, database: _Database) -> Side:
         side.current = stack.enter_context(staging.connect(database.current.path))
         side.current.execute("BEGIN")
         side.lost = database.current.lost
+        side.starts = database.current.starts
     if database.copy is not None:
         side.backup = stack.enter_context(staging.connect(database.copy))
         if database.current is not None:

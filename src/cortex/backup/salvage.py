@@ -35,6 +35,8 @@ class Salvaged(NamedTuple):
     path: Path
     is_intact: bool
     lost: frozenset[str] = frozenset()
+    # If `revision` is lost, the values of its column `valid_from`, read from an index.
+    starts: frozenset[str] = frozenset()
 
 
 def salvage_database(staging: Staging, snapshot: Path, name: Path) -> Salvaged:
@@ -52,7 +54,16 @@ def salvage_database(staging: Staging, snapshot: Path, name: Path) -> Salvaged:
                 target.execute(f"DROP TRIGGER {trigger}")
             tables = [table for table in _list_objects(target, "table") if not table.startswith(_DERIVED)]
             lost = frozenset(table for table in tables if not _copy_table(source, target, table))
-    return Salvaged(path, is_intact=False, lost=lost)
+        starts = _read_starts(source) if "revision" in lost else frozenset()
+    return Salvaged(path, is_intact=False, lost=lost, starts=starts)
+
+
+def _read_starts(source: Tx) -> frozenset[str]:
+    with suppress(*DAMAGE):
+        return frozenset(
+            str(at) for (at,) in source.execute("SELECT valid_from FROM revision INDEXED BY revision_briefing")
+        )
+    return frozenset()
 
 
 def _require_intact(staging: Staging, snapshot: Path, name: Path) -> Path:

@@ -14,6 +14,7 @@ import apsw
 from cortex.backup.work_folder import make_work_folder
 from cortex.base import times
 from cortex.base.system import files
+from cortex.base.system.syncing import sync_handle
 from cortex.db import backup, restore_journal
 from cortex.db.connect import Tx, connect, is_writable
 from cortex.db.restore_journal import DatabaseStep, FileStep, Overwrite, RestorePlan
@@ -92,6 +93,8 @@ class Staging:
 
     def lock_database(self, path: Path, staged: Path) -> LockedDatabase:
         """Stop all writes to a database until the restore ends, so that its snapshot misses no commit."""
+        if not (path.parent.is_dir() and os.access(path.parent, os.W_OK)):
+            raise Unavailable(f"cannot write to {path.parent}", "make it a writable folder")
         status = files.stat_or_none(path)
         if status is not None and not is_writable(path):
             raise Unavailable(f"{path} is read-only", "make the file and its folder writable, or pass another --db")
@@ -152,7 +155,7 @@ class Staging:
                 files.sync_folder(path)
             elif path.name != restore_journal.WORK_LOCK and os.access(path, os.W_OK):
                 with path.open("rb+") as file:
-                    files.sync_handle(file.fileno())
+                    sync_handle(file.fileno())
 
     def _locate_content(self, target: Path) -> Path:
         return self._files.get(target.resolve()) or target

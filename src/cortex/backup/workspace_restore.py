@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from cortex.backup import full_backup
 from cortex.backup.full_restore import unpack_archive
-from cortex.backup.staged_workspaces import stage_workspaces, unpack_workspaces
+from cortex.backup.staged_workspaces import lock_registry, stage_workspace, unpack_workspaces
 from cortex.backup.staging import open_staging
 from cortex.backup.storage import series
 from cortex.backup.storage.locations import open_location
@@ -72,10 +72,11 @@ def _install_workspace(
 ) -> RestoredWorkspace | None:
     with open_staging(settings) as staging:
         with staging.connect(database) as tx:
-            unpacked = unpack_workspaces(staging, tx, progress, only=workspace)[:1]
+            unpacked = unpack_workspaces(staging, tx, progress, only=workspace)
         if not unpacked:
             return None
-        (staged,) = stage_workspaces(staging, settings, unpacked, restore_forgotten=False)
+        lock_registry(staging, settings)
+        staged = stage_workspace(staging, settings, unpacked[0], restore_forgotten=False)
         staging.commit()
     return RestoredWorkspace(
         workspace=unpacked[0].name, source=source, before=staged.before, note=staged.note, complete=staged.is_complete

@@ -71,7 +71,6 @@ async def _follow_and_route(ctx: Context, operation: Operation, request: Request
 
 async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
     """Run an operation on the shared database. For the owner, also run it on the private database if there is one."""
-    answer: Struct
     if ctx.caller.grant.key is not None:
         return await _run_shared(ctx, operation, request)
     if not ctx.private.exists():
@@ -82,7 +81,7 @@ async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> S
     from cortex.dispatch import routing  # imported late: needed only for private facts
 
     try:
-        answer = await routing.route_locally(ctx, operation, request, _run_shared)
+        answer: Struct = await routing.route_locally(ctx, operation, request, _run_shared)
     except (Corrupt, Internal, Invalid) as error:
         from cortex.dispatch import missing_private  # a database is rarely damaged
 

@@ -9,7 +9,7 @@ import click
 
 from cortex.base import limits
 from cortex.base.plurals import format_count
-from cortex.base.system.files import is_folder_path, is_url
+from cortex.base.system.files import is_folder_path, is_url, stat_or_none
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.terminal import one_line
@@ -80,7 +80,9 @@ def restore(
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
-    settings = load(options, file=workspace is not None or only == "shared").settings
+    # A server's client can restore only its private facts, and only an existing backup can have those.
+    may_be_private = only == "private" or (only is None and (is_url(source) or stat_or_none(Path(source)) is not None))
+    settings = load(options, file=workspace is not None or not may_be_private).settings
     is_encrypted = is_url(source) or is_folder_path(source) or is_archive(Path(source))
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
