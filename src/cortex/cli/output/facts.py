@@ -96,7 +96,8 @@ def _format_tail(fact: Fact, screen: Screen) -> str:
         labels += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:
         labels += f", {summarize_anchors(fact.anchors, terse=screen.width is not None)}"
-    return f"  ({one_line(fact.actor)}, {format_age(fact.valid_from, screen.now)}{labels})"
+    author = team.find_author(fact.content, fact.meta) or fact.actor
+    return f"  ({one_line(author)}, {format_age(fact.valid_from, screen.now)}{labels})"
 
 
 def _format_objection(fact: Fact) -> str:
@@ -315,7 +316,6 @@ def _list_details(fact: "FactView") -> list[tuple[str, str]]:
         *((("tags", ", ".join(fact.tags)),) if fact.tags else ()),
         *((("meta", json.dumps(meta, ensure_ascii=False)),) if meta is not None else ()),
         ("valid from", validity),
-        *((("author", author),) if (author := team.find_author(fact.content, fact.meta)) else ()),
         ("recorded", f"{fact.recorded_at} by {fact.actor}"),
         *((("retracted", fact.retired_at),) if fact.retired_at is not None else ()),
         *(

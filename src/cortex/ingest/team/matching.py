@@ -62,7 +62,7 @@ class LinkedFact:
 
 
 @dataclass(eq=False)
-class Statement:
+class FileGroup:
     """The files that have one text. They make one fact, with the fields of the first file."""
 
     files: list[TeamFile]
@@ -73,11 +73,11 @@ class Statement:
     former_ids: list[str] = field(default_factory=list)
 
 
-def group_files(files: Iterable[TeamFile]) -> list[Statement]:
+def group_files(files: Iterable[TeamFile]) -> list[FileGroup]:
     by_text: dict[str, list[TeamFile]] = defaultdict(list)
     for file in sorted(files, key=lambda one: one.id):
         by_text[file.content].append(file)
-    return [Statement(group, compute_sums(group[0])) for group in by_text.values()]
+    return [FileGroup(group, compute_sums(group[0])) for group in by_text.values()]
 
 
 def read_linked_facts(tx: Tx, project: str, now: str) -> list[LinkedFact]:
@@ -140,7 +140,7 @@ def describe_statement(tx: Tx, linked: LinkedFact, now: str) -> reconcile.Statem
     return reconcile.Statement(last_read, text, decision, linked.has_lapsed, withdrawn - sentences.collect(text))
 
 
-def find_twins(tx: Tx, project: str, now: str, statements: list[Statement], owned: set[str]) -> None:
+def find_twins(tx: Tx, project: str, now: str, statements: list[FileGroup], owned: set[str]) -> None:
     """Find the current facts that have the text of an unmatched statement, and that briefings do not set apart."""
     wanted = {one.files[0].content: one for one in statements if not (one.match or one.twin)}
     if not wanted:
@@ -159,7 +159,7 @@ def find_twins(tx: Tx, project: str, now: str, statements: list[Statement], owne
 class StatementMatcher:
     """Gives each statement at most one of the `unmatched` facts."""
 
-    def __init__(self, statements: list[Statement], linked: Iterable[LinkedFact]) -> None:
+    def __init__(self, statements: list[FileGroup], linked: Iterable[LinkedFact]) -> None:
         self._statements = statements
         self.unmatched = dict.fromkeys(linked)
 
@@ -183,7 +183,7 @@ class StatementMatcher:
         self,
         standing: Standing,
         fact_names: Callable[[LinkedFact], Iterable[str]],
-        statement_names: Callable[[Statement], Iterable[str]],
+        statement_names: Callable[[FileGroup], Iterable[str]],
     ) -> None:
         index: dict[str, list[LinkedFact]] = defaultdict(list)
         for linked in self.unmatched:

@@ -14,7 +14,7 @@ from cortex.ingest import reconcile
 from cortex.ingest.imports.import_changes import ImportedChange
 from cortex.ingest.team import files, matching
 from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.matching import LinkedFact, Statement, StatementMatcher
+from cortex.ingest.team.matching import FileGroup, LinkedFact, StatementMatcher
 from cortex.ingest.team.model import TeamFileState, TextOrigin, UpdateTeamMemory
 from cortex.memory import captured, replacements, slots, team
 from cortex.memory.model import Fact, RevisionContent
@@ -124,7 +124,7 @@ class TeamPlan:
     def _list_ids(self, file: TeamFile) -> list[str]:
         return [file.id, *(self._origins[file.id].former_ids if file.id in self._origins else ())]
 
-    def _match(self, statements: list[Statement], own: list[LinkedFact]) -> list[LinkedFact]:
+    def _match(self, statements: list[FileGroup], own: list[LinkedFact]) -> list[LinkedFact]:
         """Match by text before id, so that a rename, a copy or a second file with the same text changes no fact."""
         matcher = StatementMatcher(statements, own)
         matcher.match_texts("current")
@@ -144,7 +144,7 @@ class TeamPlan:
         matcher.match_renames("overruled")
         return list(matcher.unmatched)
 
-    def _has_lost_file(self, linked: LinkedFact, taken: dict[str, Statement]) -> bool:
+    def _has_lost_file(self, linked: LinkedFact, taken: dict[str, FileGroup]) -> bool:
         if linked.state is not None:
             return not (linked.state.deleted or linked.state.path in self._unusable)
         if linked.shared_as not in taken:
@@ -171,7 +171,7 @@ class TeamPlan:
             self._holders[fact.key] = None
         self.ended += 1
 
-    def _follow(self, statement: Statement, linked: LinkedFact) -> None:
+    def _follow(self, statement: FileGroup, linked: LinkedFact) -> None:
         """Apply the fields that changed in the file. `reconcile` decides about the text."""
         if linked.standing == "twin":
             return
@@ -196,7 +196,7 @@ class TeamPlan:
 
     def _continue(
         self,
-        statement: Statement,
+        statement: FileGroup,
         linked: LinkedFact,
         edits: dict[str, Any],
         known: reconcile.Statement,
@@ -229,7 +229,7 @@ class TeamPlan:
                 meta[reconcile.OVERRULES_KEY] = number
             self.changes.append(ImportedChange(structs.replace(merged, meta=fields.encode_meta(meta)), number))
 
-    def _apply_edits(self, statement: Statement, linked: LinkedFact, edits: dict[str, Any]) -> None:
+    def _apply_edits(self, statement: FileGroup, linked: LinkedFact, edits: dict[str, Any]) -> None:
         first = statement.files[0]
         fact = linked.fact
         before = linked.state
@@ -247,17 +247,17 @@ class TeamPlan:
             self._revise(fact, state, edits)
             self.revised += bool(edits)
 
-    def _find_origin(self, statement: Statement) -> TextOrigin | None:
+    def _find_origin(self, statement: FileGroup) -> TextOrigin | None:
         """Return the origin of a statement's oldest file. Older clients send none."""
         origins = filter(None, (self._origins.get(file.id) for file in statement.files))
         origin = min(origins, key=lambda one: one.micros, default=None)
         return origin and structs.replace(origin, author=sanitize_label(origin.author))
 
-    def _find_date(self, statement: Statement) -> str:
+    def _find_date(self, statement: FileGroup) -> str:
         origin = self._find_origin(statement)
         return times.from_micros(min(origin.micros, times.to_micros(self.now))) if origin else self.now
 
-    def _choose_start(self, statement: Statement, key: str | None, fact_id: str) -> str:
+    def _choose_start(self, statement: FileGroup, key: str | None, fact_id: str) -> str:
         """Return git's date, unless a former value of the key starts later. The value that starts last holds a key."""
         bindings = {"project": self._project, "key": key, "id": fact_id, "now": self.now}
         latest = key and query_value(self._tx, _LATEST_START, bindings)
@@ -288,7 +288,7 @@ class TeamPlan:
         new = RevisionContent(id=fact.id, project=self._project, salt=salt, dated=True, **values)
         self.changes.append(ImportedChange(new, fact.revision))
 
-    def _add(self, statement: Statement) -> str | None:
+    def _add(self, statement: FileGroup) -> str | None:
         """Store a new fact and return its id, unless another device forgot the file's text."""
         file = statement.files[0]
         if any(one.id in self._erased_files for one in statement.files):
