@@ -294,7 +294,7 @@ def test_facts_from_another_worktree_are_not_ended(home: Path, monkeypatch: pyte
     monkeypatch.chdir(main)
     drive(["import", "--discover", "--yes"])
 
-    assert [["Use SQLite."], *2 * [["Be kind.", "Use SQLite."]]] == said
+    assert 3 * [["Be kind.", "Use SQLite."]] == said
     assert ["Be kind."] == [text for facts in listed().values() for text in facts.values()]
 
 

@@ -6,7 +6,7 @@ import os
 import shutil
 import tempfile
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, suppress
 from functools import cache
 from operator import attrgetter
@@ -186,9 +186,10 @@ class _ChangedFiles:
         nested = await asyncio.to_thread(self._find_nested, changed)
         reports |= {file.name: report_skipped(file.path, _NESTED) for file in changed if file.name in nested}
         changed = [file for file in changed if file.name not in nested]
-        if any(file.name not in self._run.state.files for file in changed):
+        if new := {self._view.show(file.shown) for file in changed if file.name not in self._run.state.files}:
             # A moved file continues its history only if its former document has ended.
-            await self._end_gone(only_missing=True)
+            # A file also gets a new name at the same path, when its repository gets another remote.
+            await self._end_gone(lambda path: path in new or self._is_missing(Path(path)))
         for start in range(0, len(changed), _STEP_FILES):
             if not self._run.may_continue():
                 break
@@ -220,13 +221,13 @@ class _ChangedFiles:
         show = self._view.show
         state.problems |= {show(each.path): show(each.reason) for each in skipped if each.unread}
         state.problems |= {show(report.path): show(_describe_failure(report)) for report in reports if report.failed}
-        await self._end_gone(only_missing=False)
+        await self._end_gone(lambda _path: True)
         for name, file in state.files.items():
             if file.path in state.problems:
                 state.files[name] = structs.replace(file, stamp=UNSETTLED)
         return sum_reports(self._source.project, [*reports, *self._endings], skipped, dry_run=False)
 
-    async def _end_gone(self, *, only_missing: bool) -> None:
+    async def _end_gone(self, is_gone: Callable[[str], bool]) -> None:
         state = self._run.state
         failed = set(map(Path, state.problems))
         gone = [
@@ -234,7 +235,7 @@ class _ChangedFiles:
             for name, file in state.files.items()
             if name not in self._seen and name not in self._source.excluded and not self._is_in_other_worktree(file)
             if failed.isdisjoint((Path(file.path), *Path(file.path).parents))
-            if not only_missing or self._is_missing(Path(file.path))
+            if is_gone(file.path)
         ]
         for start in range(0, len(gone), _STEP_FILES):
             if not self._run.may_continue():
