@@ -11,6 +11,7 @@ from pathlib import Path
 from uuid import uuid4
 
 import apsw
+import httpx2
 import msgspec
 import pytest
 from msgspec import structs
@@ -279,6 +280,20 @@ def test_lost_private_database_shares_nothing(ana: Teammate, node: Node, role: s
     assert "replaced by an empty one" in ana.run("private", "enable")
     ana.store(word, "--project", "user")
     sync(ana)
+    assert not has_text(node.db, word)
+
+
+def test_api_key_cannot_import_privately(node: Node, word: str) -> None:
+    upload = {"paths": ("a.md", word.encode())}
+    headers = {"Authorization": f"Bearer {node.key}"}
+    reply = httpx2.post(
+        f"{node.url}/v1/import",
+        data={"request": json.dumps({"private": True})},
+        files=upload,
+        headers=headers,
+        trust_env=False,
+    )
+    assert "cannot import private facts" in reply.text
     assert not has_text(node.db, word)
 
 

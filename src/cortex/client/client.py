@@ -253,7 +253,8 @@ class Client:
         if isinstance(checked, ImportFiles):
             return cast("R", await import_into_node(self._send_request, checked, self._project, progress))
         if isinstance(checked, EndDocuments) and checked.private is False:
-            checked = structs.replace(checked, private=None)  # an older server does not know this field
+            ending: EndDocuments = checked  # an older server does not know the field `private`
+            return cast("R", await self._send_request(structs.replace(ending, private=None), progress=progress))
         if (sign := _SIGNED_LOCALLY.get(type(checked))) is not None:
             local_signer = LocalSigner(self._settings.home, self._settings.agent, self._send_request)
             if (signed := await sign(local_signer, checked)) is not None:

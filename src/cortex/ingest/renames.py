@@ -26,7 +26,9 @@ _FIRST_RECORDED = "SELECT min(recorded_at) FROM revision WHERE project_id = ?"
 async def follow_renames(settings: Settings, private: Context | None, renames: Sequence[ProjectRename]) -> None:
     """Move the private facts and the sources of renamed projects. It is safe to repeat."""
     for rename in renames:
-        since = private and await private.database.read(partial(_read_first_time, project=rename.old))
+        since = ""
+        if private is not None:
+            since = await private.database.read(partial(_read_first_time, project=rename.old))
         if since and since > rename.at:
             continue  # a new project has the old name
         if private and since:

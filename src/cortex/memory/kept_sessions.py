@@ -40,7 +40,7 @@ def make_session_key(session: str) -> str:
     return f"{KEY_PREFIX}{session[-8:]}"
 
 
-def is_saved_session(fact_type: str, key: str | None) -> bool:
+def is_saved_session(fact_type: str | None, key: str | None) -> bool:
     return fact_type == TYPE and (key or "").startswith(KEY_PREFIX)
 
 

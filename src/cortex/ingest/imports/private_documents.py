@@ -2,7 +2,7 @@
 
 from msgspec import structs
 
-from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, ListDocuments, list_all
+from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ImportedDocuments, ListDocuments, list_all
 from cortex.ops.private.files import BothFiles
 
 
@@ -25,15 +25,14 @@ async def list_documents(both: BothFiles, request: ListDocuments) -> ImportedDoc
 
 async def end_documents(both: BothFiles, request: EndDocuments) -> ImportedDocuments:
     """End each document where it is. If both databases have a name, it means the private document."""
-    result: ImportedDocuments
     if request.private or both.is_only_private(request):
-        result = await both.private(request)
+        result: ImportedDocuments = await both.private(request)
         return result
     if request.private is None:
         private = {each.name for each in await list_all(both.private, request.project)}
     else:
         private = set()
-    ended = {}
+    ended: dict[str, ImportedDocument] = {}
     for run, is_private in ((both.shared, False), (both.private, True)):
         if names := [name for name in request.names if (name in private) == is_private]:
             result = await run(structs.replace(request, names=names))

@@ -95,7 +95,7 @@ class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copi
 async def set_switches(settings: Settings, private: Context, **switches: bool) -> None:
     """Set `keeps_user` or `keeps_episodes` in the private database, and in the record next to it."""
     await asyncio.to_thread(private_record.update_record, settings, **switches)
-    await private.database.write(partial(private_record.write_switches, **switches))
+    await private.database.write(lambda tx: private_record.write_switches(tx, **switches))
 
 
 def list_own_logs(tx: Tx, ctx: Context) -> list[chain.LogState]:
