@@ -136,7 +136,7 @@ def is_undated(fact: Fact) -> bool:
 
 
 def _pair_similar(facts: Sequence[Fact], items: Sequence[Item], name: str) -> Iterator[tuple[str, Item]]:
-    """Pair facts and entries with mostly the same words, the most similar first."""
+    """Pair facts and entries with mostly the same words, the most similar first, and then in their order."""
     words = [likeness.split_words(item.content) for item in items]
     old_words = [likeness.split_words(fact.content) for fact in facts]
     # Column names and values that most rows share do not show which row is which.
@@ -147,14 +147,14 @@ def _pair_similar(facts: Sequence[Fact], items: Sequence[Item], name: str) -> It
         for word in own:
             holders[word].append(position)
     pairs = []
-    for fact, own in zip(facts, old_words, strict=True):
+    for rank, (fact, own) in enumerate(zip(facts, old_words, strict=True)):
         shared = Counter(position for word in own for position in holders.get(word, ()))
         for position, count in shared.most_common(_CANDIDATES):
             score = 2 * count / (len(own) + len(words[position]))
             if score >= likeness.LIKENESS_MIN and _can_replace(items[position], fact, name):
-                pairs.append((-score, fact.id, position))
+                pairs.append((-score, rank, fact.id, position))
     taken: set[str | int] = set()
-    for _, fact_id, position in sorted(pairs):
+    for _, _, fact_id, position in sorted(pairs):
         if taken.isdisjoint((fact_id, position)):
             taken.update((fact_id, position))
             yield fact_id, items[position]

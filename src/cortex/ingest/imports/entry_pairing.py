@@ -121,7 +121,7 @@ class EntryPairing:
         recent = times.add_seconds(self._now, seconds=-MOVED_WITHIN_SECONDS)
         best: Pairs = {}
         for name in (task.name, *others):
-            old = own if name == task.name else self._read_vanished(name)
+            old = _keep_last_version(own if name == task.name else self._read_vanished(name))
             pairs = self._pair_edits(new, old, is_same_file=True)
             alike = [(ours, theirs) for ours, theirs in pairs.items() if _are_alike(ours, theirs)]
             is_linked = name == task.name or any(
@@ -235,6 +235,13 @@ def _pair_splits(new: list[NewEntry], old: list[OldEntry], pairs: Pairs) -> Pair
     if not owners:
         return {}
     return {one: owners[words] for one in new for words in sorted(sentences.collect(one.body)) if words in owners}
+
+
+def _keep_last_version(old: list[OldEntry]) -> list[OldEntry]:
+    """Leave out the entries that were deleted from a file before it vanished."""
+    ends = {one: one.statement.fact.valid_until for one in old if one.statement.has_lapsed}
+    last = max(filter(None, ends.values()), default=None)
+    return [one for one in old if ends.get(one) in (None, last)]
 
 
 def _rate_pairs(pairs: Pairs) -> tuple[int, int]:
