@@ -98,6 +98,8 @@ class DocumentUpdate:
         self._earlier: dict[int, str] = {}
         # The facts that ended when their next versions were stored.
         self._continued: set[str] = set()
+        # The projects of other files' dismissed facts whose entries are now in this file, by fact id.
+        self._arrived: dict[str, str] = {}
         # The file's last entry with its position, and the entries to store in place of the file's, by position.
         self._last: tuple[int, Entry | None] = (-1, None)
         self._substitutes: dict[int, Entry] = {}
@@ -222,6 +224,8 @@ class DocumentUpdate:
             verdict = task.judge(judge, (item, new), self._earlier.get(_hash_entry(item)) if self._earlier else None)
             if verdict.kept is not None:
                 self._seen.add(verdict.kept)
+            if verdict.dismissed is not None:
+                self._note_dismissed(tx, verdict.dismissed)
             if not verdict.reason:
                 accepted.append((item, verdict.new))
             if verdict.earlier or verdict.revisions or verdict.shared_id:
@@ -229,6 +233,12 @@ class DocumentUpdate:
         stored = self._find_copies(tx, accepted, now)
         own = set(map(id, stored))
         return stored, tuple(self._build_version(tx, one, now) for one in verdicts if id(one.new) in own)
+
+    def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
+        """Note a dismissed entry that came from another file. It leaves no fact here for its next edit to find."""
+        is_from_elsewhere = statements.find_document(statements.to_part(fact)) not in (None, self._task.name)
+        if is_from_elsewhere and not entry_marks.is_marked(tx, ENTRY_GONE, fact.id):
+            self._arrived[fact.id] = fact.project
 
     def _build_version(self, tx: Tx, verdict: Verdict, now: str) -> NewVersion:
         new = verdict.new
@@ -277,6 +287,8 @@ class DocumentUpdate:
     async def finish(self, run: ImportRun) -> None:
         """Apply the collected changes. Call this after all entries are compared and stored."""
         task = self._task
+        if not task.request.dry_run:
+            await document_endings.mark_gone(task.ctx, list(self._arrived.items()))
         if not (self._known.by_id or self._rewritten or self._shared):
             return
         rewrites, revisions = await task.ctx.database.read(self._plan_revisions)

@@ -39,7 +39,8 @@ class Verdict(NamedTuple):
     """What to do with an entry: store `new`, or skip it for a `reason`.
 
     `revisions` follow `new` at once, and repeat a person's changes. It continues the fact `earlier`, or the private
-    fact `shared_id` that was shared. `kept` is a fact that already stands for the entry.
+    fact `shared_id` that was shared. `kept` is a fact that already stands for the entry, and `dismissed`
+    one whose dismissal holds it back.
     """
 
     new: RevisionContent
@@ -49,6 +50,7 @@ class Verdict(NamedTuple):
     earlier: Fact | None = None
     shared_id: str | None = None
     kept: str | None = None
+    dismissed: Fact | None = None
 
 
 class UserDecisions:
@@ -152,7 +154,7 @@ class EntryJudge:
             return self._continue(new, earlier)
         same = self._find_same(new)
         if same is not None and same.decision == "dismissed":
-            return Verdict(new, same.dismissal)
+            return Verdict(new, same.dismissal, dismissed=same.fact)
         if earlier is not None:
             return self._continue(new, earlier)
         if same is None or histories.list_later(self._tx, same.fact.id):
@@ -201,7 +203,7 @@ class EntryJudge:
         if outcome.action == "add":
             return Verdict(new)
         if outcome.action == "hold":
-            return Verdict(new, source.dismissal or "it was retracted here")
+            return Verdict(new, source.dismissal or "it was retracted here", dismissed=source.fact)
         if outcome.action == "keep":
             return _skip_revised(new, earlier)
         return self._build_version(new, source, outcome)._replace(earlier=earlier.fact)
