@@ -116,10 +116,6 @@ def derive_secret(key: "NodeKey") -> bytes | None:
     return hmac.digest(key.read_seed(""), b"cortex-import-marks/v1", "sha256") if key.exists() else None
 
 
-def compute_mark(secret: bytes, part: FilePart) -> bytes:
-    return compute_marks(secret, part)[0]
-
-
 def compute_marks(secret: bytes, part: FilePart) -> list[bytes]:
     """Return all marks by which a forgotten part is recognized."""
     identities = filter(None, (part.identify(), part.identify_record()))
@@ -129,17 +125,6 @@ def compute_marks(secret: bytes, part: FilePart) -> list[bytes]:
 def hide_digest(key: "NodeKey", digest: bytes) -> bytes:
     """Return the keyed hash under which a file's digest is stored. A plain digest could confirm a guessed file."""
     return hmac.digest(key.read_seed(""), b"cortex-import-digest/v1" + digest, "sha256")
-
-
-def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
-    """Return the project's forgotten facts with this mark. Facts dropped by a restore match in every project."""
-    rows = tx.execute(
-        "SELECT m.fact_id FROM forgotten_part AS m LEFT JOIN fact AS f ON f.id = m.fact_id WHERE m.mark = ? AND"
-        " (f.erased_at IS NOT NULL AND f.project_id = (SELECT id FROM project WHERE name = ?)"
-        " OR NOT EXISTS (SELECT 1 FROM transactions WHERE subject = m.fact_id AND kind IN ('fact', 'revise')))",
-        (mark, project),
-    )
-    return [str(fact_id) for (fact_id,) in rows]
 
 
 def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
