@@ -33,10 +33,14 @@ def capture_rule(world: World) -> None:
 
 @action(has_lesson=(False, True))
 def end_session(world: World, *, has_lesson: bool) -> None:
-    (marker,) = world.expected.add("episode", is_private=True).state.markers
+    """End a session. Its episode is private on a device. Otherwise it is not, and neither is the lesson that it quotes."""
+    is_device = world.hub is not None
+    (marker,) = world.expected.add("episode", is_private=is_device).state.markers
     lines = _write_turn(f"Rename the flag. {_write_private_aside(world)}", f"The flag is now called {marker}.")
     if has_lesson:
         (marker,) = world.expected.add("lesson", is_private=True).state.markers
+        if not is_device:
+            world.expected.private.remove(marker)
         lines += _write_turn("Why does the build hang?", f"The root cause was a stale lock file in the {marker} cache.")
     transcript = world.name_file(".jsonl")
     transcript.write_text("".join(json.dumps(line) + "\n" for line in lines))
