@@ -44,7 +44,7 @@ class State:
     imported: Markers = ()
     is_private: bool = False
     is_pinned: bool = False
-    # True if the user rewrote the file's text, or also stored it by hand.
+    # True if the user rewrote the file's text, shared it, or also stored it by hand. It then outlives its file.
     is_adopted: bool = False
 
     def rewrite(self, markers: Markers) -> "State":

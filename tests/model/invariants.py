@@ -15,6 +15,8 @@ from cortex.memory.model import Fact
 FACTS_MAX = 500
 
 _RAW_MARKER = re.compile(MARKER.pattern.encode())
+# The databases that a restore replaced. `forget` must not change them: one may be the only copy of something else.
+_KEPT_COPY = re.compile(r"\.bak$|\.damaged-\d+")
 
 
 def require_none(kind: str, faults: Iterable[object]) -> None:
@@ -69,8 +71,7 @@ def check_files(world: World, database: Path, place: str = "") -> None:
     files = scan_folder(database.parent)
     shared = {path: markers for path, markers in files.items() if path.name in {database.name, f"{database.name}-wal"}}
     require_absent(f"LEAK{place}", world.expected.private, shared)
-    # `forget` must not change a `.bak` copy, which may be the only copy of something else.
-    live = {path: markers for path, markers in files.items() if ".bak" not in str(path.relative_to(database.parent))}
+    live = {path: markers for path, markers in files.items() if not _KEPT_COPY.search(path.name)}
     require_absent(f"SURVIVES{place}", world.expected.forgotten, live)
 
 

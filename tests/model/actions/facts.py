@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from tests.model.actions.registry import NothingToDoError, action, current, statements
 from tests.model.expected import Statement, write_sentence, write_text
-from tests.model.invariants import check_laptop
+from tests.model.invariants import check_laptop, require_absent, scan_folder
 from tests.model.world import World
 
 import cortex
@@ -76,7 +76,9 @@ def retract(world: World, statement: Statement) -> None:
 @action(statements(lambda each: each.state.ids), weight=3, version=("newest", "newest", "oldest"))
 def forget(world: World, statement: Statement, version: str) -> None:
     """Forget a statement, current or not, by any id that it has had."""
-    world.memory.forget(statement.id if version == "newest" else statement.state.ids[0])
+    receipt = world.memory.forget(statement.id if version == "newest" else statement.state.ids[0])
+    if receipt.state == "scrubbed":  # not even a `.bak` copy may have the text
+        require_absent("ALL-CLEAR", set(statement.state.history), scan_folder(world.state_folder))
     world.expected.forget(statement)
     world.removals += 1
 
@@ -112,7 +114,7 @@ def delete_other_project(world: World, *, is_private: bool) -> None:
 @action(current(lambda each: each.state.is_private and not each.is_personal and each.origin != "episode"), weight=2)
 def share_private(world: World, statement: Statement) -> None:
     world.memory.share_private([statement.id])
-    statement.change(is_private=False, ids=())
+    statement.change(is_private=False, is_adopted=True, ids=())
     world.expected.private -= set(statement.state.markers)  # its earlier versions stay private
 
 

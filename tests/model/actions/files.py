@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from tests.model.actions.registry import Targets, action, current, statements
 from tests.model.expected import Statement, write_sentence
-from tests.model.invariants import check_laptop, list_facts
+from tests.model.invariants import FACTS_MAX, check_files, check_laptop, list_facts
 from tests.model.sources import SOURCES, Source, Table
 from tests.model.world import World
 
@@ -41,7 +41,27 @@ def add_entry(world: World, source: Source, sentences: int) -> None:
     _save(source)
 
 
-@action(statements(lambda each: each.in_file), weight=5)
+def _is_published(statement: Statement) -> bool:
+    """Check whether the user shared this entry of a private file."""
+    return SOURCES[statement.origin].is_private and not statement.state.is_private and bool(statement.state.ids)
+
+
+@action(current(lambda each: each.in_file and _is_published(each)), weight=3, version=("private", "shared"))
+def edit_published_entry_and_forget(world: World, statement: Statement, version: str) -> None:
+    """Edit a private file after sharing its entry. The edit stays private, and `forget` erases both versions."""
+    marker = world.expected.create_marker(is_private=True)
+    statement.in_file = (*statement.in_file[:-1], marker)
+    _save(world.sources[statement.origin])
+    edited = [fact.id for fact in world.memory.list_facts(limit=FACTS_MAX) if marker in fact.content]
+    assert edited, f"LOST: {marker}"
+    check_files(world, world.shared_db)
+    world.memory.forget(edited[0] if version == "private" else statement.id)
+    world.expected.follow_file(statement)
+    world.expected.forget(statement)
+    world.removals += 1
+
+
+@action(statements(lambda each: each.in_file and not _is_published(each)), weight=5)
 def edit_entry(world: World, statement: Statement) -> None:
     """Rewrite the last sentence of a section, row or note, whatever the user has done to its fact."""
     source = world.sources[statement.origin]
@@ -69,7 +89,7 @@ def delete_entry(world: World, statement: Statement) -> None:
 def restate_and_delete_entry(world: World, statement: Statement) -> None:
     """Store a file's text by hand, then delete it from the file. The fact must stay."""
     fact = list_facts(world.memory)[statement.state.markers]
-    world.memory.store(fact.content, type=fact.type, private=statement.state.is_private or None)
+    world.memory.store(fact.content, type=fact.type, key=fact.key, private=statement.state.is_private or None)
     statement.change(is_adopted=True)
     delete_entry(world, statement)
 
