@@ -63,6 +63,7 @@ class Statement:
     in_file: Markers = ()
     is_personal: bool = False
     key: str | None = None
+    replaces: "Statement | None" = None
     # Other acceptable results of the last action. The next check adopts the one that it finds.
     alternatives: list[State] = field(default_factory=list)
 

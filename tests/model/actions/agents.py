@@ -51,7 +51,7 @@ def end_session(world: World, *, has_lesson: bool) -> None:
 def record_episodes(world: World) -> None:
     """Record two similar episodes, from which Cortex derives a pattern that quotes them."""
     for _ in range(2):
-        lesson = write_text(world.expected.add("episode").state.markers)
+        lesson = write_text(world.expected.add("episode", is_private=world.hub is not None).state.markers)
         world.memory.record_episode("Count the stock", outcome="success", lessons=[lesson], at=[])
     world.memory.draw_patterns()
 

@@ -51,6 +51,7 @@ def replace(world: World, old: Statement, *, is_private: bool) -> None:
     new = world.expected.add("hand", is_private=is_private or old.state.is_private)
     world.memory.store(write_text(new.state.markers), replaces=[old.id], private=is_private or None)
     new.change(is_pinned=old.state.is_pinned)
+    new.replaces = old
     old.change(status="replaced")
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import apsw
 from tests.model.actions.registry import action
-from tests.model.expected import State, write_sentence
+from tests.model.expected import State, Statement, write_sentence
 from tests.model.invariants import list_facts, require_none, sync_and_check, sync_hub
 from tests.model.world import Backup, World
 
@@ -46,15 +46,38 @@ def _stop_work(world: World) -> None:
     world.close_memory()
 
 
+def _list_survivors(world: World, backup: Backup) -> set[Statement]:
+    """Return the statements that a restore leaves as they are: the hub has them, or the backup lacks their database."""
+    stored = [statement for statement in world.expected.statements if statement.state.status != "absent"]
+    return {each for each in stored if (not backup.has_private if each.state.is_private else world.hub is not None)}
+
+
+def _list_replacements(world: World, backup: Backup) -> list[Statement]:
+    """Return the replacements that were stored since the backup, oldest first."""
+    stored = (each for each in world.expected.statements if each.replaces and each.state.status != "absent")
+    return sorted((each for each in stored if each not in backup.states), key=lambda each: each.number)
+
+
 def _expect_backup(world: World, backup: Backup) -> None:
     """Roll the expectations back. The hub returns what it has, and files are read again."""
+    survivors = _list_survivors(world, backup)
+    # A replacement is never undone by half: if one of its two sides survives, so does the other.
+    replacements = _list_replacements(world, backup)
+    for new in replacements:
+        if new.replaces in survivors and new.state.is_private:
+            survivors.add(new)
+    still_replaced: set[Statement] = set()
+    for new in reversed(replacements):
+        if new in still_replaced or (new in survivors and new.is_current):
+            still_replaced.add(new.replaces)
     for statement in world.expected.statements:
         is_private = statement.state.is_private
-        is_kept = not backup.has_private if is_private else world.hub is not None
-        if not is_kept:
+        if statement not in survivors:
             source = world.sources.get(statement.origin)
             absent = State(is_private=source.is_private if source else is_private)
             world.expected.roll_back(statement, backup.states.get(statement, absent))
+            if statement in still_replaced and statement.is_current:
+                statement.change(status="replaced")
             world.expected.follow_file(statement)
     world.export = backup.export
     if backup.has_private:
