@@ -332,6 +332,18 @@ def test_a_cut_off_file_changes_nothing(notes: Notes, name: str, text: str) -> N
         assert report.exit_code == 1, data[:size]
 
 
+@pytest.mark.parametrize("removal", ["retract", "forget"])
+@pytest.mark.parametrize("start", ["id,text\n1,", "text\n"])
+@pytest.mark.parametrize("name", ["a.csv", "moved.csv"])
+def test_a_cut_revives_no_part_of_a_removed_row(notes: Notes, removal: str, start: str, name: str) -> None:
+    notes.write({"a.csv": f"{start}{REFUNDS}\n"})
+    getattr(notes.memory, removal)(notes.find("Refunds").id)
+    assert notes.write({name: f"{start}{REFUNDS}"}).complete
+
+    assert not notes.write({name: f"{start}Refunds are allowed"}).complete
+    assert notes.list_texts() == []
+
+
 def test_a_finished_line_may_be_shortened(notes: Notes) -> None:
     notes.write({"a.csv": f"id,text\n1,{REFUNDS}\n"})
 

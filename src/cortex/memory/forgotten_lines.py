@@ -187,6 +187,10 @@ class ForgottenLines:
         """Check whether a fact of this entry was forgotten."""
         return bool(self._find(_hash(self._secret, b"entry", [name]), project))
 
+    def has_opening(self, words: Words, project: str) -> bool:
+        """Check whether a forgotten line began like these words."""
+        return bool(self._find(_hash(self._secret, b"opening", words[:PHRASE_WORDS_MIN]), project))
+
     def find_shared(self, new: RevisionContent) -> tuple[str, bool] | None:
         """Return the private id of an entry that was shared, and whether the entry's text is still the same."""
         if not self._shared:

@@ -20,6 +20,9 @@ from cortex.memory.model import Fact
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.time_view import TimeView
 
+# The end of the `format` of a run whose file had no final line break.
+OPEN_ENDED = "+open"
+
 _IDS_PER_QUERY = 1_000
 _PROJECT = "(SELECT id FROM project WHERE name = :project)"
 # Exported Markdown has ids of its own, and `import_edits` merges it.
@@ -90,6 +93,11 @@ class DocumentIndex:
     def list_names(self, tx: Tx) -> set[str]:
         """Return the names of the files that may have facts other than sections."""
         return {*self._read_marked(tx), *self._read_runs(tx)}
+
+    def find_last_format(self, tx: Tx, name: str) -> str | None:
+        """Return the `format` of the last run that stored facts from a file."""
+        runs = self._read_runs(tx).get(name)
+        return max(runs, key=lambda run: (run.log, run.idx)).format if runs else None
 
     def find_record(self, tx: Tx, key_ending: str, content: str) -> str | None:
         """Return the key of a fact that any file has under this record id, with this text."""

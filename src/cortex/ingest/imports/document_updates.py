@@ -91,6 +91,7 @@ class DocumentUpdate:
         # Facts from other files that this file contains too.
         self._shared: dict[str, Fact] = {}
         self._has_past = bool(self._known.ids or task.decisions.read_past(tx, task.project))
+        self._has_past |= bool(task.open_line and task.decisions.read_forgotten(tx, task.ctx))
         self._outlived = entry_marks.list_marked(tx, ENTRY_GONE) if self._known.ids else set()
         # The entries to pair, and by the hash of each paired entry, the fact of its earlier version.
         self._unpaired: list[Item] = []
@@ -113,11 +114,8 @@ class DocumentUpdate:
         held, error = await asyncio.to_thread(self._survey, entries)
         for fact_id in self._seen.intersection(self._undated):  # another entry still has the date
             self._earlier.pop(_hash_entry(self._undated[fact_id]), None)
-        line = ""
-        if self._known.by_id:
-            line = await asyncio.to_thread(suspect_files.read_open_line, self._task.path, self._task.format)
-        if self._unpaired or line:
-            await self._task.ctx.database.read(lambda tx: self._pair(tx, line))
+        if self._unpaired or self._task.open_line:
+            await self._task.ctx.database.read(self._pair)
         return self._substitute(await read_again() if held is None else held, error)
 
     def _survey(self, entries: Iterator[Entry]) -> tuple[list[Entry] | None, CortexError | None]:
@@ -145,14 +143,14 @@ class DocumentUpdate:
         if error is not None:
             raise error
 
-    def _pair(self, tx: Tx, open_line: str) -> None:
+    def _pair(self, tx: Tx) -> None:
         task = self._task
         pairing = EntryPairing(tx, task, self._known.now, self._kept_threads)
         unseen = (one for one in self._known.ids if one not in self._seen and one not in self._undated)
         old = [one for one in pairing.read_entries(unseen) if self._may_continue(one)]
         pairs = pairing.pair([self._describe_new(tx, item) for item in self._unpaired], old)
-        if open_line:
-            self._check_end(tx, open_line, old, pairs)
+        if task.open_line:
+            self._check_end(tx, old, pairs)
         unrelated = 0 if task.request.replace else suspect_files.count_unrelated(pairs, len(self._seen))
         if unrelated > 1:
             raise Conflict(
@@ -176,10 +174,12 @@ class DocumentUpdate:
         if forgotten := task.decisions.read_forgotten(tx, task.ctx):
             with suppress(CortexError):  # `accept` reports it
                 rest = forgotten.remove_from(tx, self._add_mark(item, task.decide(item, self._now)))
-                part = part._replace(content=rest.content) if rest else part
+                if rest is None:
+                    return NewEntry(part, item, is_forgotten=True)
+                part = part._replace(content=rest.content)
         return NewEntry(part, item)
 
-    def _check_end(self, tx: Tx, line: str, old: list[OldEntry], pairs: Pairs) -> None:
+    def _check_end(self, tx: Tx, old: list[OldEntry], pairs: Pairs) -> None:
         """If the file is cut off, skip its last entry and keep the facts of the missing ones."""
         position, last = self._last
         new = next((one for one in pairs if one.item is last), None)
@@ -191,7 +191,16 @@ class DocumentUpdate:
         paired = set(pairs.values())
         lacking = (one.statement for one in old if one not in paired)
         missing = [one.entry for one in lacking if not statements.is_loose(tx, one)]
-        if (known and known.is_edited) or not suspect_files.is_cut_off(line, last, own, missing):
+        if known is not None and known.is_edited:
+            return
+        compared = structs.replace(new.item, content=new.part.content) if new else last
+        is_cut_off = suspect_files.is_cut_off(self._task.open_line, compared, own, missing)
+        if not is_cut_off and own is None and isinstance(last, Item):
+            unpaired = self._describe_new(tx, last)
+            is_cut_off = not unpaired.is_forgotten and suspect_files.ends_in_removed_text(
+                tx, self._task, unpaired, self._known.now
+            )
+        if not is_cut_off:
             return
         self._is_damaged = self._is_cut_off = True
         if isinstance(last, Item | Skip):

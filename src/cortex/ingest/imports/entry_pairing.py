@@ -41,6 +41,7 @@ class NewEntry(_Side):
     """An entry that no fact has yet. Its `part` is without the forgotten lines."""
 
     item: Item
+    is_forgotten: bool = False
 
 
 @dataclass(eq=False)

@@ -28,6 +28,7 @@ from cortex.ingest.imports import (
     import_cortex4_votes,
     import_edits,
     renamed_projects,
+    suspect_files,
 )
 from cortex.ingest.imports.document_updates import DocumentUpdate
 from cortex.ingest.imports.import_changes import NewVersion, VersionsImported
@@ -137,6 +138,7 @@ async def _open_entries(task: ImportTask) -> Iterator[Entry]:
 
 async def _import_entries(task: ImportTask) -> None:
     entries = await _open_entries(task)
+    task.open_line = await asyncio.to_thread(suspect_files.read_open_line, task.path, task.format)
     document = await document_updates.begin_update(task)
     writer = _BatchWriter(task, await _begin_run(task), document)
     damage = None if task.request.dry_run else await _read_trust(task)

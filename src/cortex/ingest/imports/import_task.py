@@ -15,7 +15,7 @@ from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.notes.exported import ExportedItem
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports import renamed_projects
-from cortex.ingest.imports.document_facts import DocumentIndex
+from cortex.ingest.imports.document_facts import OPEN_ENDED, DocumentIndex
 from cortex.ingest.imports.import_cortex4_votes import VotesImport
 from cortex.ingest.imports.import_decisions import EntryJudge, UserDecisions, Verdict
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skipped
@@ -65,6 +65,8 @@ class ImportTask:
         self.index = index or DocumentIndex(project)
         # The SHA-256 of the file, once a run has begun. It is never stored.
         self.file_digest = b""
+        # The end of the file's last line, if no line break follows it.
+        self.open_line = ""
         self.skips: list[Skipped] = []
         # The agents and votes of a Cortex 4 database.
         self.trust: VotesImport | None = None
@@ -190,9 +192,10 @@ class ImportTask:
         except OSError as error:
             raise Unavailable(f"cannot read {self.path} ({error.strerror})", "check its permissions") from None
         digest = b"" if self.request.dry_run else import_marks.hide_digest(self.ctx.node_key, self.file_digest)
+        ending = OPEN_ENDED if self.open_line else ""
         return ImportRun(
             id=self.ctx.new_id(), project=self.project, name=self.name, digest=digest, salt=self.ctx.new_salt(),
-            format=f"{self.format}:{hashlib.sha256(variant.encode()).hexdigest()[:16]}",
+            format=f"{self.format}:{hashlib.sha256(variant.encode()).hexdigest()[:16]}{ending}",
             position=0, stored=0, duplicates=0, skipped=0, finished=False,
         )  # fmt: skip
 

@@ -153,6 +153,7 @@ class PastEntries:
         self._read_until = ""
         self._by_identity: dict[bytes, dict[str, None]] = defaultdict(dict)
         self._outlived: dict[Words, dict[str, None]] | None = None
+        self._outlived_texts: dict[str, str] | None = None
         self._clues_read_until = ""
         self._documents_by_clue: dict[Hashable, dict[str, None]] = defaultdict(dict)
 
@@ -181,16 +182,23 @@ class PastEntries:
         """Return the facts that had this text in a revision that is no longer current, oldest first."""
         return list(self._by_identity.get(_hash_part(part), ())) if self else []
 
-    def list_outlived(self, tx: Tx, text: str, now: str) -> list[str]:
-        """Return the corrected and dismissed facts whose entries have left their files, and overlap with a text."""
-        if self._outlived is None:
-            self._outlived = defaultdict(dict)
+    def read_outlived(self, tx: Tx, now: str) -> dict[str, str]:
+        """Map the corrected and dismissed facts whose entries have left their files to the texts of those entries."""
+        if self._outlived_texts is None:
+            self._outlived_texts = {}
             for fact_id in sorted(entry_marks.list_marked(tx, ENTRY_GONE)):
                 statement = None if histories.list_later(tx, fact_id) else read_statement(tx, fact_id, now)
                 if statement is not None and statement.fact.project == self._project:
-                    last_read = statement.describe().last_read
-                    for words in (*list_distinctive(last_read), *record_values.collect_values(last_read)):
-                        self._outlived[words][fact_id] = None
+                    self._outlived_texts[fact_id] = statement.describe().last_read
+        return self._outlived_texts
+
+    def list_outlived(self, tx: Tx, text: str, now: str) -> list[str]:
+        """Return the facts of `read_outlived` that share a sentence or a value with a text."""
+        if self._outlived is None:
+            self._outlived = defaultdict(dict)
+            for fact_id, last_read in self.read_outlived(tx, now).items():
+                for words in (*list_distinctive(last_read), *record_values.collect_values(last_read)):
+                    self._outlived[words][fact_id] = None
         if not self._outlived:
             return []
         holders = (self._outlived.get(words) for words in (*list_distinctive(text), *record_values.collect_cells(text)))

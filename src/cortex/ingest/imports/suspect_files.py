@@ -6,11 +6,14 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from cortex.base import times
+from cortex.db.connect import Tx
 from cortex.importers import decoding, likeness
 from cortex.importers.items import Entry, Item, Skip
 from cortex.ingest.imports import known_facts
+from cortex.ingest.imports.document_facts import OPEN_ENDED
 from cortex.ingest.imports.entry_pairing import NewEntry, OldEntry, Pairs
-from cortex.memory import record_values
+from cortex.ingest.imports.import_task import ImportTask
+from cortex.memory import record_values, text_lines
 from cortex.memory.model import Fact
 
 CUT_OFF = "the file seems to be cut off here, so its earlier facts stay; if it is complete, end it with a line break"
@@ -64,6 +67,25 @@ def is_cut_off(line: str, last: Entry | None, own: Fact | None, missing: list[Fa
         start = re.sub(r"[^ -~]{1,3}$", "", start)
     texts = [_flatten(fact.content) for fact in ([own] if own else missing)]
     return any(text.startswith(start) and text.rstrip(".)") != start for text in texts)
+
+
+def ends_in_removed_text(tx: Tx, task: ImportTask, last: NewEntry, now: str) -> bool:
+    """Check whether a file has lost its final line break, and ends inside an entry that has no fact in it."""
+    before = task.index.find_last_format(tx, task.name)
+    if (before or "").endswith(OPEN_ENDED) or task.open_line.endswith(tuple('.!?"')) or task.request.restore_forgotten:
+        return False
+    outlived = task.decisions.read_past(tx, task.project).read_outlived(tx, now).values()
+    if last.body not in outlived and any(text.startswith(last.body) for text in outlived):
+        return before is not None or last.part.is_record
+    forgotten = task.decisions.read_forgotten(tx, task.ctx)
+    lines = [line for sentence in text_lines.split_sentences(last.body) for line in sentence]
+    if not (forgotten and lines) or (before is None and not last.part.is_record):
+        return False
+    # Only the first words of a forgotten line are known, and the cut may be inside them.
+    is_same_entry = forgotten.has_entry(last.part.key or "", task.project)
+    return is_same_entry or any(
+        forgotten.has_opening(words, task.project) for words in (lines[-1].words, lines[-1].value)
+    )
 
 
 def count_unrelated(pairs: Pairs, unchanged: int) -> int:
