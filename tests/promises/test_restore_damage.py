@@ -212,7 +212,6 @@ def test_kill_at_every_step(home: Path, is_damaged: bool) -> None:
         reset_home(home)
     after = observe()
 
-    print(f"{len(states)} kills")
     assert all(old != new for old, new in zip(before, after, strict=True))
     assert [before] + [after] * (len(states) - 1) == states
 

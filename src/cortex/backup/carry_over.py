@@ -31,6 +31,7 @@ from cortex.memory import (
     private_record,
     projects,
     replacements,
+    team,
 )
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
@@ -325,9 +326,11 @@ class CarryOver:
     def _read_last_entry(self, fact_id: str) -> Fact | None:
         """Return the last revision that an import wrote of a fact. The next import compares with it."""
         current = self._side.current
-        if current is None or not (numbers := self._side.list_imported_numbers(fact_id)):
+        if current is None:
             return None
-        return next((one for one in lookup.read_history(current, fact_id) if one.revision == numbers[-1]), None)
+        numbers = self._side.list_imported_numbers(fact_id)
+        revisions = reversed(lookup.read_history(current, fact_id))
+        return next((one for one in revisions if one.revision in numbers or _matches_team_file(one)), None)
 
     def _adapt_copy(self, tx: Tx, fact: Fact) -> Fact:
         """Prepare a newer fact for the backup. Another node may have it, and one id cannot begin in two logs."""
@@ -349,6 +352,10 @@ class CarryOver:
             from cortex.memory.replication.settle import settle_own_entries
 
             settle_own_entries(tx, state.id, log.opened.size)
+
+
+def _matches_team_file(fact: Fact) -> bool:
+    return team.META_KEY in (fact.meta or ()) and not team.list_caveats(fact.content, fact.meta)
 
 
 def _build_revision(fact: Fact) -> RevisionContent:

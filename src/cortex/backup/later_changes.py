@@ -18,7 +18,17 @@ from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import CONTINUED_BY, UNDO_STEP, is_of_kind_sql
-from cortex.memory import change_order, histories, import_marks, marks, private_record, projects, replacements, slots
+from cortex.memory import (
+    change_order,
+    histories,
+    import_marks,
+    marks,
+    private_record,
+    projects,
+    replacements,
+    slots,
+    team,
+)
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import undo_log
 from cortex.settings.project_detection import USER
@@ -151,7 +161,10 @@ class Side:
         if import_marks.is_import_entry(self.current, version.log, version.idx):
             return False
         later = self.find_later(fact_id)
-        return later is None or bool(self.list_imported_numbers(later))
+        if later is None or self.list_imported_numbers(later):
+            return True
+        first_text = "SELECT content FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
+        return query_value(self.current, first_text, (later,)) not in (version.content, None)
 
     def list_imported_numbers(self, fact_id: str) -> list[int]:
         """List the numbers of a fact's revisions that an import wrote."""
@@ -164,7 +177,9 @@ class Side:
         """List the newer entries of files that a person retracted. Without them, the next import would revive them."""
         if self.is_other_memory:
             return []
-        newer = dict.fromkeys(one.id for one in self.list_newer() if one.list_documents())
+        newer = dict.fromkeys(
+            one.id for one in self.list_newer() if one.list_documents() or one.read_meta(team.META_KEY)
+        )
         return [fact_id for fact_id in newer if self.is_dismissed(fact_id)]
 
     @cached_property
