@@ -337,7 +337,7 @@ def test_concurrent_searches_import_once(notes: Path) -> None:
     write(notes / "a.md", "Use Node 22.\n")
     searches = [subprocess.Popen([*PATIENT_CORTEX, "search", "Node"], stdout=subprocess.PIPE) for _ in range(3)]
     assert all(b"Node 22" in each.communicate()[0] for each in searches)
-    assert 2 == len(drive(["export", "--history"])[1].splitlines())
+    assert 3 == len(drive(["export", "--history"])[1].splitlines())  # the old text, its end, and the new text
 
 
 def test_reader_without_write_access_sees_the_last_import(notes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
