@@ -38,6 +38,8 @@ class State:
     markers: Markers = ()
     # The markers of all its versions, which `forget` must erase.
     history: frozenset[str] = frozenset()
+    # The sentences that the user retracted. They stay out, although the file may still have them.
+    retracted: frozenset[str] = frozenset()
     # The ids under which it was listed, oldest first.
     ids: tuple[str, ...] = ()
     # The text that its file had when Cortex last read it.
@@ -77,6 +79,9 @@ class Statement:
 
     def change(self, **fields: object) -> None:
         self.state = replace(self.state, **fields)
+
+    def retract(self) -> None:
+        self.change(status="retracted", retracted=self.state.retracted.union(self.state.markers, self.in_file[-1:]))
 
 
 @dataclass
@@ -133,7 +138,7 @@ class Expected:
             return
         statement.change(imported=statement.in_file)
         before = statement.state
-        markers = tuple(marker for marker in statement.in_file if marker not in self.forgotten)
+        markers = tuple(marker for marker in statement.in_file if marker not in self.forgotten | before.retracted)
         if not markers:
             if statement.is_current and not before.is_adopted:
                 statement.change(status="dropped")
@@ -154,5 +159,5 @@ class Expected:
         statement.state = saved
         if saved.history & self.forgotten or now.status == "forgotten":
             self.forget(statement)
-        elif now.status == "retracted" and saved.status != "absent":
-            statement.change(status="retracted")
+        if now.retracted - saved.retracted:
+            statement.change(status="retracted", retracted=now.retracted)

@@ -70,7 +70,7 @@ def unpin(world: World, statement: Statement) -> None:
 @action(current(), weight=2)
 def retract(world: World, statement: Statement) -> None:
     world.memory.retract(statement.id)
-    statement.change(status="retracted")
+    statement.retract()
     world.removals += 1
 
 
@@ -92,7 +92,7 @@ def remove_several(world: World, method: str) -> None:
         if method == "forget_many":
             world.expected.forget(statement)
         else:
-            statement.change(status="retracted")
+            statement.retract()
     world.removals += 1
 
 
@@ -139,7 +139,7 @@ def review(world: World, statement: Statement, decision: str, *, undo: bool) -> 
     if decision == "edit":
         text = world.expected.correct(statement)
     else:
-        statement.change(status="retracted")
+        statement.retract()
     result = world.memory.review_decide([item.id], decision, text=text)
     assert result.ok, f"REFUSED: {result}"
     if not undo:
@@ -148,7 +148,7 @@ def review(world: World, statement: Statement, decision: str, *, undo: bool) -> 
     check_laptop(world)
     result = world.memory.review_undo()
     assert result.ok, f"REFUSED: {result}"
-    statement.change(status="current", markers=before.markers, is_adopted=before.is_adopted)
+    statement.change(status="current", markers=before.markers, is_adopted=before.is_adopted, retracted=before.retracted)
 
 
 @action(when=current(lambda each: not each.is_personal))

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from tests.model.actions.registry import Targets, action, current, statements
 from tests.model.expected import Statement, write_sentence
-from tests.model.invariants import FACTS_MAX, check_files, check_laptop, list_facts
+from tests.model.invariants import FACTS_MAX, check_files, check_laptop, list_facts, require_none
 from tests.model.sources import SOURCES, Source, Table
 from tests.model.world import World
 
@@ -61,7 +61,21 @@ def edit_published_entry_and_forget(world: World, statement: Statement, version:
     world.removals += 1
 
 
-@action(statements(lambda each: each.in_file and not _is_published(each)), weight=5)
+def _is_dismissed_note(statement: Statement) -> bool:
+    return statement.origin == "memory" and not statement.is_current
+
+
+@action(statements(lambda each: each.in_file and _is_dismissed_note(each) and not _is_published(each)), weight=2)
+def edit_dismissed_note(world: World, statement: Statement) -> None:
+    """Let the client extend a note that the user removed. Hooks may ignore it, but must not bring its old text back."""
+    removed = statement.in_file
+    statement.in_file = (*removed, world.expected.create_marker(is_private=True))
+    _save(world.sources["memory"])
+    require_none("REVIVED", (markers for markers in list_facts(world.memory) if set(markers) & set(removed)))
+    delete_entry(world, statement)
+
+
+@action(statements(lambda each: each.in_file and not _is_published(each) and not _is_dismissed_note(each)), weight=5)
 def edit_entry(world: World, statement: Statement) -> None:
     """Rewrite the last sentence of a section, row or note, whatever the user has done to its fact."""
     source = world.sources[statement.origin]

@@ -34,7 +34,7 @@ def change_on_hub(world: World, statement: Statement, change: str) -> None:
         statement.change(is_pinned=True)
     else:
         world.colleague.retract(statement.id)
-        statement.change(status="retracted")
+        statement.retract()
         world.removals += 1
     sync_and_check(world)
 
