@@ -199,3 +199,15 @@ def test_conflict_copies_are_skipped(ana: Teammate, how: tuple[str, ...]) -> Non
 @pytest.mark.parametrize("name", ["conflict.md", "merge-conflicts.md", "Sudan (conflict).md", "db_backup_2024.md"])
 def test_ordinary_name_is_no_conflict_copy(name: str) -> None:
     assert not is_conflict_copy(name)
+
+
+def test_restore_of_a_lost_database_undoes_a_rename_for_followed_files(ana: Teammate) -> None:
+    backup = str(ana.home / "backup.db")
+    ana.run(*FOLDER)
+    ana.run("backup", backup)
+    ana.run("project", "rename", "acme/shop", "store")
+    Path(ana.ask("status")["path"]).unlink()
+    ana.run("restore", backup)
+    assert len(ana.ask("list", "--all-projects")["facts"]) == 1
+    write(ana, RULES, NEW)
+    assert list_texts(ana) == [NEW]

@@ -57,7 +57,11 @@ def _stage_folder(staging: Staging, folder: Path, saved: Mapping[Path, bytes], l
     """Stage one list. The list on this machine is newer than the backup's, unless it belongs to another memory."""
     current = _decode_list(_read_file(folder / _LIST))
     side = later.shared if later.shared.is_restored else later.private
+    in_backup = _decode_list(saved.get(folder / _LIST, b"[]"))
     former_names = later.shared.former_projects
+    if later.shared.is_restored and later.shared.current is None:  # only the two lists still show a later rename
+        projects = {one.id: one.project for one in in_backup or ()}
+        former_names = {one.project: projects[one.id] for one in current or () if one.id in projects}
     listed = [structs.replace(one, project=former_names.get(one.project, one.project)) for one in current or ()]
     moved = later.map_moved_documents() if listed else {}
     for source in listed:
@@ -68,7 +72,6 @@ def _stage_folder(staging: Staging, folder: Path, saved: Mapping[Path, bytes], l
         _stage_state(staging, path, earlier | known)
     known_ids = {one.id for one in listed}
     known_places = {(one.kind, one.path, one.project) for one in listed}
-    in_backup = _decode_list(saved.get(folder / _LIST, b"[]"))
     if in_backup is None:
         yield f"the backup's list of followed files is damaged; {_ADVICE} for each"
     for source in in_backup or ():
@@ -103,7 +106,9 @@ def _adopt_source(
 
 def _stage_state(staging: Staging, path: Path, known: dict[str, FollowedFile]) -> None:
     unstamped = {name: structs.replace(file, stamp=0) for name, file in known.items()}
-    staging.add_content(path, msgspec.msgpack.encode(SourceState(unstamped)))
+    before = sources.read_record(path, SourceState) or SourceState()
+    state = SourceState(unstamped, commit=before.commit, retired=before.retired)  # the clone is not restored
+    staging.add_content(path, msgspec.msgpack.encode(state))
     staging.add_file(path.with_suffix(".stamps"), None)
 
 
