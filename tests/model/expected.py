@@ -1,6 +1,7 @@
 """The reference model: what a user expects the memory to hold. It knows nothing of how Cortex works.
 
-Every sentence contains a unique marker such as `zq0007x`, by which it is traced through new ids, copies and raw files.
+Every sentence contains a unique marker, by which it is traced through new ids, copies and raw files. The marker
+`zq004007x` has the subject 4, which chooses the other words, and the serial number 7. An edit keeps the subject.
 """
 
 import re
@@ -11,15 +12,23 @@ Markers = tuple[str, ...]
 # A `dropped` statement was deleted from its file. An `absent` one is not in the database at all.
 Status = Literal["absent", "current", "dropped", "replaced", "retracted", "forgotten"]
 
-MARKER = re.compile(r"zq\d{4}x")
+MARKER = re.compile(r"zq\d{6}x")
 
-_THINGS = ("crate", "ladder", "pallet", "scanner", "trolley", "barrel", "toolbox")
-_PLACES = ("upper shelf", "loading ramp", "north balcony", "second floor", "packing table")
+# Unrelated sentences share few words, as in real notes. The lengths of these lists have no common factor.
+_WORDS = (
+    "Red Old Spare Heavy Narrow Wooden Rented Folding Painted Borrowed Electric",
+    "crate ladder pallet scanner trolley barrel toolbox printer forklift helmet bucket shelf drill",
+    "stands waits sits stays remains belongs rests",
+    "beside behind near under above",
+    "north south east west upper lower inner outer main",
+    "ramp balcony floor table gate dock office cellar garage kitchen stairs window yard roof hall lift porch",
+)
 
 
 def write_sentence(marker: str) -> str:
-    number = int(marker[2:6])
-    return f"The {_THINGS[number % len(_THINGS)]} {marker} is kept on the {_PLACES[number % len(_PLACES)]}."
+    subject = int(marker[2:5])
+    words = [choices[subject % len(choices)] for choices in map(str.split, _WORDS)]
+    return " ".join([*words[:2], marker, *words[2:]]) + "."
 
 
 def write_text(markers: Markers, separator: str = " ") -> str:
@@ -97,8 +106,9 @@ class Expected:
         self.counter += 1
         return self.counter
 
-    def create_marker(self, *, is_private: bool = False) -> str:
-        marker = f"zq{self.take_number():04}x"
+    def create_marker(self, *, is_private: bool = False, edits: str | None = None) -> str:
+        number = f"{self.take_number():03}"
+        marker = f"zq{edits[2:5] if edits else number}{number}x"
         if is_private:
             self.private.add(marker)
         return marker
@@ -122,7 +132,7 @@ class Expected:
 
     def correct(self, statement: Statement) -> str:
         """Rewrite the first sentence of a statement, and return its new text."""
-        marker = self.create_marker(is_private=statement.state.is_private)
+        marker = self.create_marker(is_private=statement.state.is_private, edits=statement.state.markers[0])
         statement.state = statement.state.rewrite((marker, *statement.state.markers[1:]))
         statement.change(is_adopted=True)
         return write_text(statement.state.markers)

@@ -1,8 +1,10 @@
 """The promises that must hold after every action. A failure's message starts with the kind of fault."""
 
+import os
 import re
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -51,15 +53,13 @@ def compare_facts(world: World, facts: dict[Markers, Fact], statements: list[Sta
         assert fact.project == project, f"STRANDED{place}: {markers} is in {fact.project}, not in {project}"
 
 
-def scan_folder(folder: Path) -> dict[Path, set[str]]:
+def scan_folder(folder: Path, *, with_copies: bool = False) -> dict[Path, set[str]]:
     """Return the markers in the raw bytes of every file. It does not ask Cortex which files it has."""
     markers = {}
-    for path in folder.rglob("*"):
-        try:
-            content = path.read_bytes() if path.is_file() else b""
-        except FileNotFoundError:  # a temporary file of a background thread
-            continue
-        markers[path] = {marker.decode() for marker in set(_RAW_MARKER.findall(content))}
+    for parent, _, names in os.walk(folder):
+        for path in (Path(parent, name) for name in names if with_copies or not _KEPT_COPY.search(name)):
+            with suppress(FileNotFoundError):  # a temporary file of a background thread
+                markers[path] = {marker.decode() for marker in set(_RAW_MARKER.findall(path.read_bytes()))}
     return markers
 
 
@@ -71,8 +71,7 @@ def check_files(world: World, database: Path, place: str = "") -> None:
     files = scan_folder(database.parent)
     shared = {path: markers for path, markers in files.items() if path.name in {database.name, f"{database.name}-wal"}}
     require_absent(f"LEAK{place}", world.expected.private, shared)
-    live = {path: markers for path, markers in files.items() if not _KEPT_COPY.search(path.name)}
-    require_absent(f"SURVIVES{place}", world.expected.forgotten, live)
+    require_absent(f"SURVIVES{place}", world.expected.forgotten, files)
 
 
 def _matches(state: State, statement: Statement, facts: dict[Markers, Fact]) -> bool:

@@ -18,6 +18,7 @@ from tests.cluster.sync.sites import Site
 from tests.model.expected import Expected, State, Statement
 
 import cortex
+from cortex.backup import archive
 from cortex.base import limits
 from cortex.base.system import child_process
 from cortex.cluster.sync.device import DeviceLoop
@@ -92,6 +93,9 @@ class World:
         # A sequence must replay exactly, so nothing may depend on a timer or on the machine's load.
         self._patch.setattr(DeviceLoop, "start", lambda _: None)
         self._patch.setattr(limits, "HOOK_SECONDS", 120)
+        # Deriving a backup's key is slow by design.
+        self._patch.setattr(archive, "KDF_PASSES", 1)
+        self._patch.setattr(archive, "KDF_MEMORY_BYTES", 1 << 20)
 
     @property
     def memory(self) -> Any:

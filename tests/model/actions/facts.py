@@ -79,7 +79,7 @@ def forget(world: World, statement: Statement, version: str) -> None:
     """Forget a statement, current or not, by any id that it has had."""
     receipt = world.memory.forget(statement.id if version == "newest" else statement.state.ids[0])
     if receipt.state == "scrubbed":  # not even a `.bak` copy may have the text
-        require_absent("ALL-CLEAR", set(statement.state.history), scan_folder(world.state_folder))
+        require_absent("ALL-CLEAR", set(statement.state.history), scan_folder(world.state_folder, with_copies=True))
     world.expected.forget(statement)
     world.removals += 1
 

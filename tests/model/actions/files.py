@@ -49,7 +49,7 @@ def _is_published(statement: Statement) -> bool:
 @action(current(lambda each: each.in_file and _is_published(each)), weight=3, version=("private", "shared"))
 def edit_published_entry_and_forget(world: World, statement: Statement, version: str) -> None:
     """Edit a private file after sharing its entry. The edit stays private, and `forget` erases both versions."""
-    marker = world.expected.create_marker(is_private=True)
+    marker = world.expected.create_marker(is_private=True, edits=statement.in_file[-1])
     statement.in_file = (*statement.in_file[:-1], marker)
     _save(world.sources[statement.origin])
     edited = [fact.id for fact in world.memory.list_facts(limit=FACTS_MAX) if marker in fact.content]
@@ -80,7 +80,8 @@ def edit_entry(world: World, statement: Statement) -> None:
     """Rewrite the last sentence of a section, row or note, whatever the user has done to its fact."""
     source = world.sources[statement.origin]
     is_overruled = statement.is_current and statement.state.markers[-1] != statement.in_file[-1]
-    statement.in_file = (*statement.in_file[:-1], world.expected.create_marker(is_private=source.is_private))
+    marker = world.expected.create_marker(is_private=source.is_private, edits=statement.in_file[-1])
+    statement.in_file = (*statement.in_file[:-1], marker)
     world.expected.follow_file(statement)
     statement.change(is_private=source.is_private)
     _save(source)
@@ -133,7 +134,7 @@ def add_column(world: World, table: Table) -> None:
 def truncate_table(world: World, table: Table) -> None:
     """Cut the file off inside its last sentence, as an interrupted copy does. Then complete it."""
     before = {fact.content for fact in list_facts(world.memory).values()}
-    table.path.write_text(table.format_file().rpartition(" on the ")[0])
+    table.path.write_text(table.format_file().rsplit(" ", 2)[0])
     after = {fact.content for fact in list_facts(world.memory).values()}
     assert before == after, f"TRUNCATED: {before ^ after}"
     _save(table)

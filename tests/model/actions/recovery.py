@@ -21,8 +21,7 @@ def list_saved_databases(world: World) -> list[Path]:
     return [world.shared_db, world.private_db] if world.backup.has_private else [world.shared_db]
 
 
-# Deriving the key of an encrypted backup is slow by design, so most backups are plain.
-@action(weight=3, is_encrypted=(*[False] * 9, True))
+@action(weight=2, is_encrypted=(False, False, False, True))
 def back_up(world: World, *, is_encrypted: bool) -> None:
     path = world.name_file(".backup")
     if is_encrypted:
@@ -104,7 +103,7 @@ def _resume_work(world: World, *, may_lack_removals: bool = False) -> None:
         sync_and_check(world)
 
 
-@action(when=lambda world: world.backup, weight=3)
+@action(when=lambda world: world.backup, weight=2)
 def restore(world: World) -> None:
     _stop_work(world)
     world.run_command("restore", world.backup.path)

@@ -186,7 +186,8 @@ class _ChangedFiles:
         nested = await asyncio.to_thread(self._find_nested, changed)
         reports |= {file.name: report_skipped(file.path, _NESTED) for file in changed if file.name in nested}
         changed = [file for file in changed if file.name not in nested]
-        if new := {self._view.show(file.shown) for file in changed if file.name not in self._run.state.files}:
+        if changed:
+            new = {self._view.show(file.shown) for file in changed if file.name not in self._run.state.files}
             # A moved file continues its history only if its former document has ended.
             # A file also gets a new name at the same path, when its repository gets another remote.
             await self._end_gone(lambda path: path in new or self._is_missing(Path(path)))
