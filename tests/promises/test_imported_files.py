@@ -162,6 +162,20 @@ def test_a_retraction_follows_a_section_into_another_file(notes: Notes) -> None:
         assert not notes.list_facts("Orlo")
 
 
+@pytest.mark.parametrize("is_corrected", [False, True])
+def test_a_later_section_does_not_continue_a_similar_deleted_one(notes: Notes, is_corrected: bool) -> None:
+    notes.write({"a.md": "## Red\n\nThe red crate is on the upper shelf.\n"})
+    notes.memory.pin(notes.find("red").id)
+    if is_corrected:
+        notes.correct("upper", "lower")
+    notes.write({"a.md": ""})
+
+    notes.write({"a.md": "## Blue\n\nThe blue crate is on the upper shelf.\n"})
+
+    assert not notes.find("blue").pinned
+    assert len(notes.list_facts("lower")) == is_corrected
+
+
 def test_a_similar_file_is_not_a_version(notes: Notes) -> None:
     notes.write({"a.md": open_at("a.md", 7)})
     notes.write({"a.md": FILES["a.md"]})

@@ -189,8 +189,7 @@ class DocumentUpdate:
             known = self._known.find(self._task.choose_project(last), last, last.content, last.key)
             own = next(reversed(lookup.read_history(tx, known.id)), None) if known else None
         paired = set(pairs.values())
-        lacking = (one.statement for one in old if one not in paired)
-        missing = [one.entry for one in lacking if not statements.is_loose(tx, one)]
+        missing = [one.statement.entry for one in old if one not in paired and not one.is_loose]
         if known is not None and known.is_edited:
             return
         compared = structs.replace(new.item, content=new.part.content) if new else last

@@ -46,9 +46,10 @@ class NewEntry(_Side):
 
 @dataclass(eq=False)
 class OldEntry(_Side):
-    """An entry as it was last read."""
+    """An entry as it was last read. It `is_loose` if an earlier import already found it missing."""
 
     statement: StoredStatement
+    is_loose: bool
 
 
 Pairs = dict[NewEntry, OldEntry]
@@ -71,22 +72,23 @@ class EntryPairing:
         latest: dict[str | None, OldEntry] = {}
         for one in sorted(found, key=lambda one: (one.entry.recorded_at, one.fact.id), reverse=True):
             if one.fact.id not in undone and self._task.ctx.reach.includes(one.fact.project):
-                old = OldEntry(statements.to_part(one.entry), one)
+                old = OldEntry(statements.to_part(one.entry), one, statements.is_loose(self._tx, one))
                 # Earlier Cortex versions left each edited entry behind under its key.
                 latest.setdefault(old.part.key if old.anchor else one.fact.id, old)
         return list(latest.values())
 
     def pair(self, new: list[NewEntry], old: list[OldEntry]) -> Pairs:
         """Pair entries with the file's own statements, and then with those of a file that has vanished."""
-        present = [one for one in old if not one.statement.has_lapsed]
+        present = [one for one in old if not one.is_loose]
+        loose = [one for one in old if one.is_loose]
         pairs = self._pair_edits(new, present, is_same_file=False)
         pairs |= _pair_splits([one for one in new if one not in pairs], present, pairs)
         new = [one for one in new if one not in pairs]
         if new and not self._kept_threads and self._has_vanished(present):
-            pairs |= self._pair_moved_file(new, [one for one in old if one.statement.has_lapsed])
+            pairs |= self._pair_moved_file(new, loose)
             new = [one for one in new if one not in pairs]
-        returned = _Matcher(new, [one for one in old if one.statement.has_lapsed], pairs)
-        returned.match_by(lambda one: one.anchor, _are_alike)
+        returned = _Matcher(new, loose, pairs)
+        returned.match_by(lambda one: one.anchor, _is_back)
         pairs |= returned.pairs
         return pairs | self._pair_outlived([one for one in new if one not in pairs], pairs)
 
@@ -108,7 +110,7 @@ class EntryPairing:
         return matcher.pairs
 
     def _has_vanished(self, entries: Iterable[OldEntry]) -> bool:
-        return all(one.statement.dismissal or statements.is_loose(self._tx, one.statement) for one in entries)
+        return all(one.statement.dismissal or one.is_loose for one in entries)
 
     def _pair_moved_file(self, new: list[NewEntry], own: list[OldEntry]) -> Pairs:
         """Find a vanished file with at least half of the same text, as git does. It may have had the same name."""
@@ -152,7 +154,7 @@ class EntryPairing:
         ids = set(itertools.chain.from_iterable(found)) - self._task.decisions.claimed
         old = self.read_entries(sorted(ids - {one.statement.fact.id for one in taken.values()}))
         pairs = self._pair_edits(new, old, is_same_file=True)
-        return {ours: theirs for ours, theirs in pairs.items() if _are_alike(ours, theirs)}
+        return {ours: theirs for ours, theirs in pairs.items() if _has_same_core(ours, theirs)}
 
 
 class _Matcher:
@@ -211,7 +213,8 @@ class _Matcher:
         """Pair a section whose heading and text both changed. It must have kept a sentence or its place in the file."""
         index: dict[Hashable, list[OldEntry]] = defaultdict(list)
         for old in self._old if self._new else ():
-            for trace in _list_traces(old, old.statement.entry.meta):
+            was_in_place = not (old.is_loose or old.statement.dismissal)
+            for trace in _list_traces(old, old.statement.entry.meta if was_in_place else None):
                 index[trace].append(old)
         for new in list(self._new) if index else ():
             traces = _list_traces(new, new.item.meta)
@@ -259,6 +262,17 @@ def _is_distinctive(text: str) -> bool:
 
 def _are_alike(new: NewEntry, old: OldEntry) -> bool:
     return (old.body in new.body and _is_distinctive(old.body)) or likeness.are_alike(new.body, old.body)
+
+
+def _is_back(new: NewEntry, old: OldEntry) -> bool:
+    """Check an entry under the anchor of a deleted one. A decision about that one applies whatever the new text is."""
+    return not old.statement.has_lapsed or _are_alike(new, old)
+
+
+def _has_same_core(new: NewEntry, old: OldEntry) -> bool:
+    if old.part.is_record and record_values.collect_values(old.body) <= record_values.collect_cells(new.body):
+        return True
+    return _are_alike(new, old) and not sentences.collect(new.body).isdisjoint(statements.list_distinctive(old.body))
 
 
 def _has_same_date(new: NewEntry, old: OldEntry) -> bool:
