@@ -19,17 +19,24 @@ from tests.model.expected import Expected, State, Statement
 
 import cortex
 from cortex.backup import archive
-from cortex.base import limits
 from cortex.base.system import child_process
+from cortex.base.system.child_process import start_process
 from cortex.cluster.sync.device import DeviceLoop
-from cortex.integrations.hooks import command
+from cortex.integrations.hooks import command, error_log
 
 if TYPE_CHECKING:
     from tests.model.sources import Source
 
 _RAM_DISK = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+_TIME_LIMITS = (
+    "cortex.base.limits.HOOK_SECONDS",
+    "cortex.cluster.sync.loop.CONFIRM_SECONDS",
+    "cortex.ingest.following.steps.REFRESH_SECONDS",
+    "cortex.integrations.hooks.unsaved_notes.UNSAVED_SECONDS",
+)
 _ENVIRONMENT = {
     "CORTEX_AGENT": "ana",
+    "CORTEX_CODE_ENABLED": "off",
     "CORTEX_EMBEDDER_KIND": "none",
     "CORTEX_RESIDENT": "off",
     "CORTEX_VERIFY_EVERY_SECONDS": "0",
@@ -92,7 +99,8 @@ class World:
         self._patch.chdir(self.work)
         # A sequence must replay exactly, so nothing may depend on a timer or on the machine's load.
         self._patch.setattr(DeviceLoop, "start", lambda _: None)
-        self._patch.setattr(limits, "HOOK_SECONDS", 120)
+        for name in _TIME_LIMITS:
+            self._patch.setattr(name, 120)
         # Deriving a backup's key is slow by design.
         self._patch.setattr(archive, "KDF_PASSES", 1)
         self._patch.setattr(archive, "KDF_MEMORY_BYTES", 1 << 20)
@@ -151,15 +159,16 @@ class World:
             command.answer(["claude-code", event, *options])
             while self._background:
                 command.answer(self._background.pop())
+        errors = error_log.read_lines(self.state_folder)
+        assert not errors, f"HOOK: {errors}"
         return reply.buffer.getvalue().decode()
 
-    def _start_in_process(self, words: list[str], **_: object) -> SimpleNamespace:
-        """Stand in for the start of a hook's background process, which would cost as much as thirty actions."""
-        arguments = list(words[words.index("cortex") + 1 :])
-        if "--followed" in arguments:  # the hook waits for this one
-            command.answer(arguments[1:])
-        elif arguments[0] == "hook":
-            self._background.append(arguments[1:])
-        else:
-            assert ["hub", "sync"] == arguments[-2:], arguments  # syncing is an action of its own
+    def _start_in_process(self, words: list[str], **options: Any) -> Any:
+        """Stand in for the start of a hook's background process, which would cost as much as twenty actions."""
+        if "--followed" in words:  # the hook waits for this one
+            command.answer(words[words.index("--waiting") :])
+        elif "--waiting" in words:
+            self._background.append(words[words.index("--waiting") :])
+        elif list(words[-2:]) != ["hub", "sync"]:  # syncing is an action of its own
+            return start_process(words, **options)
         return SimpleNamespace(poll=lambda: 0, returncode=0)
