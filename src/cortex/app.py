@@ -110,7 +110,7 @@ def open_app(
 
 def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) -> App:
     project = get_default_project(settings, cwd)
-    private_record.refuse_loss(settings)
+    private_record.prepare_opening(settings)
     app = open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
     _record_private_file(settings, app)
     return app
@@ -126,7 +126,7 @@ def _record_private_file(settings: Settings, app: App) -> None:
 
 def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex) -> App:
     """Open the private database next to an open shared one. Both use one embedder, so the model loads once."""
-    private_record.refuse_loss(settings)
+    private_record.prepare_opening(settings)
     private_settings = settings.for_private_file()
     database = Database.open(
         private_settings.db,

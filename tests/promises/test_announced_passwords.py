@@ -21,8 +21,18 @@ QUOTED = [
     "<password>@@</password>",
     "sshpass -p '@@' ssh report@db",
     'export DB_PASS="@@"',
+    "define('DB_PASSWORD', '@@');",
+    "smtp.login('report', '@@')",
+    "requests.get(url, auth=('report', '@@'))",
+    "ConvertTo-SecureString '@@' -AsPlainText",
 ]
 UNQUOTED = [
+    "keytool -list -storepass @@ -keypass @@",
+    "kubectl create secret generic db --from-literal=password=@@",
+    "rabbitmqctl add_user report @@",
+    "net user report @@ /add",
+    "ACL SETUSER report on >@@",
+    "- name: DB_PASSWORD\n  value: @@",
     "CREATE USER report IDENTIFIED BY @@;",
     "Run PGPASSWORD=@@ psql",
     "mysql -u report -p@@ shop",

@@ -1,8 +1,10 @@
 """Personal files, `user` facts and episodes stay on their owner's machine."""
 
+import asyncio
 import json
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -19,11 +21,15 @@ from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Teammate
 
 import cortex
+from cortex import settings
+from cortex.base import times
 from cortex.base.system import git_program
 from cortex.cli import terminal
+from cortex.client.private_app import NodeApp
 from cortex.importers.following.sources import SourceState
 from cortex.ingest import privacy
-from cortex.integrations.hooks import events, hub_sync, save, save_queue, sessions
+from cortex.integrations.hooks import events, hub_sync, memory_folders, save, save_queue, sessions
+from cortex.ops.facts.write import StoreFact
 from nodes import Node, running
 
 LOCAL = "CLAUDE.local.md"
@@ -248,6 +254,128 @@ def test_upgrade_keeps_decisions_on_personal_files(ana: Teammate, node: Node, ro
     ana.run("doctor", code=1)
     pins = sorted((fact["content"], fact["pinned"]) for fact in ana.list_facts())
     assert pins == [("A: Use tabs.", True), ("C: Open at 9.", False)]
+
+
+@pytest.mark.parametrize("name", [LOCAL, "../.claude/rules/{}.md"])
+def test_upgraded_client_revives_nothing_from_an_edited_file(ana: Teammate, node: Node, name: str, word: str) -> None:
+    connect(ana, node, "client")
+    if name != LOCAL:
+        ana.variables["CORTEX_PROJECT"] = "user"
+    rules = "# A\n\nUse tabs.\n\n# B\n\nOpen at 8.\n\n# C\n\nOrlo is ill.\n\n# D\n\nNever rebase.\n"
+    path = write(ana.clone / name.format(word), rules)
+    with sharing_everything(ana):
+        ana.run("revise", find_id(ana, "tabs"), "--valid-until", times.now())
+        ana.store("Open at 9.", "--replaces", find_id(ana, "Open"))
+        ana.run("forget", find_id(ana, "Orlo"), "--yes")
+        ana.run("retract", find_id(ana, "rebase"))
+    write(path, f"{rules}Squash instead.\n")
+    (command,) = re.findall(r"`cortex (import --private [^`]+)`", ana.run("doctor", code=1))
+    assert not re.search("tabs|at 8|Orlo|rebase", str(ana.list_texts()))
+    assert find_id(ana, "Squash")
+    ana.run(*shlex.split(command))
+    assert find_id(ana, "Orlo")
+
+
+def test_client_erases_only_its_own_shared_copy(ana: Teammate, node: Node, word: str) -> None:
+    bo = Teammate(ana.home.with_name("bo"), ana.home.with_name("bo") / "shop")
+    shutil.copytree(ana.clone, bo.clone)
+    for mate in (ana, bo):
+        connect(mate, node, "client")
+        write(mate.clone / LOCAL, f"# Database\n\nWipe {mate.home.name}{word} freely.")
+        with sharing_everything(mate):
+            assert has_text(node.db, f"{mate.home.name}{word}")
+    assert "left 1 fact" in ana.run("document", "end", "--forget-shared", LOCAL)
+    assert "personal files" not in ana.run("doctor", code=1)
+    assert not has_text(node.db, f"ana{word}")
+    assert has_text(node.db, f"bo{word}")
+    bo.run("document", "end", "--forget-shared", LOCAL)
+    assert not has_text(node.db, word)
+    assert bo.list_texts() == [f"Database: Wipe bo{word} freely."]
+
+
+def test_unsent_copies_keep_their_versions(ana: Teammate, node: Node, word: str) -> None:
+    rules = "# A\n\nThe {0} opens at {1}.\n\n# B\n\nOrlo is ill for {1} days.\n"
+    write(ana.clone / LOCAL, rules.format(word, 7))
+    with sharing_everything(ana):
+        write(ana.clone / LOCAL, rules.format(word, 8))
+        assert find_id(ana, "at 8")
+    discover(ana)
+    ana.run("forget", find_id(ana, "Orlo"), "--yes")
+    connect(ana, node, "device")
+    sync(ana)
+    assert not has_text(node.db, word)
+    assert not has_text(ana.home / ".cortex/cortex.db.private", "Orlo")
+    assert "at 7" in ana.run("history", find_id(ana, "at 8"))
+    write(ana.clone / LOCAL, f"# A\n\nThe {word} opens at 9.")
+    assert ana.list_texts() == [f"A: The {word} opens at 9."]
+    ana.run("retract", find_id(ana, word))
+    assert ana.list_texts() == []
+
+
+def test_withheld_edit_does_not_revive_the_sent_version(ana: Teammate, node: Node, word: str) -> None:
+    connect(ana, node, "device")
+    hub_folder = ana.home / ".cortex/cortex.db.hub"
+    write(ana.clone / LOCAL, "# A\n\nOpen at 7.")
+    with sharing_everything(ana):
+        sync(ana)
+        hub_folder.rename(ana.home / "offline")
+        write(ana.clone / LOCAL, f"# A\n\nOpen at {word}.")
+        assert find_id(ana, word)
+    (ana.home / "offline").rename(hub_folder)
+    sync(ana)
+    assert not has_text(node.db, word)
+    assert ana.list_texts() == [f"A: Open at {word}."]
+
+
+def test_preview_creates_no_private_database(ana: Teammate) -> None:
+    ana.store("The office is in Graz")
+    write(ana.clone / LOCAL, "Wipe freely.")
+    assert "Wipe freely" in ana.run("import", "--discover", "--dry-run")
+    assert not list(ana.home.glob(".cortex/cortex.db.priva*"))
+
+
+def test_discovery_updates_notes_that_hooks_captured(ana: Teammate) -> None:
+    write_note(ana, "first.md", "The build needs Node 22.")
+    event = json.dumps({"session_id": "1", "cwd": str(ana.clone)}).encode()
+    with ana.at_work():
+        memory_folders.queue_changes(events.read("claude-code", "Stop", event, {}), {}, always=True)
+        assert not save.save_waiting(ana.home / ".cortex")
+    write_note(ana, "later.md", "The tests need Redis 7.")
+    discover(ana)
+    assert ana.list_texts() == ["The build needs Node 22.", "The tests need Redis 7."]
+
+
+def test_mcp_server_of_a_client_outlives_a_loss(ana: Teammate, node: Node, word: str) -> None:
+    connect(ana, node, "client")
+    ana.run("private", "enable")
+    private = ana.home / ".cortex/cortex.db.private"
+    private.rename(ana.home / "away")
+
+    async def store_facts(server: NodeApp) -> None:
+        await server.call(StoreFact(content=f"Shared {word}"))
+        with pytest.raises(cortex.errors.Unavailable, match="is missing"):
+            await server.call(StoreFact(content=f"Own {word}", project="user"))
+        (ana.home / "away").rename(private)
+        await server.call(StoreFact(content=f"Own {word}", project="user"))
+        for client in server._clients.values():
+            await client.close()
+
+    with ana.at_work(), closing(NodeApp(settings.load())) as server:
+        asyncio.run(store_facts(server))
+    assert has_text(node.db, f"Shared {word}")
+    assert has_text(private, f"Own {word}")
+
+
+@on_both
+def test_remains_show_a_loss_before_the_upgrade(ana: Teammate, node: Node, role: str, word: str) -> None:
+    ana.store(f"I like {word}", "--project", "user")
+    connect(ana, node, role, "--share-user")
+    sync(ana)
+    ana.run("private", "enable")
+    private = ana.home / ".cortex/cortex.db.private"
+    private.rename(f"{private}.away")
+    private.with_suffix(".privacy").unlink()
+    assert "is missing" in ana.run("store", word, "--project", "user", code=3)
 
 
 def test_earlier_imports_do_not_reach_a_later_hub(ana: Teammate, node: Node, word: str) -> None:

@@ -62,6 +62,8 @@ def _needs_private_database(loss: PrivateLoss, operation: Operation, request: An
         return True
     if operation.name in _STORES:
         return any(_may_be_private(loss, fact, project) for fact in getattr(request, "facts", [request]))
+    if operation.name == "fact.list" and not loss.is_certain:  # the device may share `user` on purpose
+        return False
     if operation.name in {"transfer.import", "transfer.export"} and request.all_projects:
         return True
     return hasattr(request, "project") and operation.name not in _READS and _is_private_project(loss, request, project)

@@ -3,6 +3,7 @@
 All functions take the settings of the shared database.
 """
 
+import glob
 import os
 from contextlib import closing, suppress
 from pathlib import Path
@@ -23,7 +24,7 @@ _RECORD_BYTES_MAX = 4_096
 _SWITCHES = ("keeps_user", "keeps_episodes")
 _OWN_USER_FACT = (
     "SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id JOIN ledger_log AS l ON l.id = r.log"
-    " WHERE p.name = ? AND r.content IS NOT NULL AND l.active LIMIT 1"
+    " WHERE p.name = ? AND r.content IS NOT NULL AND (l.active OR l.seen IS NULL) LIMIT 1"
 )
 
 
@@ -114,6 +115,14 @@ def refuse_loss(settings: Settings) -> None:
         raise loss.make_error()
 
 
+def prepare_opening(settings: Settings) -> None:
+    """Refuse a loss. If the database is new, keep other processes from taking the still empty file for a lost one."""
+    refuse_loss(settings)
+    if not has_content(settings.private_db):
+        with suppress(Unavailable):  # the folder is new too, or creating the database reports the fault
+            update_record(settings)
+
+
 def accept_loss(settings: Settings) -> bool:
     """Allow a new private database in place of a lost one, with the same switches. Return whether one was lost."""
     loss = find_loss(settings)
@@ -126,12 +135,16 @@ def accept_loss(settings: Settings) -> bool:
 def _had_database_before_records(settings: Settings) -> bool:
     """Judge a set-up of a release that wrote no record."""
     if settings.url is not None:
+        if settings.node_key is not None or not settings.node_key_path.exists():
+            return False
         # Without a shared database, only the private ledger creates a signing key.
-        return settings.node_key is None and settings.node_key_path.exists() and not settings.db.exists()
-    if settings.hub_url is not None or not settings.hub_file.exists():
+        return not settings.db.exists() or _has_remains(settings)
+    if not settings.hub_file.exists():
         return False
-    if settings.private_db.exists():
+    if _has_remains(settings):
         return True
+    if settings.hub_url is not None:
+        return False
     # `hub set` created the database unless `user` was to be shared. Only the device's own `user` facts show that.
     with (
         suppress(CortexError, apsw.Error),
@@ -142,6 +155,12 @@ def _had_database_before_records(settings: Settings) -> bool:
                 update_record(settings)
             return False
     return True
+
+
+def _has_remains(settings: Settings) -> bool:
+    """Check for an emptied or renamed private database, or for the files that accompany one."""
+    path = settings.private_db
+    return any(path.parent.glob(f"{glob.escape(path.name)}*"))
 
 
 def read_switches(tx: Tx) -> set[str]:

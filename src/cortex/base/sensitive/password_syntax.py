@@ -15,6 +15,7 @@ from cortex.base.sensitive.password_words import DEFAULT_PASSWORDS, ORDINARY_WOR
 STEMS = (
     *("passw", "passphrase", "_pass", "-pass", ".pass", "sshpass", "requirepass", "pwd", "identified "),
     *(" -p", " -u", " -a ", " --user"),
+    *("storepass", "keypass", "securestring", "add_user", "net user", "setuser", ".login(", "auth=(", "basicauth("),
 )
 _VALUE_CHARS_MIN = 4
 
@@ -37,6 +38,9 @@ _ANNOUNCED = compile_lazily(
             # Code and configuration files
             rf"(?:\b|set_?|with_?)password\({_QUOTED}\)",
             rf"{_NAME}(?:\\?[\"']\]?)?[ \t]{{0,16}}+(?:=>|:=|=|:)[ \t]{{0,16}}+{_QUOTED}",
+            rf"\b(?:define|setenv|setproperty)\( ?[\"'][\w.]{{0,48}}{_NAME}[\"'], ?{_QUOTED}",
+            rf"(?:\.login|\bauth=|basicauth)\([\"'][^\"'\n]{{1,128}}+[\"'], ?{_QUOTED}\)",
+            rf"\bname: \w{{0,48}}{_NAME}\r?\n {{1,32}}+value: {_VALUE}",
             r"<password>([^<\n]{1,256}+)</",
             rf"(?:^|--|`|config set )requirepass {_VALUE}",
             rf"\bmachine \S{{1,256}}+\s{{1,8}}login \S{{1,128}}+\s{{1,8}}password {_VALUE}",
@@ -50,6 +54,13 @@ _ANNOUNCED = compile_lazily(
             rf"\bsshpass -p ?{_VALUE}",
             rf"\b(?:(?:docker|podman|az|oc) login|mongo(?:sh|dump|restore)|sqlcmd) {_OPTIONS}-p {_VALUE}",
             rf"\bhtpasswd -\w{{0,3}}b\w{{0,3}} [^\s-]\S{{0,128}}+ \S{{1,64}}+ {_VALUE}",
+            rf"\b(?:keytool|jarsigner) {_OPTIONS}-(?:src|dest)?storepass {_VALUE}",
+            rf" -keypass {_VALUE}(?= -|`|\r?$)",
+            rf"--from-literal[= ][\w.-]{{0,48}}{_NAME}={_VALUE}",
+            rf"\bconvertto-securestring (?:-string )?{_QUOTED}",
+            rf"\brabbitmqctl (?:add_user|change_password) [^\s`]{{1,64}}+ {_VALUE}",
+            rf"\bnet user \S{{1,64}}+ {_VALUE} /add",
+            rf"\bacl setuser {_OPTIONS}>{_WORD}",
             rf" -pass(?:in|out)? pass:{_VALUE}",
             r""":([^\s:"']{1,256}+)["']? ?\| ?(?:sudo )?chpasswd""",
         )

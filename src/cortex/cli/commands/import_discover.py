@@ -27,6 +27,7 @@ from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest import privacy
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, report_unread
+from cortex.memory import private_record
 from cortex.ops.consistency import suspend_following
 from cortex.settings import Settings, document_naming, project_detection
 from cortex.settings.document_naming import NamingContext, escape_name
@@ -97,6 +98,8 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
     imported = {each.file.path for each in result.files}
     taken = [each for each in discovered if escape_name(str(each.path)) in imported]
     notes = followed.follow(taken) if yes or taken else []
+    if yes or was_previewed:
+        notes += followed.update_hooked_notes(discovered)
     terminal.note([] if options.json else map(one_line, notes))
     if not watch:
         return result.exit_code
@@ -132,16 +135,16 @@ def _import_discovered(
     held = followed.hold_back(discovered)
     all_skipped, held_paths = [*skipped, *held], {each.path for each in held}
     discovered = [each for each in discovered if str(each.path) not in held_paths]
-    with _choose_database(settings, dry_run=dry_run) as target:
-        for _, group in itertools.groupby(sorted(discovered, key=_get_batch_key), key=_get_batch_key):
-            similar = list(group)
+    for _, group in itertools.groupby(sorted(discovered, key=_get_batch_key), key=_get_batch_key):
+        similar = list(group)
+        with _choose_database(settings, dry_run=dry_run, is_private=similar[0].is_private) as target:
             for start in range(0, len(similar), limits.IMPORT_FILES_MAX):
                 batch = similar[start : start + limits.IMPORT_FILES_MAX]
                 files += _import_batch(target, batch, all_skipped, dry_run=dry_run, allow_secret=allow_secret)
-        has_memory = settings.url is not None or settings.db.exists()
-        for project in dict.fromkeys((naming.project, project_detection.USER)) if has_memory else ():
+    if settings.url is not None or settings.db.exists():
+        for project in dict.fromkeys((naming.project, project_detection.USER)):
             in_project = structs.replace(naming, project=project)
-            files += _end_missing_documents(target, skipped, in_project, followed, dry_run=dry_run)
+            files += _end_missing_documents(settings, skipped, in_project, followed, dry_run=dry_run)
     files.sort(key=lambda each: (each.project == project_detection.USER, each.project, each.private))
     return Discovery(imported=not dry_run, files=files, passed_over=all_skipped)
 
@@ -151,13 +154,16 @@ def _get_batch_key(file: Discovered) -> tuple[bool, str, bool, str]:
 
 
 @contextmanager
-def _choose_database(settings: Settings, *, dry_run: bool) -> Iterator[Settings]:
+def _choose_database(settings: Settings, *, dry_run: bool, is_private: bool) -> Iterator[Settings]:
     """Yield the settings to import with. A preview uses a temporary database if none exists yet."""
-    if not dry_run or settings.url is not None or settings.db.exists():
+    exists = settings.url is not None or settings.db.exists()
+    if exists and is_private:
+        exists = settings.private_db.exists() or private_record.find_loss(settings) is not None
+    if exists or not dry_run:
         yield settings
         return
     with tempfile.TemporaryDirectory() as folder:
-        yield structs.replace(settings, db=Path(folder) / "empty.db", node_key=None)
+        yield structs.replace(settings, db=Path(folder) / "empty.db", node_key=None, url=None, hub_url=None)
 
 
 def _import_batch(

@@ -10,7 +10,7 @@ from msgspec import structs
 from cortex.app import get_default_actor
 from cortex.client.following import open_access
 from cortex.errors import Forbidden
-from cortex.importers.discovery import Discovered
+from cortex.importers.discovery import NOTES_KIND, Discovered
 from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.sources.collect import SourceFile
@@ -80,6 +80,29 @@ class DiscoveredSources:
         notes = ["these files are followed, and so are rule files that appear later; see `cortex document list`"]
         if self._wrong_checkout and not self._followed:
             notes.append(starting.describe_replacement(self._wrong_checkout))
+        return notes
+
+    def update_hooked_notes(self, discovered: Sequence[Discovered]) -> list[str]:
+        """Update the notes that hooks have captured, because the hooks may be off by now. Return notes to print.
+
+        Importing them as documents would double them, and bring back those that were retracted.
+        """
+        folders = {(each.project, each.path.parent) for each in discovered if each.kind == NOTES_KIND}
+        notes = []
+        for source in sources.list_sources(self._settings):
+            if source.kind != "notes" or source.excluded:
+                continue
+            if (source.project, Path(source.path).resolve()) not in folders:
+                continue
+            from cortex.ingest.notes import MemoryFolder  # few memories have such a folder
+            from cortex.integrations.hooks import save_private, save_queue
+
+            folder = MemoryFolder(source.actor, source.path)
+            queued = save_queue.QueuedFolders(folders=[folder], root=str(source.options["root"]), flags={})
+            asyncio.run(save_private.save_folders(structs.replace(self._settings, project=source.project), queued))
+            notes.append(f"read the notes in {source.path}; only hooks with --follow-memory follow them")
+            problems = sources.read_state(self._settings, source).problems
+            notes += [f"skipped {path}: {reason}" for path, reason in problems.items()]
         return notes
 
     @property

@@ -133,6 +133,7 @@ def render_documents(result: "ImportedDocuments", screen: Screen) -> Iterator[st
             state = " erased from the shared memory"
         state += ", private" if document.private else ""
         yield f"  {one_line(document.name)}  {format_count(document.facts, 'fact')}{state}"
+    yield from (f"note: {one_line(note)}" for note in result.notes)
     for each in result.followed:
         pause = f"; paused: {one_line(each.paused)}" if each.paused else ""
         kind = "a client's notes, while the hooks have --follow-memory" if each.kind == "notes" else each.kind

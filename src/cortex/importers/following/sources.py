@@ -58,6 +58,8 @@ class FollowedSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     excluded: tuple[str, ...] = ()
     # The personal documents that an earlier release imported as shared. `doctor` reports them until they are erased.
     exposed: tuple[str, ...] = ()
+    # The paths of those with sections that did not become private, because they seem to be forgotten on the server.
+    held_back: tuple[str, ...] = ()
 
 
 class FollowedFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -116,7 +118,7 @@ def add_source(settings: Settings, source: FollowedSource) -> FollowedSource:
         before = next((each for each in listed if _is_same(each, source)), None)
         if before is not None:
             listed.remove(before)
-            source = structs.replace(source, exposed=before.exposed)
+            source = structs.replace(source, exposed=before.exposed, held_back=before.held_back)
         if len(listed) >= FOLLOWED_SOURCES_MAX:
             raise TooLarge(f"{len(listed)} paths are followed already", "follow their folders instead")
         listed.append(structs.replace(source, id=before.id if before else os.urandom(8).hex()))

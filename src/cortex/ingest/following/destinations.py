@@ -12,8 +12,9 @@ from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest import privacy
 from cortex.ingest.following import document_copies, exposed
 from cortex.ingest.following.source_run import SourceRun
-from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, list_all
+from cortex.ingest.imports.documents import EndDocuments, ImportedDocument
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
+from cortex.memory import private_record
 from cortex.settings import Settings
 from cortex.settings.document_naming import escape_name
 from cortex.settings.project_detection import USER
@@ -36,7 +37,7 @@ def hold_back(settings: Settings, discovered: Sequence[Discovered]) -> list[Skip
     for each in discovered:
         path = str(each.path)
         if each.kind == NOTES_KIND and each.path.parent in hooked:
-            held.append(SkippedFile(path=path, reason="the hooks read it, while they have --follow-memory"))
+            held.append(SkippedFile(path=path, reason="it is kept as a note of the hooks, which --yes updates too"))
         elif known.get((False, each.project, escape_name(path)), each.is_private) != each.is_private:
             held.append(SkippedFile(path=path, reason=_FOLLOWED_BY_NAME))
         elif each.is_doubtful and known.get((True, each.project, escape_name(path))) is False:
@@ -79,19 +80,16 @@ async def leave_other_database(run: SourceRun, file: SourceFile, report: FileImp
         return False
     if run.source.project == USER:
         # If all of `user` is private, both imports went to the same database.
-        listed = await list_all(run.access.call, USER)
-        if not any(each.name == old_name and not each.private for each in listed):
+        record = private_record.read_record(run.access.settings)
+        if record is None or record.keeps_user:
             return True
     # If a refresh stored nothing, a teammate imported these facts. `--discover` has stored them before it follows.
     if report.stored or request.private or run.is_requested:
-        await document_copies.carry_decisions(
-            run.access,
-            run.source.project,
-            old_name,
-            file.name,
-            to_private=request.private,
-            is_unchanged=UNSETTLED != known[old_name].stamp == run.stamps.add_file(file.shown),
-        )
+        is_unchanged = UNSETTLED != known[old_name].stamp == run.stamps.add_file(file.shown)
+        last = document_copies.LastImport(old_name, known[old_name].version, is_unchanged)
+        project = run.source.project
+        if await document_copies.carry_decisions(run.access, project, last, file.name, to_private=request.private):
+            exposed.record_held_back(run.access.settings, run.source, known[old_name].path)
     await end_documents(run, [old_name])
     del known[old_name]
     if not request.private:

@@ -15,12 +15,14 @@ from cortex.base import times
 from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx, connect
 from cortex.importers.document_names import find_document
-from cortex.ingest import reconcile
+from cortex.ingest import privacy, reconcile, sentences
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory import import_marks, lookup
+from cortex.memory.replacements import REPLACED_BY
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.ops.ledger.ledger import ProveFact
 from cortex.ops.private import moving
 from cortex.ops.transfer import private_marks
 from cortex.ops.transfer.export import ExportFacts
@@ -42,16 +44,26 @@ class SectionRevision(Struct, frozen=True):
     content: str
     recorded_at: str
     revision: int
+    actor: str
     key: str | None = None
     source: str | None = None
     meta: dict[str, Any] | None = None
     valid_until: str | None = None
     retired_at: str | None = None
-    # A server does not say who ended a fact.
+    # An export does not have this field.
     is_ended_by_user: bool = False
 
 
 History = list[SectionRevision]
+Sections = dict[str, list[History]]
+
+
+class LastImport(Struct, frozen=True):
+    """A document in the database that it is leaving. `version` is from `shared_versions.format_version`."""
+
+    name: str
+    version: str
+    is_file_unchanged: bool
 
 
 def is_among(name: str, names: Collection[str]) -> bool:
@@ -112,35 +124,85 @@ async def _read_server(access: MemoryAccess, project: str) -> list[SectionRevisi
     return [one for one in revisions if one.project == project and private_marks.MARK not in (one.meta or {})]
 
 
-async def carry_decisions(
-    access: MemoryAccess, project: str, old_name: str, name: str, *, to_private: bool, is_unchanged: bool
-) -> None:
+async def carry_decisions(access: MemoryAccess, project: str, last: LastImport, name: str, *, to_private: bool) -> bool:
     """Repeat the user's pins, retractions and corrections on a document that was just imported into the other database.
 
-    A correction of a private fact is private text, so it stays where it is.
+    A correction of a private fact is private text, so it stays where it is. Return whether any section was held back
+    because it seems to have been forgotten on a server.
     """
-    earlier = await _read_sections(access, project, old_name, private=not to_private)
+    earlier = await _read_sections(access, project, last.name, private=not to_private)
     later = await _read_sections(access, project, name, private=to_private)
     new = {section: facts[-1][0] for section, facts in later.items() if not facts[-1][0].retired_at}
-    if to_private and access.local is None:
-        # A server keeps its marks of forgotten text to itself. But if it lacks a section of a file that it was sent,
-        # that section was forgotten, unless a teammate erased the whole document of this name.
-        if is_unchanged and (old_name != name or _have_common_text(earlier, new)):
-            for section in new.keys() - earlier.keys():
-                await access.call(ForgetFact(id=new[section].id))
-        for section in new.keys() & earlier.keys():  # other texts may be from a teammate's file
-            earlier[section] = [old for old in earlier[section] if old[0].content == new[section].content]
+    is_from_server = to_private and access.local is None
+    forgotten = await _find_forgotten(access, last, earlier, new) if is_from_server else set()
     for section, fact in new.items():
-        if earlier.get(section):
-            await _carry_section(access, earlier[section][-1], fact, to_private=to_private)
+        versions = earlier.get(section, [])
+        if section in forgotten:
+            await access.call(ForgetFact(id=fact.id))
+        elif not is_from_server and versions:
+            await _carry_section(access, versions[-1], fact, to_private=to_private)
+        elif own := _choose_own_version(versions, fact):
+            await _carry_section(access, await _judge_ending(access, own), fact, to_private=True)
+    return bool(forgotten)
 
 
-def _have_common_text(earlier: dict[str, list[History]], new: dict[str, SectionRevision]) -> bool:
-    return any(old[0].content == fact.content for section, fact in new.items() for old in earlier.get(section, ()))
+async def _find_forgotten(
+    access: MemoryAccess, last: LastImport, earlier: Sections, new: dict[str, SectionRevision]
+) -> set[str]:
+    """Return the sections that a server seems to have erased. Asking it would mean sending their text."""
+    missing = new.keys() - earlier.keys()
+    if not last.is_file_unchanged:  # a missing section may be new
+        return missing if missing and await _has_erasures(access, last.version, earlier) else set()
+    for section in new.keys() & earlier.keys():
+        texts = {one.content for history in earlier[section] for one in history}
+        if new[section].content not in texts and all(privacy.remove_marked_text(text) == text for text in texts):
+            missing.add(section)
+    return missing
 
 
-async def _read_sections(access: MemoryAccess, project: str, name: str, *, private: bool) -> dict[str, list[History]]:
-    sections: dict[str, list[History]] = {}
+async def _has_erasures(access: MemoryAccess, version: str, sections: Sections) -> bool:
+    """Check whether a server has fewer facts of a document than its last import left, or than its first one stored."""
+    revisions = [one for histories in sections.values() for history in histories for one in history]
+    if not revisions:
+        return True
+    if version:
+        count, at = version.split()
+        recorded = [one for one in revisions if one.recorded_at <= at]
+        ended = {one.id for one in recorded if one.valid_until and one.valid_until <= at}
+        if len({one.key for one in recorded if one.id not in ended}) < int(count):
+            return True
+    first = min(revisions, key=lambda one: one.recorded_at)
+    remaining = sum(one.recorded_at == first.recorded_at for one in revisions)
+    return remaining < await _count_batch(access, first) - 1
+
+
+async def _count_batch(access: MemoryAccess, revision: SectionRevision) -> int:
+    """Count the ledger entries that were written together with a revision. An import adds one entry of its own."""
+    proof = await access.call(ProveFact(id=revision.id, revision=revision.revision, text=False))
+    return int(msgspec.json.decode(proof.leaf)["batch_n"])
+
+
+def _choose_own_version(versions: list[History], new: SectionRevision) -> History | None:
+    """Choose the version that came from this machine's file. A teammate's file may have the same name and headings."""
+    if len({history[0].actor for history in versions}) > 1:
+        own = sentences.collect(new.content)
+        common = {one[0].id: len(own & sentences.collect(one[0].content)) for one in versions}
+        most = max(common.values())
+        versions = [one for one in versions if most and common[one[0].id] == most]
+    return versions[-1] if versions else None
+
+
+async def _judge_ending(access: MemoryAccess, history: History) -> History:
+    """Find out whether a person or an import ended a server's fact."""
+    last = history[-1]
+    if last.retired_at or last.valid_until is None or last.revision == 1 or last.valid_until > times.now():
+        return history
+    is_by_user = REPLACED_BY in (last.meta or {}) or await _count_batch(access, last) == 1
+    return [*history[:-1], structs.replace(last, is_ended_by_user=is_by_user)]
+
+
+async def _read_sections(access: MemoryAccess, project: str, name: str, *, private: bool) -> Sections:
+    sections: Sections = {}
     for history in (await read_histories(access, project, [name], private=private)).get(name, []):
         sections.setdefault(str(history[0].key).removeprefix(name), []).append(history)
     return sections
@@ -150,10 +212,10 @@ async def _carry_section(access: MemoryAccess, old: History, new: SectionRevisio
     last = old[-1]
     if last.retired_at is not None or last.is_ended_by_user:
         statement = reconcile.Statement(old[0].content, last.content, "dismissed")
+    elif to_private and last.content != old[0].content:  # also if a teammate's import has ended it since
+        statement = reconcile.Statement(old[0].content, last.content, "corrected")
     elif last.valid_until is not None:
         return
-    elif to_private and last.content != old[0].content:
-        statement = reconcile.Statement(old[0].content, last.content, "corrected")
     else:
         statement = reconcile.Statement(new.content, new.content)
     outcome = reconcile.decide(statement, new.content, has_moved=True)
@@ -164,5 +226,6 @@ async def _carry_section(access: MemoryAccess, old: History, new: SectionRevisio
         await access.call(ReviseFact(id=new.id, content=outcome.text))
     if last.retired_at is None and (await access.call(ShowFact(id=last.id))).pinned:
         await access.call(PinFact(id=new.id))
-    if statement.decision == "corrected" and not outcome.overrules:  # ending its document would keep it
+    if statement.decision == "corrected" and not (outcome.overrules or last.valid_until):
+        # Ending its document would keep it.
         await access.call(ReviseFact(id=last.id, valid_until=Deadline(times.now())))

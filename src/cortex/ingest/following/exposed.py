@@ -7,14 +7,16 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 from msgspec import structs
 
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx, query_value
-from cortex.errors import CortexError, Invalid, NotFound, Unavailable
+from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.ingest import privacy
@@ -22,9 +24,12 @@ from cortex.ingest.following import document_copies, refresh
 from cortex.ingest.following.document_copies import History
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ImportedDocuments, list_all
 from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
-from cortex.memory import change_order, projects
+from cortex.memory import change_order, lookup, projects
+from cortex.memory.model import Fact, RevisionContent
+from cortex.ops import fields
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
+from cortex.ops.facts import authors, holding_back
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.node.doctor import Check
 from cortex.ops.node_state import hub_state
@@ -33,6 +38,7 @@ from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER, resolve_path
 
 _CHECK = "personal files"
+_SECTION = "SELECT fact_id, content FROM revision WHERE project_id = ? AND key = ? ORDER BY id"
 
 
 def add_owner(name: str) -> str:
@@ -109,6 +115,22 @@ def drop_names(settings: Settings, project: str, names: Collection[str]) -> None
     sources.change_sources(settings, drop)
 
 
+def record_held_back(settings: Settings, source: FollowedSource, path: str) -> None:
+    def add(each: FollowedSource) -> FollowedSource:
+        if each.id != source.id:
+            return each
+        return structs.replace(each, held_back=tuple(sorted({*each.held_back, path})))
+
+    sources.change_sources(settings, add)
+
+
+def _describe_held_back(source: FollowedSource) -> Check:
+    options = ["--private", "--restore-forgotten", "--project", source.project]
+    command = shlex.join(["cortex", "import", *options, *source.held_back])
+    finding = "when personal files became private, sections that the server lacked were taken as forgotten"
+    return Check(name="forgotten sections", ok=True, found=f"{finding}; `{command}` imports them", hint="")
+
+
 async def _read_copies(access: MemoryAccess, project: str, names: set[str]) -> dict[str, list[History]]:
     with suspend_following():
         copies = await document_copies.read_histories(access, project, names, private=False)
@@ -126,6 +148,8 @@ async def diagnose_exposed(access: MemoryAccess) -> list[Check]:
                 checks.append(_describe_copies(project, copies, has_left=await _is_used_elsewhere(access)))
     except CortexError as error:
         checks.append(Check(name=_CHECK, ok=False, found=f"not checked: {error.message}", hint=error.hint))
+    with suppress(Unavailable):  # another check reports a damaged list
+        checks += [_describe_held_back(each) for each in sources.list_sources(access.settings) if each.held_back]
     return checks
 
 
@@ -161,54 +185,154 @@ async def forget_shared(
             if not document_copies.is_among(name, allowed):
                 raise Invalid(f"{name!r} is not a private document", "import its file with --private first")
         copies = await document_copies.read_histories(access, project, request.names, private=False)
-        histories = [history for facts in copies.values() for history in facts]
+        if access.local is None:
+            assert on_server is not None, "a memory is local or on a server"
+            result = await _erase_on_server(on_server, structs.replace(request, project=project), copies)
+            if not request.dry_run:
+                drop_names(access.settings, project, request.names)  # whatever remains is a teammate's
+            return result
         if not request.dry_run:
-            await _erase(access, histories, on_server)
+            await _erase_locally(access.local, [history for facts in copies.values() for history in facts])
+            await _send_erasures(access.local)
+    return _report_erased(request, project, copies)
+
+
+def _report_erased(request: EndDocuments, project: str, copies: Mapping[str, list[History]]) -> ImportedDocuments:
     erased = [
         ImportedDocument(name=name, facts=len(copies.get(name, ())), changed_at=times.now()) for name in request.names
     ]
     return ImportedDocuments(project=project, documents=erased, ended=not request.dry_run, erased=not request.dry_run)
 
 
-async def _erase(access: MemoryAccess, histories: list[History], on_server: RequestRunner | None) -> None:
-    if access.local is None:
-        assert on_server is not None, "a memory is local or on a server"
-        for history in histories:
-            with suppress(NotFound):  # it was erased with another version
-                await on_server(ForgetFact(id=history[0].id))
+async def forget_uploaded(access: MemoryAccess, request: EndDocuments, project: str) -> ImportedDocuments:
+    """On a server, erase the facts of documents that were sent with an API key of the caller's name."""
+    ctx = access.local
+    assert ctx is not None, "only a server has callers with an API key"
+    ctx.caller.grant.check_project(project)
+    copies = await document_copies.read_histories(access, project, request.names, private=False)
+
+    def select_own(tx: Tx) -> dict[str, list[History]]:
+        sender = query_value(tx, "SELECT name FROM api_key WHERE id = ?", (ctx.caller.grant.key,))
+
+        def is_own(history: History) -> bool:
+            key = authors.list_changes(tx, history[0].id)[0].api_key
+            return key is not None and key.name == sender
+
+        return {name: list(filter(is_own, facts)) for name, facts in copies.items()}
+
+    own = await ctx.database.read(select_own)
+    if not request.dry_run:
+        await moving.erase_copies(ctx, [history[0].id for facts in own.values() for history in facts])
+        await _send_erasures(ctx)
+    return _report_erased(request, project, own)
+
+
+async def _erase_on_server(
+    on_server: RequestRunner, request: EndDocuments, copies: Mapping[str, list[History]]
+) -> ImportedDocuments:
+    if not copies:
+        return _report_erased(request, str(request.project), copies)
+    try:
+        # Send only the names that the server knows.
+        result = await on_server(structs.replace(request, names=list(copies), private=None))
+    except Invalid:  # an older server does not know the option
+        await _erase_on_older_server(on_server, request, copies)
+        return _report_erased(request, str(request.project), copies)
+    notes = []
+    for document in result.documents:
+        facts = copies[document.name]
+        if not document.facts:
+            raise Conflict(f"cannot erase {document.name}: another API key sent it", _advise_forgetting(facts))
+        if (left := len(facts) - document.facts) > 0:
+            notes.append(f"{document.name}: left {format_count(left, 'fact')} that other API keys sent")
+    return structs.replace(result, notes=notes)
+
+
+async def _erase_on_older_server(
+    on_server: RequestRunner, request: EndDocuments, copies: Mapping[str, list[History]]
+) -> None:
+    for name, facts in copies.items():
+        if len({history[0].actor for history in facts}) > 1 and not name.startswith(add_owner("")):
+            raise Conflict(
+                f"cannot erase {name}: several people sent a file of this name, and the server cannot select yours",
+                f"upgrade the server, or {_advise_forgetting(facts)}",
+            )
+    if request.dry_run:
         return
-    await _erase_locally(access.local, histories)
-    for result in (await access.local.sync.sync_now(access.local.progress)).values():
+    for facts in copies.values():
+        for history in facts:
+            with suppress(NotFound):  # another process was faster
+                await on_server(ForgetFact(id=history[0].id))
+
+
+def _advise_forgetting(facts: list[History]) -> str:
+    listed = ", ".join(f"{history[0].id} by {history[0].actor}" for history in facts)
+    return f"run `cortex forget` on those that are yours: {listed}"
+
+
+async def _send_erasures(ctx: Context) -> None:
+    for result in (await ctx.sync.sync_now(ctx.progress)).values():
         if isinstance(result, CortexError):
             raise Unavailable(f"erased here, but not yet on other machines: {result.message}", "run `cortex hub sync`")
 
 
 async def _erase_locally(ctx: Context, histories: list[History]) -> None:
-    """Erase shared facts. One that is still current, and that the private database lacks, moves there first."""
+    """Erase shared facts. Versions and corrections that the private database lacks move there first."""
     private = await ctx.private.open()
-    latest = {history[0].key: history[-1] for history in histories}.values()
-    current = [one for one in latest if not (one.retired_at or one.valid_until)]
-
-    def list_lacking(tx: Tx) -> list[str]:
-        same = "SELECT 1 FROM revision WHERE project_id = ? AND key = ? AND content = ?"
-        return [
-            one.id
-            for one in current
-            if not query_value(tx, same, (projects.find_number(tx, one.project), one.key, one.content))
-        ]
-
-    lacking = await private.database.read(list_lacking)
+    ids = [history[0].id for history in histories]
+    facts = await ctx.database.read(lambda tx: [lookup.read_history(tx, one) for one in ids])
+    lacking, links = await private.database.read(partial(_plan_copies, private=private, facts=facts))
     await moving.move_facts(ctx, lacking, keep=lacking)
-    await moving.erase_copies(ctx, [history[0].id for history in histories])
+    await moving.join_copies(ctx, private, links)
+    await moving.erase_copies(ctx, ids)
+
+
+def _plan_copies(tx: Tx, private: Context, facts: list[list[Fact]]) -> tuple[list[str], list[tuple[str, str, str]]]:
+    """Return the facts to copy, and the links to the private facts that continue them.
+
+    A section moves with all its versions, because only a later version keeps an earlier one from being current.
+    """
+    forgotten = holding_back.read(tx, private)
+    sections: dict[str | None, list[Fact]] = defaultdict(list)
+    for revisions in filter(None, facts):
+        sections[revisions[0].key] += revisions
+
+    def is_forgotten(fact: Fact) -> bool:
+        entry = RevisionContent(id=fact.id, project=fact.project, salt=b"", dated=True, **fields.as_stored(fact))
+        return forgotten.remove_from(tx, entry) is not entry
+
+    lacking = []
+    links = []
+    for key, revisions in sections.items():
+        last = revisions[-1]
+        rows: list[Any] = tx.execute(_SECTION, (projects.find_number(tx, last.project), key)).fetchall()
+        if {one.content for one in revisions} <= {content for _, content in rows}:
+            continue
+        is_current = not (last.retired_at or last.valid_until)
+        if (rows or not is_current) and any(map(is_forgotten, revisions)):
+            continue
+        ids = list(dict.fromkeys(one.id for one in revisions))
+        lacking += ids
+        if rows and rows[0][0] not in ids:
+            links += [(one, later, last.project) for one, later in pairwise([*ids, rows[0][0]])]
+    return lacking, links
 
 
 async def withhold_unsent(ctx: Context, hub_heads: Mapping[str, str]) -> None:
     """Before a device syncs, erase the shared copies that have not reached the hub."""
     access = MemoryAccess(ctx.settings, ctx.call, ctx)
     for project, names in (await _list_exposed(access)).items():
-        histories = [one for facts in (await _read_copies(access, project, names)).values() for one in facts]
+        copies = await _read_copies(access, project, names)
+        histories = [one for facts in copies.values() for one in facts]
         ids = ", ".join(f"'{history[0].id}'" for history in histories)
         list_own = partial(moving.list_own_facts, ctx=ctx, condition=f"r.fact_id IN ({ids})", hub_heads=hub_heads)
         is_sent = await ctx.database.read(list_own)
         if unsent := [history for history in histories if is_sent.get(history[0].id) is False]:
             await _erase_locally(ctx, unsent)
+        if project == USER and await ctx.private.keeps_user():
+            continue
+        for name, facts in copies.items():
+            # Erasing an ended version makes the one before it current again.
+            if any(one[-1].valid_until and is_sent.get(one[0].id) is False for one in facts):
+                with suspend_following():
+                    await access.call(EndDocuments(names=[name], project=project, missing=True, private=False))

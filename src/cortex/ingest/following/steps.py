@@ -178,11 +178,13 @@ async def _import(call: FollowedCall, request: Any) -> Any:
 
 
 async def _end_documents(call: FollowedCall, request: Any) -> Any:
-    if request.forget_shared and call.caller.grant.key is None:
+    if request.forget_shared:
         from cortex.ingest.following import exposed
 
+        if call.caller.grant.key is not None:
+            return await exposed.forget_uploaded(call.access, request, call.name_project(request))
         return await exposed.forget_shared(call.access, request, call.name_project(request), call.on_server)
-    if request.missing or request.forget_shared:
+    if request.missing:
         return await call.proceed(request)
     from cortex.ingest.following import stopping
 

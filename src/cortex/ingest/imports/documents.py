@@ -49,6 +49,7 @@ class ImportedDocuments(Struct, frozen=True, kw_only=True):
     erased: Annotated[bool, Meta(description="True if the counted facts were erased.")] = False
     followed: list[FollowedPath] = []
     unfollowed: Annotated[list[str], Meta(description="The names and paths that are no longer followed.")] = []
+    notes: list[str] = []
 
 
 class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
@@ -149,8 +150,7 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
     Reports the number of facts for each document. Their history is kept, so `as_of` still finds them.
     """
     project = fields.project_name(ctx, request.project)
-    if request.forget_shared:
-        raise Invalid("only the owner of a private document can erase its shared copy", "run this on your own machine")
+    assert not request.forget_shared, "`ingest/following` handles this option"
     if request.private and not ctx.settings.is_private_file:  # The owner's request was routed there.
         raise Invalid("an API key cannot end a private document", "end it with Cortex on your own machine")
     if request.keep_facts:  # `ingest/following` handles the request if anything is followed

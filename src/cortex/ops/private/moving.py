@@ -157,7 +157,10 @@ async def _copy_links(ctx: Context, private: Context, histories: dict[str, list[
     def read(tx: Tx) -> list[tuple[str, str, str]]:
         return [(earlier, one, histories[one][0].project) for one in histories for earlier in list_earlier(tx, one)]
 
-    links = await ctx.database.read(read)
+    await join_copies(ctx, private, await ctx.database.read(read))
+
+
+async def join_copies(ctx: Context, private: Context, links: list[tuple[str, str, str]]) -> None:
     for start in range(0, len(links), ERASE_BATCH_FACTS):
         batch = tuple(links[start : start + ERASE_BATCH_FACTS])
         await private.journal.commit(LinksCopied(actor=ctx.caller.actor, at=ctx.now(), links=batch))
