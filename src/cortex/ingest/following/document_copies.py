@@ -53,6 +53,11 @@ class SectionRevision(Struct, frozen=True):
     # An export does not have this field.
     is_ended_by_user: bool = False
 
+    def split_label(self) -> tuple[str, str]:
+        """Split the text into its headings and the rest."""
+        meta = msgspec.json.encode(self.meta or {}).decode()
+        return import_marks.FilePart(self.content, self.key, self.source, meta, None, None).split_label()
+
 
 History = list[SectionRevision]
 Sections = dict[str, list[History]]
@@ -185,8 +190,8 @@ async def _count_batch(access: MemoryAccess, revision: SectionRevision) -> int:
 def _choose_own_version(versions: list[History], new: SectionRevision) -> History | None:
     """Choose the version that came from this machine's file. A teammate's file may have the same name and headings."""
     if len({history[0].actor for history in versions}) > 1:
-        own = sentences.collect(new.content)
-        common = {one[0].id: len(own & sentences.collect(one[0].content)) for one in versions}
+        own = sentences.collect(new.split_label()[1])
+        common = {one[0].id: len(own & sentences.collect(one[0].split_label()[1])) for one in versions}
         most = max(common.values())
         versions = [one for one in versions if most and common[one[0].id] == most]
     return versions[-1] if versions else None
@@ -210,20 +215,23 @@ async def _read_sections(access: MemoryAccess, project: str, name: str, *, priva
 
 async def _carry_section(access: MemoryAccess, old: History, new: SectionRevision, *, to_private: bool) -> None:
     last = old[-1]
+    label = ""
+    entry = new.content
     if last.retired_at is not None or last.is_ended_by_user:
-        statement = reconcile.Statement(old[0].content, last.content, "dismissed")
+        label, entry = new.split_label()
+        statement = reconcile.Statement(old[0].split_label()[1], last.split_label()[1], "dismissed")
     elif to_private and last.content != old[0].content:  # also if a teammate's import has ended it since
         statement = reconcile.Statement(old[0].content, last.content, "corrected")
     elif last.valid_until is not None:
         return
     else:
-        statement = reconcile.Statement(new.content, new.content)
-    outcome = reconcile.decide(statement, new.content, has_moved=True)
+        statement = reconcile.Statement(entry, entry)
+    outcome = reconcile.decide(statement, entry, has_moved=True)
     if outcome.action == "hold":
         await access.call(RetractFact(id=new.id))
         return
-    if outcome.text != new.content:
-        await access.call(ReviseFact(id=new.id, content=outcome.text))
+    if outcome.text != entry:
+        await access.call(ReviseFact(id=new.id, content=label + outcome.text))
     if last.retired_at is None and (await access.call(ShowFact(id=last.id))).pinned:
         await access.call(PinFact(id=new.id))
     if statement.decision == "corrected" and not (outcome.overrules or last.valid_until):
