@@ -5,6 +5,7 @@ import subprocess
 from contextlib import suppress
 
 import pytest
+from tests.cli.argv import run
 
 import cortex
 from patient import PATIENT_CORTEX
@@ -42,6 +43,16 @@ def test_searches_work_and_writes_resume(ballast):
         memory.store("Orders need an address")
 
         assert 3 == len(memory.search("orders"))
+
+
+@pytest.mark.usefixtures("ballast")
+def test_backup_to_another_disk_is_complete_and_a_restore_changes_nothing(tmp_path):
+    assert 0 == run(["backup", str(tmp_path / "copy")]).exit_code
+    assert 3 == run(["restore", str(tmp_path / "copy")]).exit_code
+
+    assert PRIVATE.encode() in (tmp_path / "copy").read_bytes()
+    with cortex.open() as memory:
+        assert 2 == len(memory.search("orders"))
 
 
 @pytest.mark.usefixtures("ballast")

@@ -10,6 +10,9 @@ from tests.cluster.sync.sites import Site
 from tests.promises.restoring import ask, destroy_root_page, find_id, list_texts, set_up_machine, store, write_note
 
 import cortex
+from cortex import requests
+from cortex.backup.restore_database import restore
+from cortex.base.progress import ignore_progress
 from cortex.memory import histories
 
 GRAZ = "The office is in Graz"
@@ -203,6 +206,90 @@ def test_changes_that_the_hub_has_stay_whole(tmp_path: Path) -> None:
 
         ask("hub", "sync")
         assert [MINE, LINZ] == list_texts()
+
+
+@pytest.mark.parametrize("meanwhile", ["restore", "revise", "forget"])
+def test_share_is_completed_when_a_device_returns_it_to_the_restored_hub(tmp_path: Path, meanwhile: str) -> None:
+    with closing(Site(tmp_path / "hub").serve()) as hub, closing(Site(tmp_path / "device").join(hub)) as device:
+
+        def list_on_hub() -> list[str]:
+            return sorted(fact.content for fact in hub.call(requests.ListFacts()).facts)
+
+        mine = hub.store(MINE, private=True)
+        old = hub.store(GRAZ)
+        hub.call(requests.Backup(target=str(tmp_path / "b")))
+        hub.call(requests.SharePrivate(ids=[mine.id]))
+        hub.store(LINZ, private=True, replaces=[old.id])
+        device.sync()
+        restore(hub.settings, tmp_path / "b", ignore_progress)
+        assert MINE in list_on_hub()
+        if meanwhile == "restore":
+            restore(hub.settings, tmp_path / "b", ignore_progress)
+        elif meanwhile == "revise":
+            hub.call(requests.ReviseFact(id=mine.id, content="No locker"))
+        else:
+            hub.call(requests.ForgetFact(id=mine.id))
+
+        assert device.sync().ok
+
+        expected = {"restore": [MINE], "revise": [MINE, "No locker"], "forget": []}[meanwhile]
+        assert [*expected, LINZ] == list_on_hub()
+        assert hub.call(requests.VerifyLedger()).ok
+
+
+def test_shared_fact_is_not_doubled_if_the_private_database_was_lost(home: Path) -> None:
+    mine = store(MINE, "--private")
+    ask("backup", "b")
+    ask("private", "share", mine)
+    (home / "cortex.db.private").unlink()
+
+    ask("restore", "b", "--only", "private")
+
+    assert [MINE] == list_texts()
+
+
+@pytest.mark.parametrize(("only", "file"), [("shared", "cortex.db"), ("private", "cortex.db.private")])
+def test_restore_of_one_database_warns_of_a_lost_other_half(home: Path, only: str, file: str) -> None:
+    mine = store(MINE, "--private")
+    old = store(GRAZ)
+    ask("backup", "b")
+    store(LINZ, "--private", "--replaces", old)
+    ask("private", "share", mine)
+    destroy_root_page(home / file, "revision")
+
+    assert "without --only" in ask("restore", "b", "--only", only, code=1)["warnings"][-1]
+    ask("restore", "b")
+
+    assert [MINE, GRAZ] == list_texts()
+
+
+@pytest.mark.parametrize("is_used", [False, True])
+def test_restore_over_a_deleted_database_says_what_is_unknown(home: Path, is_used: bool) -> None:
+    store(GRAZ)
+    ask("backup", "b")
+    assert [] == ask("restore", "b")["notes"]
+    (home / "cortex.db").unlink()
+    if is_used:
+        store(LINZ)
+
+    (note,) = ask("restore", "b")["notes"]
+
+    assert note.startswith("later erasures and revocations are unknown")
+
+
+@pytest.mark.parametrize("in_backup", [1, 2])
+@pytest.mark.parametrize("order", [1, -1])
+def test_merged_repeats_leave_one_fact(in_backup: int, order: int) -> None:
+    repeats = ["The main office of the company is in Graz", "The main office of the company is in Graz."][::order]
+    for count, text in enumerate(repeats, 1):
+        store(text)
+        if count == in_backup:
+            ask("backup", "b")
+    decide("merge")
+
+    ask("restore", "b")
+
+    assert 1 == len(list_texts())
 
 
 @pytest.fixture

@@ -40,7 +40,7 @@ from cortex.ops import fields, journal
 from cortex.ops.agents import signing
 from cortex.ops.node import restore_diff
 from cortex.ops.node_state import hub_state
-from cortex.ops.private import moving
+from cortex.ops.private import moving, undone_shares
 from cortex.ops.sync import hub
 from cortex.retrieval.index import full_text
 from cortex.settings import Settings
@@ -58,6 +58,10 @@ _LATER_REVISION = (
 _NEWER_RETRACTION = (
     "SELECT 1 FROM replaced.revision WHERE fact_id NOT IN (SELECT id FROM main.fact) GROUP BY fact_id"
     " HAVING count(retired_at) = count(*)"
+)
+# A device that first synced after the backup still has the facts. `forget` and the next restore must know of it.
+_KEEP_DEVICES = (
+    "INSERT OR IGNORE INTO main.hub_state SELECT name, '{}' FROM replaced.hub_state WHERE name GLOB 'device *'"
 )
 
 
@@ -124,6 +128,11 @@ class CarryOver:
         self._halves = self._later.list_other_halves(self._side)
         self._dismissed = self._side.list_dismissed_entries()
         self._warn_of_lost_decisions()
+        if stranded := self._later.list_stranded(self._side):
+            self.warnings.append(
+                f"{format_count(len(stranded), 'fact')} of the backup had been shared or replaced, and what followed"
+                f" was lost with {self._settings.db}; restore again without --only to get the backup's facts back"
+            )
 
     def apply(self, *, has_hub: bool, restore_forgotten: bool) -> None:
         """Change the backup's copy. `has_hub` says whether this machine has a hub after the restore."""
@@ -132,6 +141,7 @@ class CarryOver:
             self.changes += self._keep_other_halves(tx)
             self._count_dropped(tx, self._moved)
             self.changes += _revoke_api_keys(tx)
+            tx.execute(_KEEP_DEVICES)
             self._carry_agent_revocations(tx)
             self._warn_of_lost_revocations()
             if not has_hub and hub_state.read_info(tx) is not None:
@@ -142,6 +152,16 @@ class CarryOver:
             self.changes += [self._remove_fact(tx, removal) for removal in self._removals]
             for fact_id in self._dismissed:
                 self._keep_dismissed_entry(tx, fact_id)
+        if self._side is self._later.shared:
+            self._record_undone_shares(tx)
+
+    def _record_undone_shares(self, tx: Tx) -> None:
+        later = self._later
+        if self._side.current is not None:
+            undone_shares.copy_records(self._side.current, tx)
+        for private_id in later.unshared:
+            if later.private.is_restored and later.private.survives(private_id):
+                undone_shares.record_undone_share(tx, private_id, later.shares[private_id], times.now())
 
     def _carry_agent_revocations(self, tx: Tx) -> None:
         try:
@@ -334,7 +354,7 @@ class CarryOver:
 
     def _adapt_copy(self, tx: Tx, fact: Fact) -> Fact:
         """Prepare a newer fact for the backup. Another node may have it, and one id cannot begin in two logs."""
-        if self._settings.hub_file.exists() or any(map(change_order.is_merged, filter(None, (tx, self._side.current)))):
+        if self._settings.hub_file.exists() or self._side.has_peers:
             fact = structs.replace(fact, id=ids.uuid7(times.to_micros(times.now())))
         return structs.replace(fact, project=self._side.former_projects.get(fact.project, fact.project))
 

@@ -121,6 +121,11 @@ class Side:
             return False
         return read_memory_id(self.backup) != read_memory_id(self.current)
 
+    @property
+    def is_gone(self) -> bool:
+        """True if the database that the backup was made from is not on this machine."""
+        return self.current is None or self.is_other_memory
+
     @cached_property
     def former_projects(self) -> dict[str, str]:
         """The projects that were renamed since the backup, with the names that the restore gives them back."""
@@ -137,6 +142,13 @@ class Side:
         heads: Any = () if self.current is None else self.current.execute(query)
         return {origin: parse_size(head) for origin, head in heads}
 
+    @cached_property
+    def has_peers(self) -> bool:
+        """True if other nodes have synced with this database. A device that has only read has merged nothing."""
+        devices = "SELECT 1 FROM hub_state WHERE name GLOB 'device *'"
+        databases = filter(None, (self.backup, self.current))
+        return any(change_order.is_merged(tx) or query_value(tx, devices) for tx in databases)
+
     def is_on_hub(self, fact_id: str) -> bool:
         """Check whether the next sync brings a fact back."""
         query = "SELECT l.origin, r.idx FROM revision AS r JOIN ledger_log AS l ON l.id = r.log WHERE r.fact_id = ?"
@@ -149,7 +161,7 @@ class Side:
         if self.current is None or version is None:
             return False
         if not self.hub_sizes:
-            return change_order.is_merged(self.current)
+            return self.has_peers
         origin = query_value(self.current, "SELECT origin FROM ledger_log WHERE id = ?", (version.log,))
         return version.idx < self.hub_sizes.get(str(origin), 0)
 
@@ -269,9 +281,9 @@ class LaterChanges:
     def shares(self) -> dict[str, str]:
         """The shared id of each private fact that was erased because it was shared."""
         current = self.private.current
-        if current is None or not self.private.erased:
-            return {}
-        shares = {}
+        shares = self._infer_shares() if self.private.is_gone or self.private.is_unreadable else {}
+        if current is None:
+            return shares
         for fact_id in self.private.erased:
             shared_id = histories.find_shared_id(current, fact_id)
             if shared_id is None and (version := read_version(self.private.backup, fact_id)):
@@ -279,6 +291,17 @@ class LaterChanges:
             if shared_id is not None and shared_id not in self.shared.erased:
                 shares[fact_id] = shared_id
         return shares
+
+    def _infer_shares(self) -> dict[str, str]:
+        """Find shares without the private database, by their text and the microsecond at which they start."""
+        if self.private.backup is None or not self.private.is_restored:
+            return {}
+        rows: Any = self.private.backup.execute(
+            "SELECT fact_id, valid_from, content FROM revision AS r WHERE retired_at IS NULL"
+            " AND valid_from IN (SELECT recorded_at FROM revision WHERE fact_id = r.fact_id)"
+        )
+        stored = {one: self._newer_shared.get((start, import_marks.hash_text(text))) for one, start, text in rows}
+        return {one: shared[0] for one, shared in stored.items() if shared is not None}
 
     def _find_unlinked_share(self, private: Tx, old: Version) -> str | None:
         """Find a share by an earlier version, which recorded no link.
@@ -328,6 +351,8 @@ class LaterChanges:
         """List the facts that must be erased in a restored database, including those that its backup lacks."""
         versions = {one for one in self._forgotten if side.survives(one) and not _is_recorded(side.current, one)}
         erased = (side.erased | versions) - self.unshared
+        if side is self.private:
+            erased |= self.shares.keys() - self.unshared
         if not self.private.is_restored:
             erased -= self.doubtful
         return sorted(erased.difference(select_ids(side.backup, "SELECT id FROM fact WHERE erased_at IS NOT NULL")))
@@ -452,6 +477,22 @@ class LaterChanges:
             halves.append(last.id)
             wanted.append(str(last.read_meta(replacements.REPLACED_BY)))
         return halves
+
+    def list_stranded(self, side: Side) -> list[str]:
+        """List the backup's facts in the database that is not restored, if their other halves were lost with `side`."""
+        other = self.private if side is self.shared else self.shared
+        if other.is_restored or other.is_gone or not (side.is_gone or "revision" in side.lost):
+            return []
+        stranded = []
+        for fact_id in select_ids(other.backup, _CHANGED):
+            old = read_version(other.backup, fact_id)
+            now = read_version(other.current, fact_id)
+            link = self.shares.get(fact_id) if now is None else now.read_meta(replacements.REPLACED_BY)
+            if old is None or old.has_ended() or not isinstance(link, str) or link in side.erased:
+                continue
+            if not (_is_recorded(other.current, link) or self._survives(side, link)):
+                stranded.append(fact_id)
+        return stranded
 
     def map_moved_documents(self) -> dict[str, set[str]]:
         """Map each document to the names under which the backup has its entries."""

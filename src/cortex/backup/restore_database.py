@@ -90,7 +90,7 @@ class Restored(Struct, frozen=True, kw_only=True):
         Dropped | None, Meta(description="Counts of newer data that the backup lacks; null if unknown.")
     ] = None
     warnings: Annotated[list[str], Meta(description="Warnings about revoked or forgotten data that may be back.")] = []
-    notes: Annotated[list[str], Meta(description="Notes on followed files, and on parts that were not restored.")] = []
+    notes: Annotated[list[str], Meta(description="Notes on followed files, omitted parts and unknown changes.")] = []
 
     @property
     def exit_code(self) -> int:
@@ -163,8 +163,6 @@ def stage_restore(
             shared.copy = None if private_backups.is_private_only(tx) else copy
             private.copy = private_backups.unpack_private_file(tx, staging.make_path("private"))
             notes = _choose_parts(shared, private, options)
-            if private.is_restored and not settings.private_db.exists() and private_record.find_loss(settings):
-                notes.append("the private database was missing, so private facts forgotten since the backup are back")
             state_files = private_backups.read_state_files(tx) if options.only is None else None
             workspaces = unpack_workspaces(staging, tx, progress) if shared.is_restored and not options.only else []
             for table in _PACKED_TABLES:
@@ -177,6 +175,7 @@ def stage_restore(
         with ExitStack() as stack:
             sides = [_open_side(staging, stack, database) for database in (shared, private)]
             later = LaterChanges(*sides, is_remote=settings.url is not None, switches=_guess_switches(settings))
+            notes += _describe_unknown_changes(later)
             notes += staged_following.stage_following(staging, settings, state_files, later)
             reports, erased = _carry_over(staging, later, shared, private, options, progress)
     staged, errors = stage_workspaces(staging, settings, workspaces, restore_forgotten=options.restore_forgotten)
@@ -251,6 +250,30 @@ def _choose_parts(shared: _Database, private: _Database, options: RestoreOptions
         return [f"{loss.message}, and is not in this backup; restore an older one with `--only private`"]
     untouched = [one.settings.db for one in (shared, private) if not one.is_restored and one.settings.db.exists()]
     return [f"{path} is not in the backup, and was left as it is" for path in untouched]
+
+
+def _describe_unknown_changes(later: LaterChanges) -> list[str]:
+    """Return a note for each restored database that was deleted, begun again, or never on this machine."""
+    notes = []
+    if later.shared.is_restored and later.shared.is_gone:
+        notes.append(
+            "later erasures and revocations are unknown, because the database that was backed up is missing here:"
+            " any facts forgotten or retracted since the backup are back, and revoked API keys and agents are valid"
+            " again; check `cortex key list` and `cortex agent list`"
+        )
+    if later.private.is_restored and later.private.is_gone:
+        notes.append(
+            "later erasures of private facts are unknown, because the private database that was backed up is missing"
+            " here: any that were forgotten or retracted since the backup are back"
+        )
+    unlinked = later.private.erased.difference(later.shares)
+    is_shared_lost = later.shared.is_restored and (later.shared.is_gone or later.shared.is_unreadable)
+    if is_shared_lost and any(map(later.private.survives, unlinked)):
+        notes.append(
+            "without the shared database, a private fact that an earlier version of Cortex shared looks forgotten;"
+            " if one is missing, restore again with `--only private --restore-forgotten`"
+        )
+    return notes
 
 
 def _prepare_copy(staging: Staging, keys: ExitStack, database: _Database, source: str, progress: Progress) -> None:

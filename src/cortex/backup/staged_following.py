@@ -47,7 +47,7 @@ def stage_following(
         if settings.url is None and not folder.exists():  # the lists for servers
             notes += _stage_folder(staging, folder, saved, later)
     backup = later.shared.backup
-    is_new_machine = later.shared.is_restored and (later.shared.current is None or later.shared.is_other_memory)
+    is_new_machine = later.shared.is_restored and later.shared.is_gone
     if entries == {} and is_new_machine and backup is not None and query_value(backup, "SELECT 1 FROM import_run"):
         notes.append(f"the backup lists no followed files; to follow a file of `cortex document list`, {_ADVICE}")
     return notes

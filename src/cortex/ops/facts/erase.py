@@ -119,7 +119,7 @@ async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
     results = await _erase_singly(ctx, plan.erased)
     if not results:
         raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten already")
-    results |= await _erase_remaining(ctx, [fact_id])
+    results |= await erase_remaining(ctx, [fact_id])
     plan = plan._replace(erased=list(results))
     cleanup = await _clean_up(ctx, [*patterns, *results], samples)
     cleanup = await _confirm_erasures(ctx, await _check_copies(ctx, cleanup, plan, [fact_id]), remarks)
@@ -145,7 +145,7 @@ async def erase_facts(ctx: Context, plan: ErasurePlan, selected: Sequence[str]) 
     samples = await _prepare_erasure(ctx, fact_ids)
     await _end_versions(ctx, plan.shadowed)
     await _erase_batches(ctx, fact_ids)
-    fact_ids += await _erase_remaining(ctx, selected)
+    fact_ids += await erase_remaining(ctx, selected)
     cleanup = await _clean_up(ctx, fact_ids, samples)
     return await _confirm_erasures(ctx, await _check_copies(ctx, cleanup, plan, selected), remarks)
 
@@ -159,12 +159,12 @@ async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
     if not fact_ids or stat_or_none(ctx.settings.hub_file) is not None:
         return 0
     forgotten = await ctx.database.read(lambda tx: [one for one in fact_ids if query_value(tx, _IS_FORGOTTEN, (one,))])
-    erased = await _erase_remaining(ctx, forgotten)
+    erased = await erase_remaining(ctx, forgotten)
     await _end_versions(ctx, await ctx.database.read(partial(versions.list_revived, fact_ids=fact_ids, now=ctx.now())))
     return len(erased)
 
 
-async def _erase_remaining(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Erased]:
+async def erase_remaining(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Erased]:
     """Erase what is left of the histories of erased facts, such as an edit that another process just imported."""
 
     def read(tx: Tx) -> list[str]:

@@ -11,7 +11,7 @@ import apsw
 
 from cortex.base.system import files
 from cortex.db import backup
-from cortex.db.connect import Tx, connect, query_value
+from cortex.db.connect import Tx, connect, connect_reader, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Corrupt, CortexError
 from cortex.memory import private_record
@@ -41,7 +41,7 @@ def _pack_private_file(path: Path, target: Tx, busy_timeout_ms: int) -> str | No
     if not path.exists():
         return None
     try:
-        with closing(connect(path, busy_timeout_ms=busy_timeout_ms)) as source:
+        with closing(connect_reader(path, busy_timeout_ms=busy_timeout_ms)) as source:
             source.execute("BEGIN")
             backup.check_integrity(source, str(path))
             data = source.serialize("main")

@@ -93,7 +93,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
                 await both.shared(PinFact(id=stored.id))
             await _copy_decisions(both, fact, stored.id)
             await _record_lesson_link(both, fact, stored.id)
-            await _erase_private(both.ctx, fact, stored.id)
+            await erase_private(both.ctx, fact, stored.id)
         except CortexError as error:
             done = ", ".join(shorten_id(one.private_id) for one in shared) or "none"
             error.message = f"cannot finish sharing {shorten_id(fact.id)} (already shared: {done}): {error.message}"
@@ -123,7 +123,7 @@ class FactShared(Command[None], frozen=True, kw_only=True, tag="fact_shared"):
         bulk_erase.erase_facts(tx, log, list(dict.fromkeys([*earlier, fact.id])))
 
 
-async def _erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
+async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
     def mark(tx: Tx) -> tuple[erasure.Sample, ...]:
         # These marks hold nothing back unless the shared fact is forgotten. Until then they identify a shared entry.
         forgotten_lines.mark_forgotten(tx, ctx.node_key, histories.list_versions(tx, fact.id))

@@ -19,6 +19,7 @@ from cortex.memory.erasure import Sample, list_unscrubbed
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
+from cortex.ops.private import undone_shares
 from cortex.ops.sync import compression
 from cortex.ops.sync_handle import RoundResult
 
@@ -174,6 +175,7 @@ class ExchangeSide:
         ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx, samples)
+        await undone_shares.complete_shares(ctx)
         return forks
 
     def _report_clocks(self, origins: list[str]) -> None:

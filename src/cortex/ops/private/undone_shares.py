@@ -1,0 +1,71 @@
+"""Shares that a restore undid, although another node may still have the shared fact.
+
+A restore cannot know whether that node will ever sync again, so it brings back the private fact. If a sync then
+delivers the shared fact, the share is completed a second time.
+"""
+
+import logging
+from functools import partial
+from typing import Any
+
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Conflict, CortexError, NotFound
+from cortex.memory import histories, lookup
+from cortex.ops.context import Context
+from cortex.ops.facts import erase
+from cortex.ops.node_state import hub_state
+
+logger = logging.getLogger(__name__)
+
+_PREFIX = "undone share "
+_RECORDS = f"SELECT name, value FROM hub_state WHERE name GLOB '{_PREFIX}*'"
+
+
+def record_undone_share(tx: Tx, private_id: str, shared_id: str, at: str) -> None:
+    """Record in the shared database that the private fact, as it is at the time `at`, stands in for a shared one."""
+    hub_state.write_value(tx, f"{_PREFIX}{private_id} {shared_id}", at)
+
+
+def copy_records(source: Tx, target: Tx) -> None:
+    for name, at in source.execute(_RECORDS):
+        hub_state.write_value(target, str(name), str(at))
+
+
+async def complete_shares(ctx: Context) -> None:
+    """Complete the shares whose shared facts have arrived. After a failure, a later sync tries again."""
+    for name, at in await ctx.database.read(_list_arrived):
+        private_id, shared_id = name.removeprefix(_PREFIX).split()
+        try:
+            await _complete_share(ctx, private_id, shared_id, at)
+        except (Conflict, NotFound):
+            pass  # The private fact has a newer version, or is gone.
+        except CortexError as error:  # A lost or damaged private database must not stop the sync.
+            logger.warning("cannot remove the private copy of fact %s: %s", shared_id, error.message)
+            return
+        await ctx.database.write(partial(_delete_record, name=name))
+
+
+def _list_arrived(tx: Tx) -> list[Any]:
+    return tx.execute(f"{_RECORDS} AND EXISTS (SELECT 1 FROM fact WHERE id = substr(name, -36))").fetchall()
+
+
+def _delete_record(tx: Tx, name: str) -> None:
+    tx.execute("DELETE FROM hub_state WHERE name = ?", (name,))
+
+
+async def _complete_share(ctx: Context, private_id: str, shared_id: str, at: str) -> None:
+    from cortex.ops.private.sharing import erase_private  # few syncs follow a restore
+
+    private = await ctx.private.open()
+    if await private.database.read(partial(_is_forgotten, fact_id=private_id)):
+        await erase.erase_remaining(ctx, [shared_id])
+        await erase.scrub_erased(ctx)
+        return
+    fact = await private.database.read(partial(lookup.get_current, fact_id=private_id))
+    if fact.recorded_at <= at:  # A revision since the restore was never shared, so it must stay.
+        await erase_private(private, fact, shared_id)
+
+
+def _is_forgotten(tx: Tx, fact_id: str) -> bool:
+    erased_at = query_value(tx, "SELECT erased_at FROM fact WHERE id = ?", (fact_id,))
+    return erased_at is not None and histories.find_shared_id(tx, fact_id) is None

@@ -1,0 +1,57 @@
+"""A restore of a backup that an earlier release made, over the databases that it went on to change."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.promises.restoring import ask, destroy_root_page, list_texts, set_up_machine
+
+OLD_COMMIT = "c4424911"
+OLD_SESSION = """
+import cortex
+from cortex.cli.main import main
+
+with cortex.open() as memory:
+    memory.store("Lunch is at noon")
+    (item,) = memory.review().items
+    office = memory.store("The office is in Graz")
+    locker = memory.store("My locker is number 12", private=True)
+    illness = memory.store("Orlo is ill")
+    memory.backup("plain")
+    assert main(["backup", "--all", "encrypted"]) == 0
+    memory.review_decide([item.id], "retract")
+    memory.review_undo()
+    memory.store("We moved to Linz", replaces=[office.id])
+    memory.share_private([locker.id])
+    memory.forget(illness.id)
+"""
+
+
+@pytest.mark.system
+def test_changes_by_an_earlier_release_stay_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    command = ["git", "archive", OLD_COMMIT, "src"]
+    archive = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"needs a clone with the commit {OLD_COMMIT}")
+    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
+    home = set_up_machine(tmp_path, monkeypatch)
+    subprocess.run([sys.executable, "-c", OLD_SESSION], env=os.environ | {"PYTHONPATH": f"{tmp_path}/src"}, check=True)
+    old_home = home.rename(tmp_path / "old home")
+
+    for backup, damaged in (("plain", None), ("encrypted", "cortex.db"), ("plain", "cortex.db.private")):
+        shutil.copytree(old_home, home)
+        if damaged:
+            destroy_root_page(home / damaged, "revision")
+
+        # Without the revisions, the ledger shows that a fact was revised, but not whether that ended it.
+        ask("restore", backup, code=int(damaged == "cortex.db"))
+
+        assert ["Lunch is at noon", "My locker is number 12", "The office is in Graz"] == list_texts()
+        assert ask("ledger", "verify")["ok"]
+        shutil.rmtree(home)
+
+    shutil.copytree(old_home, home, ignore=shutil.ignore_patterns("cortex.db"))
+    assert "looks forgotten" in ask("restore", "plain")["notes"][-1]
