@@ -211,3 +211,30 @@ def test_restore_of_a_lost_database_undoes_a_rename_for_followed_files(ana: Team
     assert len(ana.ask("list", "--all-projects")["facts"]) == 1
     write(ana, RULES, NEW)
     assert list_texts(ana) == [NEW]
+
+
+@pytest.mark.parametrize("place", ["outside", "uncommitted", "half committed"])
+def test_folder_moved_without_git_keeps_its_decisions(ana: Teammate, place: str) -> None:
+    folder = ana.clone / "docs"
+    if place == "outside":
+        folder = folder.rename(ana.home / "docs")
+    ana.run("import", str(folder), "--follow")
+    fact_id = ana.ask("list")["facts"][0]["id"]
+    ana.run("pin", fact_id)
+    ana.run("revise", fact_id, NEW)
+    moved = folder.rename(folder.with_name("handbook"))
+    if place == "half committed":
+        ana.git("commit", "-am", "Move")
+    assert list_texts(ana) == [NEW]
+    ana.run("import", str(moved), "--follow")
+    assert [(one["content"], one["pinned"], one["caveats"]) for one in ana.ask("list")["facts"]] == [(NEW, True, [])]
+    assert len(ana.ask("document", "list")["followed"]) == 1
+
+
+def test_same_file_names_do_not_take_over_a_missing_folder(ana: Teammate) -> None:
+    folder = (ana.clone / "docs").rename(ana.home / "docs")
+    ana.run("import", str(folder), "--follow")
+    folder.rename(ana.home / "unmounted")
+    write(ana, "other/AGENTS.md", NEW)
+    ana.run("import", "other", "--follow")
+    assert list_texts(ana) == [OLD, NEW]

@@ -225,3 +225,37 @@ def test_correction_survives_or_goes_to_the_review(ana: Teammate) -> None:
     ana.list_files()[0].unlink()
     ana.push()
     assert ana.list_texts() == ["Mia has the keys. The office opens at 9."]
+
+
+def test_rename_with_an_edit_keeps_decisions(ana: Teammate) -> None:
+    text = "Deploys run on Tuesday.\nThe captain is Bo.\nRollbacks need a ticket.\nLogs are kept a week."
+    header = "---\ntype: decision\nconfidence: stated\ntags: [build, tooling, continuous-integration]\n---\n"
+    ana.write("a.md", text)
+    ana.write("node.md", header + OLD)
+    ana.push()
+    ana.run("share", "--follow")
+    for fact in read_facts(ana).values():
+        ana.run("pin", fact["id"])
+    ana.run("revise", read_facts(ana)[text]["id"], text.replace("Bo", "Cy"))
+    ana.git("rm", "-r", ".cortex/team")
+    ana.write("b.md", text.replace("week", "month"))
+    ana.write("unrelated.md", header + "Use tabs")
+    ana.push()
+    pins = {content: fact["pinned"] for content, fact in read_facts(ana).items()}
+    assert pins == {text.replace("Bo", "Cy").replace("week", "month"): True, "Use tabs": False}
+
+
+def test_git_author_is_only_a_label_for_an_agents_key(ana: Teammate, home: Path) -> None:
+    ana.write("node.md", OLD)
+    publish(ana, "Olga Old", 2022)
+    with running(home) as node:
+        create = ("key", "create", "--name", "bot", "--scopes", "read,write", "--agent", "bot", "--db", str(node.db))
+        ana.variables |= {"CORTEX_KEY": ana.ask(*create)["secret"], "CORTEX_URL": node.url}
+        ana.run("share", "--follow")
+        fact = read_facts(ana)[OLD]
+        assert fact["actor"] == "git:Olga Old"
+        for agent in ("bot", fact["actor"]):
+            assert OLD in ana.run("list", "--agent", agent)
+        ana.run("vote", fact["id"], "+1")
+        copy = ana.store(OLD, "--project", "other", "--meta", json.dumps(fact["meta"] | {"own": 1}))
+        assert ana.ask("show", copy)["meta"] == {"own": 1}

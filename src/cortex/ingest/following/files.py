@@ -53,9 +53,7 @@ _CHECKOUT_SECONDS = 0.05
 
 _SYMLINK = "it is a symbolic link, and a followed file of a repository cannot be one"
 _NESTED = "it is in a repository of its own: follow it there"
-_MISSING = (
-    "it was deleted, or moved to an unknown place: follow its new path, and run `cortex document end` on this one"
-)
+_MISSING = "it was deleted, or moved to an unknown place: follow its new path, or run `cortex document end` on this one"
 EXPORT_REFUSAL = "it is an export of Cortex, which can carry pins and review decisions: import it without following it"
 
 

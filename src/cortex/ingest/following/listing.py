@@ -22,7 +22,10 @@ from cortex.settings.project_detection import USER
 # The maximum number of modified files that are read to find out whether their facts are outdated.
 CHANGED_FILES_MAX = 100
 _PROBLEMS_SHOWN = 10
-_PAUSE_HINT = "its facts may be outdated until that is resolved; `cortex document end PATH` stops following it"
+_PAUSE_HINT = (
+    "its facts may be outdated until that is resolved; if it was moved, follow its new path;"
+    " `cortex document end PATH` stops following it"
+)
 
 
 def list_followed(settings: Settings, project: str | None) -> tuple[list[FollowedPath], set[str]]:

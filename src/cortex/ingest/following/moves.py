@@ -1,14 +1,18 @@
-"""Following a file or folder to the place where git says that it was moved."""
+"""Following a file or folder to the place where git or the user says that it was moved."""
 
+import os
 from pathlib import Path
 from typing import Literal
 
 from msgspec import structs
 
+from cortex.importers import files
 from cortex.importers.following import check, checkouts, sources
-from cortex.importers.following.sources import FollowedSource
+from cortex.importers.following.sources import FollowedFile, FollowedSource
+from cortex.importers.following.stamps import UNSETTLED, Stamps
 from cortex.ingest.following.branches import read_git
 from cortex.ingest.following.source_run import SourceRun
+from cortex.settings import Settings
 from cortex.settings.document_naming import escape_name
 
 # The number of moves in a row that are followed at once.
@@ -51,6 +55,42 @@ def follow_move(run: SourceRun, commit: str) -> Fate:
     return "moved"
 
 
+def find_former_source(settings: Settings, new: FollowedSource) -> FollowedSource | None:
+    """Return the followed folder that was moved to the path of `new`, if there is one."""
+    for old in sources.list_sources(settings):
+        is_alike = old.project == new.project and old.options.get("private") == new.options.get("private")
+        if not (is_alike and old.kind == new.kind == "folder" and files.is_missing(Path(old.path))):
+            continue
+        state = sources.read_state(settings, old)
+        if old.repository:
+            is_same_place = old.repository == new.repository and not state.commit
+        else:
+            is_same_place = old.inode == new.inode != 0
+        moved = [_move_file(file, old, new) for file in state.files.values()]
+        present = [file for file in moved if os.access(file.path, os.F_OK)]
+        # File names alone prove nothing, because the missing folder may be on a disk that is not mounted.
+        has_same_file = any(Stamps().add_file(file.path) == file.stamp != UNSETTLED for file in present)
+        if (is_same_place or has_same_file) and 2 * len(present) >= len(moved) > 0:
+            return old
+    return None
+
+
+def move_source(settings: Settings, old: FollowedSource, new: FollowedSource) -> None:
+    """Hand a source's documents over to `new`, whose import then continues them. The caller holds the source's lock."""
+    state = sources.read_state(settings, old)
+    state.files = {name: _move_file(file, old, new) for name, file in state.files.items()}
+    sources.write_state(settings, old, state)
+    moved = structs.replace(new, id=old.id, exposed=old.exposed)
+    sources.change_sources(settings, lambda each: moved if each.id == old.id else each)
+
+
+def _move_file(file: FollowedFile, old: FollowedSource, new: FollowedSource) -> FollowedFile:
+    path = Path(file.path)
+    if not path.is_relative_to(old.path):
+        return file
+    return structs.replace(file, path=str(new.path / path.relative_to(old.path)))
+
+
 def _rename_document(name: str, old: str, new: str) -> str:
     """Replace the folder in a document's name, which may begin with `project:`."""
     return f":{name}".replace(f":{escape_name(old)}/", f":{escape_name(new)}/", 1)[1:]
@@ -71,7 +111,7 @@ def _trace(root: Path, commit: str, path: str) -> tuple[Fate, str]:
         listing = read_git(root, *changes, "-r", "-M", "-z", "--name-status", "--diff-filter=AR")
         places = _list_destinations(listing, path, _list_files(root, before, path))
         if not places:
-            return "deleted", path
+            return "unknown" if _has_reappeared(root, before, path) else "deleted", path
         path = places.pop()
         # The user did not agree to import the other files of an existing folder.
         if places or not path or _exists(root, before, path):
@@ -82,12 +122,12 @@ def _trace(root: Path, commit: str, path: str) -> tuple[Fate, str]:
 def _list_destinations(listing: str, path: str, former_files: list[str]) -> set[str]:
     """Return the places to which a diff moves a file or folder. The repository's root is ""."""
     renames: dict[str, str] = {}
-    added = []
+    added = set()
     entries = iter(listing.split("\0")[:-1])
     for status in entries:
         name = next(entries)
         if status == "A":
-            added.append(name)
+            added.add(name)
         elif name == path or name.startswith(f"{path}/"):
             renames[name.removeprefix(path)] = next(entries)
         else:
@@ -96,6 +136,17 @@ def _list_destinations(listing: str, path: str, former_files: list[str]) -> set[
         kept = {f"/{new}".removesuffix(tail)[1:] for tail, new in renames.items() if f"/{new}".endswith(tail)}
         return kept or {new.rpartition("/")[0] for new in renames.values()}
     # Git does not pair short files that were also edited, so look for a new folder with the same file names.
+    return _find_folders(path, former_files, added)
+
+
+def _has_reappeared(root: Path, before: str, path: str) -> bool:
+    """Check whether a deleted folder's files are in a new one. After `mv`, `git commit -a` records only a deletion."""
+    present = read_git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0")[:-1]
+    added = set(present).difference(_list_files(root, before, "."))
+    return bool(_find_folders(path, _list_files(root, before, path), added))
+
+
+def _find_folders(path: str, former_files: list[str], added: set[str]) -> set[str]:
     tails = [name.removeprefix(path) for name in former_files if name != path]
     places = {name.removesuffix(tails[0]) for name in added if tails and name.endswith(tails[0])}
     return {place for place in places if {place + tail for tail in tails}.issubset(added)}

@@ -12,7 +12,7 @@ from cortex.base.system.invocation import get_current_folder, make_absolute
 from cortex.errors import Invalid, NotFound
 from cortex.importers.following import check, checkouts, sources
 from cortex.importers.following.sources import FollowedSource
-from cortex.ingest.following import files, refresh
+from cortex.ingest.following import files, moves, refresh
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.imports.import_sources import sum_reports
 from cortex.ingest.imports.memory_access import MemoryAccess
@@ -56,6 +56,10 @@ async def follow_source(access: MemoryAccess, source: FollowedSource) -> ImportR
     main = locate_in_main(source)
     reason = explain_wrong_checkout(source)
     is_followed = sources.find_source(settings, main) is not None
+    if not (reason or is_followed) and (former := moves.find_former_source(settings, main)):
+        async with refresh.lock_source(settings, former, math.inf):
+            moves.move_source(settings, former, main)
+        is_followed = True
     main = sources.add_source(settings, main)
     if reason and is_followed:
         return sum_reports(source.project, [files.report_skipped(escape_name(source.path), reason)], [], dry_run=False)

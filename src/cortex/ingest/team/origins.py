@@ -1,11 +1,11 @@
-"""The commit that gave each team file its text, found with one `git log`.
+"""The commit that gave each team file its text, found with `git log`.
 
 The search goes by text, so that renaming a file or changing its properties leaves its date and author as they are.
 """
 
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
@@ -26,11 +26,10 @@ from cortex.memory.team import TEAM_FOLDER
 TEAM_COMMITS_MAX = 20_000
 
 _MICROS = 1_000_000
+_OPTIONS = ("--raw", "--no-abbrev", "--no-color", "-z", "--encoding=UTF-8", f"--max-count={TEAM_COMMITS_MAX}")
 # With `-c`, a merge lists only the files that differ from all its parents, such as resolved conflicts.
-_OPTIONS = (
-    "--topo-order", "--root", "-c", "--raw", "--no-abbrev", "--no-renames", "--no-color", "-z", "--encoding=UTF-8",
-    "--format=%H %at %ct %aN", f"--max-count={TEAM_COMMITS_MAX}",
-)  # fmt: skip
+_CHANGE_OPTIONS = ("--topo-order", "--root", "-c", "--no-renames", "--format=%H %at %ct %aN")
+_RENAME_OPTIONS = ("--no-merges", "--find-renames", "--diff-filter=R", "--format=%H")
 
 
 @dataclass
@@ -66,33 +65,57 @@ def find_origins(git: Git, tip: str, tip_seconds: int, team_files: Sequence[Team
                 author = "" if commit.id in cut_off else commit.author
                 origins |= dict.fromkeys(paths, TextOrigin(micros=commit.micros, author=author))
     unknown = TextOrigin(micros=min((commit.micros for commit in commits), default=tip_seconds * _MICROS))
-    former_ids = _list_former_ids(commits)
+    former_ids = _list_former_ids(commits, _list_edited_renames(git, tip, commits, read_text))
     return {
         file.path: structs.replace(origins.get(file.path, unknown), former_ids=former_ids.get(file.path, []))
         for file in team_files
     }
 
 
-def _list_former_ids(commits: Sequence[_Commit]) -> dict[str, list[str]]:
+def _list_edited_renames(
+    git: Git, tip: str, commits: Sequence[_Commit], read_text: Callable[[str], str]
+) -> dict[tuple[str, str], str]:
+    """Return the former blob of each path and blob that git reports as renamed."""
+    if all(blob.strip("0") for commit in commits for _, blob in commit.added):  # no file was ever removed
+        return {}
+    entries = iter(_read_log(git, tip, _RENAME_OPTIONS))
+    renames = {}
+    for line in entries:
+        if line.lstrip("\n").startswith(":"):
+            before, after = line.split()[2:4]
+            next(entries)
+            path = next(entries)
+            # Git also pairs unrelated files that have the same front matter.
+            words = set(read_text(before).split())
+            if words and 2 * len(words.intersection(read_text(after).split())) >= len(words):
+                renames[path, after] = before
+    return renames
+
+
+def _list_former_ids(commits: Sequence[_Commit], renames: dict[tuple[str, str], str]) -> dict[str, list[str]]:
     """Follow renames. A file without an `id` of its own gets another with each path."""
     former: dict[str, list[str]] = {}
     for commit in reversed(commits):
         deleted = {path for path, blob in commit.added if not blob.strip("0")}
         old_paths = {blob: path for path, blob in commit.removed if path in deleted and blob.strip("0")}
         for path, blob in commit.added:
-            if old := old_paths.pop(blob, None):
+            if old := old_paths.pop(renames.get((path, blob), blob), None) or old_paths.pop(blob, None):
                 former[path] = [files.derive_file_id(old), *former.pop(old, [])][:TEAM_RENAMES_MAX]
     return former
 
 
-def _list_commits(git: Git, tip: str) -> list[_Commit]:
-    """List the commits that changed team files, children before their parents."""
+def _read_log(git: Git, tip: str, options: Sequence[str]) -> list[str]:
     try:
-        entries = iter(git.run(*clone.LOG, *_OPTIONS, tip, "--", TEAM_FOLDER).split("\0"))
+        return git.run(*clone.LOG, *_OPTIONS, *options, tip, "--", TEAM_FOLDER).split("\0")
     except Unavailable:
-        if clone.is_partial(git):  # it may lack the trees of earlier commits
+        if clone.is_partial(git):  # it may lack the trees or files of earlier commits
             return []
         raise
+
+
+def _list_commits(git: Git, tip: str) -> list[_Commit]:
+    """List the commits that changed team files, children before their parents."""
+    entries = iter(_read_log(git, tip, _CHANGE_OPTIONS))
     commits: list[_Commit] = []
     now = int(time.time())
     for entry in entries:

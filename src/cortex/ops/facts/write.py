@@ -417,14 +417,20 @@ def _check_names(fact: NewFact | ReviseFact) -> None:
             fields.check_name(name, text)
 
 
+def _drop_team_state(fact: NewFact) -> NewFact:
+    """A copy of a team fact follows no file, and must not pass for a text that was reviewed in git."""
+    if not fact.meta or TEAM_META_KEY not in fact.meta:
+        return fact
+    meta = {name: value for name, value in fact.meta.items() if name != TEAM_META_KEY}
+    return structs.replace(fact, meta=meta or None)
+
+
 def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
     now = ctx.now()
     decided = []
     for number, fact in enumerate(new):
         with name_position(number, is_batch=len(new) > 1):
-            if fact.meta and TEAM_META_KEY in fact.meta:
-                raise Invalid(f"the meta key {TEAM_META_KEY!r} is reserved", "share the fact with `cortex share ID`")
-            decided.append(decide(ctx, fact, now, allow_secret=allow_secret))
+            decided.append(decide(ctx, _drop_team_state(fact), now, allow_secret=allow_secret))
     return FactsStored(actor=ctx.caller.actor, at=now, facts=tuple(decided))
 
 
