@@ -1,6 +1,7 @@
 """Running, replaying and shortening a sequence of actions. A sequence is written as one call per line."""
 
 import ast
+import textwrap
 from contextlib import closing
 from typing import Any
 
@@ -50,7 +51,7 @@ class Sequence:
 
     def replay(self, script: str, *, is_strict: bool = True) -> None:
         """Run a script. Unless `is_strict`, skip the steps that are impossible."""
-        for line in ast.parse(script).body:
+        for line in ast.parse(textwrap.dedent(script)).body:
             name = line.value.func.id
             arguments = {keyword.arg: ast.literal_eval(keyword.value) for keyword in line.value.keywords}
             count = len(self.steps)

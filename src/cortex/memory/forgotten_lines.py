@@ -20,7 +20,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory import histories, import_marks, lookup, projects, record_values, slots, team, text_lines
+from cortex.memory import captured, histories, import_marks, lookup, projects, record_values, slots, team, text_lines
 from cortex.memory.import_marks import FilePart
 from cortex.memory.model import RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
@@ -62,6 +62,13 @@ def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
             store_marks(tx, secret, fact_id, parts)
 
 
+def mark_shared_entries(tx: Tx, key: "NodeKey", entries: Iterable[tuple[str, RevisionContent]]) -> None:
+    """Record where the entries of shared private facts are now. A moved entry has no fact that says so."""
+    if secret := import_marks.derive_secret(key):
+        for private_id, new in entries:
+            store_marks(tx, secret, private_id, [FilePart.from_revision(new)])
+
+
 def store_marks(tx: Tx, secret: bytes, fact_id: str, parts: Iterable[FilePart]) -> None:
     marks = {mark for part in set(parts) for mark in _compute_marks(secret, part)}
     tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", [(mark, fact_id) for mark in marks])
@@ -97,6 +104,9 @@ def _hash_cells(secret: bytes, phrases: Iterable[Words]) -> bytes:
 
 def _name_entry(part: FilePart) -> list[str]:
     name = part.source if part.is_section else part.key
+    if not name and part.meta and captured.ORIGIN_KEY in part.meta:
+        origin = msgspec.json.decode(part.meta).get(captured.ORIGIN_KEY)
+        name = str(origin.get("note", "")) if isinstance(origin, dict) else None
     return [name] if name else []
 
 

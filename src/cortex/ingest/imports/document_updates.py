@@ -30,7 +30,7 @@ from cortex.ingest.imports.import_task import ImportTask, Part
 from cortex.ingest.imports.known_facts import KnownFact, KnownFacts, hash_details, shorten_source
 from cortex.ingest.imports.statements import HELD_BACK_KEY
 from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY
-from cortex.memory import entry_marks, import_marks, lookup, projects
+from cortex.memory import entry_marks, forgotten_lines, import_marks, lookup, projects
 from cortex.memory.changes import facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import Fact, RevisionContent
@@ -101,6 +101,8 @@ class DocumentUpdate:
         self._continued: set[str] = set()
         # The projects of other files' dismissed facts whose entries are now in this file, by fact id.
         self._arrived: dict[str, str] = {}
+        # The entries that were skipped because they were shared, each with its former private id.
+        self._published: list[tuple[str, RevisionContent]] = []
         # The file's last entry with its position, and the entries to store in place of the file's, by position.
         self._last: tuple[int, Entry | None] = (-1, None)
         self._substitutes: dict[int, Entry] = {}
@@ -236,6 +238,8 @@ class DocumentUpdate:
                 self._note_dismissed(tx, verdict.dismissed)
             if not verdict.reason:
                 accepted.append((item, verdict.new))
+            elif verdict.shared_id is not None:
+                self._published.append((verdict.shared_id, new))
             if verdict.earlier or verdict.revisions or verdict.shared_id:
                 verdicts.append(verdict)
         stored = self._find_copies(tx, accepted, now)
@@ -297,6 +301,9 @@ class DocumentUpdate:
         task = self._task
         if not task.request.dry_run:
             await document_endings.mark_gone(task.ctx, list(self._arrived.items()))
+            if self._published:
+                key = task.ctx.node_key
+                await task.ctx.database.write(lambda tx: forgotten_lines.mark_shared_entries(tx, key, self._published))
         if not (self._known.by_id or self._rewritten or self._shared):
             return
         rewrites, revisions = await task.ctx.database.read(self._plan_revisions)

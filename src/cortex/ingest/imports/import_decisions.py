@@ -96,7 +96,7 @@ class EntryJudge:
         if rest is None:
             return Verdict(new, FORGOTTEN)
         if shared is not None and shared[1]:
-            return Verdict(new, "it was shared")
+            return Verdict(new, "it was shared", shared_id=shared[0])
         if isinstance(rest, RestoredFact):
             verdict = Verdict(rest, self._find_retraction(rest))
         elif rest is not new and self.is_stored(rest):

@@ -23,7 +23,7 @@ from cortex.ingest.notes.splitting import MemoryNote
 from cortex.ledger.mark_entries import RESTATED
 from cortex.memory import captured, lookup
 from cortex.memory.captured import ORIGIN_KEY
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, RevisionContent
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -66,12 +66,16 @@ class StoredNote(NamedTuple):
 
 
 class NoteChange(NamedTuple):
-    """An entry to store as the fact `fact_id`. It is a revision of `before`, if that is set."""
+    """An entry to store as the fact `fact_id`. It is a revision of `before`, if that is set.
+
+    A new fact continues the private fact `shared_id`, if the note was shared before this edit.
+    """
 
     entry: NoteEntry
     outcome: reconcile.Outcome
     fact_id: str
     before: Fact | None
+    shared_id: str | None = None
 
 
 class FolderChanges(Struct):
@@ -80,6 +84,8 @@ class FolderChanges(Struct):
     changed: list[NoteChange] = []
     deleted: list[StoredNote] = []
     unread: dict[Path, str] = {}
+    # The notes that were shared and have since moved, each with its former private id.
+    shared: list[tuple[str, RevisionContent]] = []
 
 
 def list_changes(
@@ -161,7 +167,11 @@ class _NoteMatcher:
         if self._is_dismissed(entry.note.id):
             return None
         project = USER if entry.personal else str(self._settings.project)
-        text = self._forgotten.remove_lines(entry.note.text, entry.client, project)
+        new = _build_revision(entry, project)
+        shared_id, is_same = self._forgotten.find_shared(new) or (None, False)
+        if is_same and shared_id and shared_id != entry.note.id:
+            self.changes.shared.append((shared_id, new))
+        text = None if is_same else self._forgotten.remove_lines(new)
         statement = stored and self._describe(stored)
         outcome = reconcile.decide(statement, text, has_moved=True)
         if outcome.action == "end" and stored is not None and entry.note.id in self._by_note:
@@ -171,7 +181,9 @@ class _NoteMatcher:
         if stored is not None and outcome.action == "continue" and not _was_dismissed(stored):
             entry = structs.replace(entry, note=structs.replace(entry.note, text=text))
             return NoteChange(entry, outcome, stored.fact.id, stored.fact)
-        return NoteChange(entry, outcome, self._choose_id(entry.note.id), None)
+        if shared_id is None and self._was_shared(entry.note.id):  # the origin of an older fact has no note id
+            shared_id = entry.note.id
+        return NoteChange(entry, outcome, self._choose_id(entry.note.id), None, shared_id)
 
     def _describe(self, stored: StoredNote) -> reconcile.Statement:
         """Read what a person did to a note's fact, across undone retractions."""
@@ -206,9 +218,25 @@ class _NoteMatcher:
     def _choose_id(self, note_id: str) -> str:
         """Return the id for a note's new fact. A fact that moved to another note keeps the id that it had."""
         fact_id = note_id
-        while fact_id in self._by_fact:
+        while fact_id in self._by_fact or self._was_shared(fact_id):
             fact_id = ids.uuid8(fact_id)
         return fact_id
+
+    def _was_shared(self, fact_id: str) -> bool:
+        if self._tx is None or not captured.is_used(self._tx, fact_id):
+            return False
+        from cortex.memory import histories  # most hooks find no erased note
+
+        return histories.find_shared_id(self._tx, fact_id) is not None
+
+
+def _build_revision(entry: NoteEntry, project: str) -> RevisionContent:
+    """Return a note with the fields by which forgotten and shared entries are recognized."""
+    meta = msgspec.json.encode({ORIGIN_KEY: entry.origin}).decode()
+    return RevisionContent(
+        id="", project=project, content=entry.note.text, type="knowledge", tags="[]", source=entry.client, key=None,
+        confidence="inferred", meta=meta, thread=None, seq=None, valid_from="", valid_until=None, salt=b"", dated=False,
+    )  # fmt: skip
 
 
 def _pair_notes(new: list[NoteEntry], vanished: dict[str, StoredNote]) -> dict[str, StoredNote]:

@@ -21,16 +21,14 @@ class ForgottenNotes(ExitStack):
         self._private = private
         self._settings = settings
 
-    def remove_lines(self, text: str, client: str, project: str) -> str | None:
-        """Return a note's text without its forgotten lines, or None if nothing remains or the note was shared."""
+    def find_shared(self, new: RevisionContent) -> tuple[str, bool] | None:
+        """Return the private id of a note that was shared, and whether its text is still the same."""
+        return None if self._lines is None else self._lines.find_shared(new)
+
+    def remove_lines(self, new: RevisionContent) -> str | None:
+        """Return a note's text without its forgotten lines, or None if nothing remains."""
         if self._lines is None:
-            return text
-        new = RevisionContent(
-            id="", project=project, content=text, type="knowledge", tags="[]", source=client, confidence="inferred",
-            key=None, meta=None, thread=None, seq=None, valid_from="", valid_until=None, salt=b"", dated=False,
-        )  # fmt: skip
-        if self._lines.find_shared(new):
-            return None
+            return new.content
         kept = self._lines.remove_from(self._databases[0], new)
         return None if kept is None else kept.content
 

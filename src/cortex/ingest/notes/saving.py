@@ -12,7 +12,7 @@ from cortex.base.request_base import Deadline
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
 from cortex.ingest import reconcile
 from cortex.ingest.notes.changes import FolderChanges, NoteChange, NoteOrigin
-from cortex.memory import captured
+from cortex.memory import captured, forgotten_lines
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, ReviseFact, revise
@@ -23,6 +23,8 @@ from cortex.settings.project_detection import USER
 
 async def apply_changes(ctx: Context, changes: FolderChanges, name_agent: Callable[[str], str]) -> None:
     """Save the changes, each by its client's agent. A fact that the user changed meanwhile waits for the next run."""
+    if changes.shared:
+        await ctx.database.write(lambda tx: forgotten_lines.mark_shared_entries(tx, ctx.node_key, changes.shared))
     for fact, origin in changes.deleted:
         until = Deadline(max(ctx.now(), times.add_seconds(fact.valid_from, seconds=1e-6)))
         meta = _add_origin(fact, structs.replace(origin, deleted=True))
@@ -52,7 +54,7 @@ async def _store_note(ctx: Context, change: NoteChange) -> None:
         valid_from=Instant(entry.at),
         project=USER if entry.personal else None,
     )
-    await capturing.store_once(ctx, change.fact_id, fact)
+    await capturing.store_once(ctx, change.fact_id, fact, continues=change.shared_id)
 
 
 async def _revise_note(ctx: Context, change: NoteChange, before: Fact) -> None:

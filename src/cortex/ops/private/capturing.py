@@ -5,13 +5,28 @@ from functools import partial
 
 from msgspec import structs
 
-from cortex.memory import captured
+from cortex.db.connect import Tx
+from cortex.ledger.chain import LogAppender
+from cortex.memory import captured, histories
+from cortex.memory.model import StoredFact
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.write import NewFact, decide
 
 
-async def store_once(ctx: Context, fact_id: str, fact: NewFact) -> bool:
+class FactCaptured(FactsStored, frozen=True, kw_only=True, tag="fact_captured"):
+    """The command that stores a captured fact, and joins it to the history of the fact that it `continues`."""
+
+    continues: str | None
+
+    def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
+        (stored,) = FactsStored.apply(self, tx, log)
+        if self.continues is not None and not stored.duplicate:
+            histories.join(tx, log, self.continues, stored.id, stored.project)
+        return [stored]
+
+
+async def store_once(ctx: Context, fact_id: str, fact: NewFact, *, continues: str | None = None) -> bool:
     """Store a fact under this id, unless the id was ever used. Retracted and forgotten facts must not return."""
     assert ctx.settings.is_private_file, "captured facts are private"
     if await ctx.database.read(partial(captured.is_used, fact_id=fact_id)):
@@ -19,7 +34,7 @@ async def store_once(ctx: Context, fact_id: str, fact: NewFact) -> bool:
     fact.check()
     now = ctx.now()
     new = structs.replace(decide(ctx, fact, now), id=fact_id)
-    await ctx.journal.commit(FactsStored(actor=ctx.caller.actor, at=now, facts=(new,)))
+    await ctx.journal.commit(FactCaptured(actor=ctx.caller.actor, at=now, facts=(new,), continues=continues))
     return True
 
 
