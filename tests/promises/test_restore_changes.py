@@ -164,9 +164,10 @@ def test_file_that_is_no_longer_followed_returns_as_in_the_backup() -> None:
     assert ["Office: It is in Graz."] == list_texts()
 
 
-def test_followed_project_gets_its_old_name() -> None:
+@pytest.mark.parametrize("options", [(), PRIVATE])
+def test_followed_project_gets_its_old_name(options: tuple[str, ...]) -> None:
     write_note("a.md", GRAZ)
-    ask("import", "notes", "--follow")
+    ask("import", "notes", "--follow", *options)
     ask("backup", "b")
     ask("project", "rename", "here", "there")
 
@@ -190,6 +191,50 @@ def test_new_laptop_follows_files_and_names_the_missing_ones(home: Path, options
     write_note("a.md", LINZ)
     assert [MINE, LINZ] == list_texts()
     assert any(note.startswith(f"cannot follow {Path('lost.md').absolute()}") for note in notes)
+
+
+def test_forgotten_lines_stay_out_on_a_laptop_without_the_signing_key(home: Path) -> None:
+    write_note("a.md", GRAZ)
+    write_note("b.md", "Orlo is ill")
+    ask("import", "notes", "--follow")
+    ask("forget", find_id("Orlo"))
+    ask("backup", "b")
+    old_home = home.rename(home.with_name("old"))
+
+    assert any(note.startswith("not following") for note in ask("restore", "b")["notes"])
+    assert [GRAZ] == list_texts()
+    shutil.copy(old_home / "cortex.db.key", home)
+    ask("restore", "b")
+
+    write_note("a.md", LINZ)
+    assert [LINZ] == list_texts()
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_saved_private_database_is_restored_as_private(home: Path, is_renamed: bool) -> None:
+    store(GRAZ)
+    store(MINE, "--private")
+    ask("backup", "b")
+    store(LINZ, "--private")
+    saved = ask("restore", "b")["private"]["before"]
+
+    ask("restore", shutil.move(saved, "copy") if is_renamed else saved)
+
+    assert [MINE, GRAZ, LINZ] == list_texts()
+    assert b"Linz" not in (home / "cortex.db").read_bytes()
+
+
+def test_open_process_stops_reading_a_file_that_a_restore_replaced(home: Path) -> None:
+    store(GRAZ)
+    ask("backup", "b")
+    with cortex.open() as memory:
+        memory.store(LINZ)
+        (home / "cortex.db").unlink()
+
+        ask("restore", "b")
+
+        with pytest.raises(cortex.CortexError, match="was replaced"):
+            memory.search("Linz")
 
 
 def test_changes_that_the_hub_has_stay_whole(tmp_path: Path) -> None:

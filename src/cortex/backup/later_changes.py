@@ -105,6 +105,8 @@ class Side:
     is_restored: bool
     lost: frozenset[str] = frozenset()
     starts: frozenset[str] = frozenset()  # see `Salvaged`
+    # True if the backup's marks of forgotten lines need a signing key that this machine does not have.
+    has_foreign_marks: bool = False
 
     def survives(self, fact_id: str) -> bool:
         return read_version(self.backup if self.is_restored else self.current, fact_id) is not None
@@ -256,6 +258,18 @@ class LaterChanges:
         self._is_remote = is_remote
         # Facts that were either made private or forgotten. Only the lost private database could tell.
         self.doubtful = self._list_doubtful(switches)
+
+    @property
+    def has_foreign_marks(self) -> bool:
+        return self.shared.has_foreign_marks or self.private.has_foreign_marks
+
+    def map_former_projects(self) -> dict[str, str]:
+        """Map the projects whose renaming the restore undoes to their old names. One may have only private facts."""
+        names = self.private.former_projects
+        kept = self.shared.current
+        if kept is not None and not self.shared.is_restored:
+            names = {new: old for new, old in names.items() if projects.follow_renames(kept, old) == old}
+        return names | self.shared.former_projects
 
     def list_moved(self) -> list[str]:
         """List the backup's shared facts that have since moved to the private database."""

@@ -116,6 +116,7 @@ class _Database:
     copy: Path | None = None
     is_restored: bool = False
     votes_note: str | None = None
+    has_foreign_marks: bool = False
     locked: LockedDatabase | None = None
     current: Salvaged | None = None
 
@@ -160,8 +161,10 @@ def stage_restore(
         private = _Database(keyed.for_private_file())
         copy = _copy_backup(staging, source, options.source)
         with staging.connect(copy) as tx:
-            shared.copy = None if private_backups.is_private_only(tx) else copy
             private.copy = private_backups.unpack_private_file(tx, staging.make_path("private"))
+            if not private_backups.is_private_only(tx):
+                is_private = private.copy is None and _is_private_database(staging, settings, source, tx)
+                (private if is_private else shared).copy = copy
             notes = _choose_parts(shared, private, options)
             state_files = private_backups.read_state_files(tx) if options.only is None else None
             workspaces = unpack_workspaces(staging, tx, progress) if shared.is_restored and not options.only else []
@@ -227,6 +230,19 @@ def _copy_backup(staging: Staging, source: Path, name: str) -> Path:
     return copy
 
 
+def _is_private_database(staging: Staging, settings: Settings, source: Path, tx: Tx) -> bool:
+    """Check whether the source is a copy of a private database, such as a `.bak` file. It must never become shared."""
+    if settings.db.suffix == settings.private_db.suffix:
+        return False  # The caller named the private database with --db.
+    if source.name.startswith(settings.private_db.name):
+        return True
+    if tx.table_exists("main", "hub_state") and private_record.read_switches(tx):
+        return True
+    with suppress(CortexError, apsw.Error), staging.connect(settings.private_db) as current:
+        return backup.read_memory_id(tx) == backup.read_memory_id(current)
+    return False
+
+
 def _choose_parts(shared: _Database, private: _Database, options: RestoreOptions) -> list[str]:
     """Choose the databases to restore, and return a note for each that stays as it is."""
     is_remote = shared.settings.url is not None
@@ -288,7 +304,10 @@ def _prepare_copy(staging: Staging, keys: ExitStack, database: _Database, source
         if database.is_restored:
             key = NodeKey(settings.node_key_path)
             actor = get_default_actor(settings)
-            checkpoint_signing.begin_origin(copy, chain.find_active_log(copy), key, at=times.now(), actor=actor)
+            active = chain.find_active_log(copy)
+            if active is not None and key.vkey(active.origin) != active.vkey:
+                database.has_foreign_marks = query_value(copy, "SELECT 1 FROM forgotten_part") is not None
+            checkpoint_signing.begin_origin(copy, active, key, at=times.now(), actor=actor)
             member_note = _prepare_member(staging.stack, settings, copy)
             database.votes_note = member_note or _resume_votes(staging, keys, database, copy)
             for index in ("revision_fts", "window_fts"):
@@ -321,7 +340,7 @@ def _read_current(staging: Staging, database: _Database) -> None:
 
 
 def _open_side(staging: Staging, stack: ExitStack, database: _Database) -> Side:
-    side = Side(None, None, database.is_restored)
+    side = Side(None, None, database.is_restored, has_foreign_marks=database.has_foreign_marks)
     if database.current is not None:
         side.current = stack.enter_context(staging.connect(database.current.path))
         side.current.execute("BEGIN")

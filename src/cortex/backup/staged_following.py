@@ -46,6 +46,11 @@ def stage_following(
     for folder in sorted(folders - {own}):
         if settings.url is None and not folder.exists():  # the lists for servers
             notes += _stage_folder(staging, folder, saved, later)
+    if later.has_foreign_marks:
+        notes.append(
+            "forgotten lines cannot be recognized without the old signing key, so an import can bring them back;"
+            f" copy that key to {settings.node_key_path} and restore again, or delete those lines from their files"
+        )
     backup = later.shared.backup
     is_new_machine = later.shared.is_restored and later.shared.is_gone
     if entries == {} and is_new_machine and backup is not None and query_value(backup, "SELECT 1 FROM import_run"):
@@ -58,7 +63,7 @@ def _stage_folder(staging: Staging, folder: Path, saved: Mapping[Path, bytes], l
     current = _decode_list(_read_file(folder / _LIST))
     side = later.shared if later.shared.is_restored else later.private
     in_backup = _decode_list(saved.get(folder / _LIST, b"[]"))
-    former_names = later.shared.former_projects
+    former_names = later.map_former_projects()
     if later.shared.is_restored and later.shared.current is None:  # only the two lists still show a later rename
         projects = {one.id: one.project for one in in_backup or ()}
         former_names = {one.project: projects[one.id] for one in current or () if one.id in projects}
@@ -79,6 +84,9 @@ def _stage_folder(staging: Staging, folder: Path, saved: Mapping[Path, bytes], l
             continue
         if current is not None and not side.is_other_memory:
             yield f"not following {source.path}, which this machine's list does not have; to follow it, {_ADVICE}"
+            continue
+        if later.has_foreign_marks:
+            yield f"not following {source.path}, which may still have forgotten lines; to follow it anyway, {_ADVICE}"
             continue
         listed.append(source)
         path = folder / f"{source.id}.state"

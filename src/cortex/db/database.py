@@ -152,6 +152,14 @@ class Database:
             loop.call_soon(self._end_round)
         return self._round[1]
 
+    def is_replaced(self) -> bool:
+        """Check whether the path now leads to another file, as after the restore of a deleted database."""
+        return self._writer.is_replaced()
+
+    def refuse_replaced(self) -> None:
+        """Raise Unavailable if the file was replaced. The open one would never see a later erasure or revocation."""
+        self._writer.refuse_replaced()
+
     def _end_round(self) -> None:
         self._round = None, None
 

@@ -90,6 +90,13 @@ class Writer:
         self._lock = threading.Lock()
         self._closed = False
 
+    def is_replaced(self) -> bool:
+        return _read_inode(self._path) not in (self._inode, None)
+
+    def refuse_replaced(self) -> None:
+        if self.is_replaced():
+            raise Unavailable(f"{self._path} was replaced while this process had it open", "restart this process")
+
     def start(self) -> None:
         """Start the thread; the connection opens with the first write."""
         self._thread.start()
@@ -183,8 +190,7 @@ class Writer:
             self._connection.execute("ROLLBACK")
             finish_restore(self._path)
             self._connection.execute("BEGIN IMMEDIATE")
-        if _read_inode(self._path) not in (self._inode, None):
-            raise Unavailable(f"{self._path} was replaced while this process had it open", "restart this process")
+        self.refuse_replaced()
         schema = query_value(self._connection, "PRAGMA user_version")
         if schema != self._schema:
             raise Unavailable(

@@ -40,6 +40,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
             checked = validate(operation, request, decoded=decoded)
             await consistency.catch_up_if_needed(ctx, operation, checked)
             if checked.opens(operation.file) not in {"unused", "beside"}:  # these may run without a database
+                ctx.database.refuse_replaced()
                 ctx, checked = await spelling.respell_projects(ctx, checked)
             answer = await _follow_and_route(ctx, operation, checked)
         result = "ok"

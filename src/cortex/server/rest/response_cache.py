@@ -70,7 +70,8 @@ class ResponseCache:
         entry = self._entries.get(_build_cache_key(scope, body))
         if entry is None:
             return None
-        if self._context.database.version() != self._version or os.access(self._restore_plan, os.F_OK):
+        database = self._context.database
+        if database.version() != self._version or database.is_replaced() or os.access(self._restore_plan, os.F_OK):
             self._clear()
             return None
         if (
