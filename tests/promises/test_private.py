@@ -22,6 +22,7 @@ from tests.cli.teams import Teammate
 
 import cortex
 from cortex import settings
+from cortex.app import open_app
 from cortex.base import times
 from cortex.base.system import git_program
 from cortex.cli import terminal
@@ -30,6 +31,7 @@ from cortex.importers.following.sources import SourceState
 from cortex.ingest import privacy
 from cortex.integrations.hooks import events, hub_sync, memory_folders, save, save_queue, sessions
 from cortex.ops.facts.write import StoreFact
+from cortex.ops.sync.hub import apply_hub_settings
 from nodes import Node, running
 
 LOCAL = "CLAUDE.local.md"
@@ -74,6 +76,12 @@ def connect(mate: Teammate, node: Node, role: str, *options: str) -> None:
     key = mate.ask("key", "create", "--name", uuid4().hex[:8], "--scopes", "write", "--db", str(node.db))["secret"]
     if role == "device":
         mate.run("hub", "set", node.url, "--key", key, *options)
+    elif role == "served device":
+        with (
+            mate.at_work(),
+            closing(open_app(settings.load(flags={"hub_url": node.url, "hub_key": key}), face="cli")) as app,
+        ):
+            asyncio.run(apply_hub_settings(app.context))
     else:
         mate.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
 
@@ -488,7 +496,7 @@ def test_rename_on_the_hub_moves_private_facts_and_sources(ana: Teammate, node: 
     assert ana.list_texts() == ["My account is ana-dev", "Use Node 22."]
 
 
-@pytest.mark.parametrize("role", ["device", "client", "earlier client"])
+@pytest.mark.parametrize("role", ["device", "served device", "client", "earlier client"])
 def test_hooks_keep_episodes_private_on_new_setups(
     ana: Teammate, node: Node, role: str, word: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -87,6 +87,12 @@ def update_record(settings: Settings, **changes: bool) -> None:
         raise Unavailable(f"cannot write {path} ({error.strerror})", "check the disk and the permissions") from None
 
 
+def awaits_episodes(settings: Settings) -> bool:
+    """Check whether episodes are private, but the first of them has yet to create the database."""
+    record = read_record(settings)
+    return record is not None and bool(record.keeps_episodes) and not record.has_database
+
+
 def find_loss(settings: Settings) -> PrivateLoss | None:
     """Return the loss if the private database is missing or empty although it existed."""
     has_record = os.access(f"{settings.db}.privacy", os.F_OK)

@@ -128,8 +128,9 @@ class PrivateHandle:
 
     async def keeps_episodes(self) -> bool:
         if not self.exists():
-            loss = self.find_loss()
-            return loss is not None and bool(loss.record.keeps_episodes)
+            if loss := self.find_loss():
+                return bool(loss.record.keeps_episodes)
+            return self._settings is not None and private_record.awaits_episodes(self._settings)
         return await (await self.open()).database.read(private_record.keeps_episodes)
 
     def version(self) -> int | None:

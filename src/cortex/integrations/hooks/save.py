@@ -137,8 +137,7 @@ async def _save_episode(
     place = config.url or str(config.db)
     with sessions.open_session_state(home, session.session) as state:
         known_id = state.episode if state.place == place else None
-    if config.url is not None:
-        await save_private.place_client_episodes(config)
+    await save_private.place_episodes(config)
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
         if await _is_shared(config, memory):

@@ -58,8 +58,11 @@ def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
     return [fact_id for fact_id in lesson_ids if not captured.is_used(tx, fact_id)]
 
 
-async def place_client_episodes(config: Settings) -> None:
-    """Decide once where a server's client keeps its episodes: privately, unless it has sent some before."""
+async def place_episodes(config: Settings) -> None:
+    """Prepare the database for episodes. A server's client keeps them private, unless it has sent some before."""
+    if private_record.awaits_episodes(config):
+        async with _open(config) as ctx:
+            await moving.set_switches(config, ctx, keeps_episodes=True)
     record = private_record.read_record(config)
     if (record is not None and record.keeps_episodes is not None) or config.url is None:
         return

@@ -164,7 +164,18 @@ async def apply_hub_settings(ctx: Context) -> None:
             return
     request = SetHub(url=url, key=key, ca=ca)
     request.check()
+    record = private_record.read_record(settings) or private_record.PrivateRecord()
+    if files.stat_or_none(settings.hub_file) is None and record.keeps_episodes is None:
+        await _keep_new_episodes(ctx)
     await _connect(ctx, request, makes_private=False)  # A server's callers never use a private database.
+
+
+async def _keep_new_episodes(ctx: Context) -> None:
+    """Keep the owner's future episodes private. Most servers have none, so this creates no private database."""
+    if ctx.private.exists():
+        await moving.set_switches(ctx.settings, await ctx.private.open(), keeps_episodes=True)
+    else:
+        await asyncio.to_thread(private_record.update_record, ctx.settings, keeps_episodes=True)
 
 
 def _choose_key(ctx: Context, request: SetHub) -> str:
