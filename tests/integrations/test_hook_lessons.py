@@ -78,6 +78,20 @@ def test_forgotten_lesson_leaves_the_episode_and_its_history(home: Home, *, by_t
     assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
 
 
+def test_forgotten_lesson_leaves_a_private_episode(home: Home) -> None:
+    with home.open() as memory:
+        memory.enable_private(episodes="private")
+    home.end_session(*turn("Why does the build hang?", f"I looked. {CAUSE}", "Edit"))
+    (lesson,) = (fact for fact in home.private_facts() if fact.type != "episode")
+
+    with home.open() as memory:
+        assert "scrubbed" == memory.forget(lesson.id).state
+
+    (episode,) = home.private_facts()
+    assert "[forgotten]" in episode.content
+    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+
+
 def test_sentence_is_removed_also_where_one_side_was_cut() -> None:
     texts = [f"“Done. {CAUSE} Next.”", "“Done. The root cause was a stale…”"]
 

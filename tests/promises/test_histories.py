@@ -404,3 +404,155 @@ def test_forget_cleans_every_file_that_the_registry_promises() -> None:
     promised = {row.name for row in state_files.STATE_FILES if row.text == "erased"}
 
     assert promised == {*erase_files.CLEANED_BY_ID, "save queue"}
+
+
+def test_a_new_section_does_not_continue_one_with_the_same_heading(memory: Any) -> None:
+    import_text(memory, "## Note\n\nAna owns billing.\n")
+    memory.pin(memory.list_facts()[0].id)
+    import_text(memory, f"## Note\n\n{ILL}\n\n## Note\n\nAna owns billing now.\n")
+
+    assert ["Note: Ana owns billing now."] == [fact.content for fact in memory.list_facts(pinned=True)]
+    assert 1 == len(memory.forget(memory.search("Orlo")[0].fact.id).erased)
+
+
+@pytest.mark.parametrize(("name", "versions"), [("Bo", 1), ("Anna", 2)])
+def test_common_cells_do_not_join_two_rows(memory: Any, name: str, versions: int) -> None:
+    for one in ("Ana", name):
+        import_text(memory, f"name,team,city\n{one},Platform,Graz\nCy,Web,Linz\n", "people.csv", end_missing=True)
+
+    assert versions == len(memory.forget(memory.search(name)[0].fact.id).erased)
+
+
+@pytest.mark.parametrize("common", ["```sh\ncd /srv/app/current\n```", "不要在生产环境运行。"])
+def test_other_sections_keep_a_common_line_when_added_or_moved(memory: Any, common: str) -> None:
+    text = f"## Office\n\n{ILL}\n\n{common}\n\n## Reset\n\nWipe the build folder first.\n\n{common}\n"
+    import_text(memory, text)
+    memory.forget(memory.search("Orlo")[0].fact.id)
+
+    import_text(memory, f"{text}\n## Seed\n\nLoad the sample data next.\n\n{common}\n")
+    assert [True, True] == [common in one for one in list_texts(memory)]
+
+    Path("notes.md").rename("moved.md")
+    memory.import_files(["notes.md", "moved.md"], end_missing=True)
+    assert [True, True] == [common in one for one in list_texts(memory)]
+
+
+@pytest.mark.parametrize("removal", ["forget", "retract"])
+def test_holding_back_leaves_no_empty_or_reformatted_code(memory: Any, removal: str) -> None:
+    old = f"{ILL}\n\n```shell-session\nnotify the team\n```"
+    new = "```python\nimport os\n\n\nprint(os.name)\n```"
+    getattr(memory, removal)(*import_office(memory, old))
+
+    import_office(memory, f"{old}\n\n{new}")
+
+    assert [f"Office:\n\n{new}"] == list_texts(memory)
+
+
+def test_forget_names_the_heading_and_the_section_that_the_text_left(memory: Any) -> None:
+    (first,) = import_office(memory, opens_at(8))
+    import_office(memory, f"The office opens at 8\n\n## Health\n\n{ILL}")
+
+    receipt = memory.forget(memory.search("Orlo")[0].fact.id)
+
+    assert ("erased", [first]) == (receipt.state, receipt.copies)
+    assert "A heading is imported again" in receipt.note
+
+
+def test_an_edit_after_a_share_is_marked_until_it_is_shared(memory: Any) -> None:
+    shared = memory.share_private(import_office(memory, opens_at(8), private=True, follow=True)).facts[0].id
+    for body in (opens_at(10), opens_at(7), f"{opens_at(7)}\n\n## Lunch\n\nAt noon"):
+        Path("notes.md").write_text(f"## Office\n\n{body}\n", "utf-8")
+        (edit,) = (fact for fact in memory.list_facts() if fact.caveats)
+        assert [f"unshared edit of the shared fact {shared[-8:]}"] == edit.caveats
+
+    memory.share_private([edit.id])
+
+    assert ["Lunch: At noon", f"Office: {opens_at(7)}"] == list_texts(memory)
+    assert not any(fact.caveats for fact in memory.list_facts())
+
+
+def forget_on_hub(hub: Site) -> None:
+    with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["write"])) as client:
+        client.forget(*import_office(client, opens_at(8)))
+
+
+@pytest.mark.parametrize("hour", [8, 9])
+def test_a_new_device_does_not_bring_forgotten_lines_back(world: World, memory: Any, hub: Site, hour: int) -> None:
+    forget_on_hub(hub)
+    memory.set_hub(hub.url, key=hub.make_key(name="bo", scopes=["write"]))
+    import_office(memory, opens_at(hour))
+    memory.sync_hub()
+
+    expected = ["Office: The office opens at 9"] if hour == 9 else []
+    assert expected == [fact.content for fact in hub.call(ListFacts(all_projects=True, every=True)).facts]
+    import_office(memory, opens_at(hour), end_missing=True)
+    assert expected == list_texts(memory)
+    import_office(memory, opens_at(10))
+    memory.sync_hub()
+    assert ["Office: The office opens at 10"] == list_texts(memory)
+    assert memory.verify().ok
+    assert [] == find_traces(world)
+
+
+def test_the_hub_keeps_decisions_about_the_rest_of_an_import(world: World, memory: Any, hub: Site) -> None:
+    forget_on_hub(hub)
+    last = import_office(memory, opens_at(8), f"{opens_at(9)}. Bring a key.")[-1]
+    memory.revise(last, content=f"Office: {opens_at(9)}. Bring a badge.")
+    memory.pin(last)
+
+    memory.set_hub(hub.url, key=hub.make_key(name="bo", scopes=["write"]))
+    memory.sync_hub()
+    import_office(memory, f"{opens_at(10)}. Bring a key.")
+
+    (fact,) = memory.list_facts()
+    assert "Office: The office opens at 10. Bring a badge." == fact.content
+    assert fact.pinned
+    assert [] == find_traces(world)
+
+
+def test_the_hub_accepts_lines_that_are_restored_on_purpose(memory: Any, hub: Site) -> None:
+    forget_on_hub(hub)
+    memory.set_hub(hub.url, key=hub.make_key(name="bo", scopes=["write"]))
+
+    for hour in (8, 9):
+        import_office(memory, opens_at(hour), restore_forgotten=hour == 8)
+        memory.sync_hub()
+        assert [f"Office: {opens_at(hour)}"] == list_texts(memory)
+
+
+def test_a_client_uploads_nothing_that_it_forgot_privately(hub: Site) -> None:
+    with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["write"])) as client:
+        import_text(client, f"## Staff\n\n{ILL}\n", "staff.md")
+        client.forget(*import_office(client, opens_at(8), private=True))
+        Path("staff.md").write_text(f"## Staff\n\n{ILL} Bo is back.\n", "utf-8")
+
+        refused, independent = client.import_files(["notes.md", "staff.md"]).files
+
+        assert "you forgot" in str(refused.error)
+        assert independent.error is None
+        assert [f"Staff: {ILL} Bo is back."] == list_texts(client)
+        assert import_office(client, opens_at(8), restore_forgotten=True)
+
+
+def test_a_client_holds_back_a_shared_entry_that_a_colleague_forgot(hub: Site) -> None:
+    with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["write"])) as client:
+        shared = client.share_private(import_office(client, opens_at(8), private=True)).facts[0].id
+        hub.call(ForgetFact(id=shared))
+
+        import_office(client, opens_at(9), private=True)
+
+        assert ["Office: The office opens at 9"] == list_texts(client)
+
+
+@pytest.mark.parametrize("others", [0, 11])
+def test_a_client_without_private_facts_cleans_its_save_queue(world: World, hub: Site, others: int) -> None:
+    with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["admin"])) as client:
+        fact = client.store(ILL)
+        ids = [client.store(f"Desk {number} is free").id for number in range(others)]
+        flags = {"project": "shop"}
+        queued = save_queue.QueuedCandidate(text=ILL, type="decision", host="codex", at=fact.recorded_at, flags=flags)
+        save_queue.enqueue_candidate(world.state_folder, queued)
+
+        client.forget_many(ids=[fact.id, *ids], yes=True)
+
+    assert not save_queue.list_queued_paths(world.state_folder)

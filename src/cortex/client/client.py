@@ -210,7 +210,7 @@ class Client:
                 "Struct",
                 await missing_private.route_around(loss, BY_REQUEST[type(checked)], checked, self._project, shared),
             )
-        creates = getattr(checked, "private", False)
+        creates = getattr(checked, "private", False) or self._erases_local_text(checked)
         if not (self._may_route and (creates or self._settings.private_db.exists())):
             if isinstance(checked, SharePrivate):
                 refuse_unknown(checked.ids[0])
@@ -229,6 +229,14 @@ class Client:
             operation = BY_REQUEST[type(checked)]
             damage = await missing_private.require_damage(self._settings, error, operation, checked, self._project)
         return cast("Struct", await missing_private.route_around(damage, operation, checked, self._project, on_node))
+
+    def _erases_local_text(self, request: Any) -> bool:
+        """Check whether a request erases facts whose text may wait in the save queue or return from a followed file."""
+        if not BY_REQUEST[type(request)].name.startswith(("fact.forget", "project.delete")):
+            return False
+        from cortex.ops.facts import erase_files  # only an erasure needs it
+
+        return sources.locate_folder(self._settings).exists() or erase_files.has_queued_text(self._settings)
 
     async def _enable_private(self, request: EnablePrivate) -> Struct:
         was_lost = private_record.accept_loss(self._settings)
@@ -251,7 +259,8 @@ class Client:
 
     async def _call_node(self, checked: Request[R], *, progress: Progress, emit: Emit | None) -> R:
         if isinstance(checked, ImportFiles):
-            return cast("R", await import_into_node(self._send_request, checked, self._project, progress))
+            settings = self._settings if self._may_route else None
+            return cast("R", await import_into_node(self._send_request, checked, self._project, progress, settings))
         if isinstance(checked, EndDocuments) and checked.private is False:
             ending: EndDocuments = checked  # an older server does not know the field `private`
             return cast("R", await self._send_request(structs.replace(ending, private=None), progress=progress))

@@ -15,8 +15,9 @@ from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.documents import EndDocuments, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ingest.imports.memory_access import run_import
+from cortex.memory import private_record
 from cortex.ops.transfer import private_marks
-from cortex.settings import document_naming
+from cortex.settings import Settings, document_naming
 
 CLIENT_IMPORT_FILES = 200
 CLIENT_IMPORT_BYTES = 64 << 20
@@ -24,26 +25,45 @@ CLIENT_IMPORT_BYTES = 64 << 20
 Ask = Callable[..., Awaitable[Any]]
 
 
-async def import_into_node(ask: Ask, request: ImportFiles, project: str, progress: Progress) -> ImportReport:
-    """Run an import with `ask`, which sends one request. `project` is the client's current project."""
+async def import_into_node(
+    ask: Ask, request: ImportFiles, project: str, progress: Progress, settings: Settings | None = None
+) -> ImportReport:
+    """Run an import with `ask`, which sends one request. `project` is the client's current project.
+
+    With `settings`, files are first checked for text that was forgotten in this machine's private database.
+    """
     if request.private:
         raise Invalid("cannot upload private files to a server", "import them with `cortex import --private`")
     naming = await asyncio.to_thread(
         document_naming.build_naming_context, get_current_folder(), request.project or project, shared=True
     )
-    node = _NodeTarget(ask, request, progress)
+    node = _NodeTarget(ask, request, progress, request.project or project, settings)
     report = await run_import(request, node, naming, {})
     last = node.last_report or report
     return structs.replace(report, project=last.project, pending=last.pending)
 
 
 class _NodeTarget:
-    def __init__(self, ask: Ask, request: ImportFiles, progress: Progress) -> None:
+    def __init__(
+        self, ask: Ask, request: ImportFiles, progress: Progress, project: str, settings: Settings | None
+    ) -> None:
+        self._project = project
+        self._settings = settings
         self._ask, self._request, self._progress = ask, request, progress
         self._names: set[str] | None = None
         self.last_report: ImportReport | None = None
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
+        settings = self._settings
+        if settings is None or self._request.restore_forgotten or not private_record.has_content(settings.private_db):
+            return await self._upload(sources)
+        from cortex.client import forgotten_uploads  # it loads the readers of all formats
+
+        refused = await forgotten_uploads.refuse_files(self._ask, settings, self._request, self._project, sources)
+        uploaded = iter(await self._upload([source for source in sources if source.path not in refused]))
+        return [refused.get(source.path) or next(uploaded) for source in sources]
+
+    async def _upload(self, sources: Sequence[SourceFile]) -> list[FileImported]:
         for source in sources:
             if await asyncio.to_thread(private_marks.has_mark, Path(source.path)):
                 raise Invalid(

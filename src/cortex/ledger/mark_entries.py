@@ -25,6 +25,10 @@ OVERRULES_KEY = "cortex.overrules"
 # The marks of a fact from a file (`ingest/DESIGN.md`): it was also stored by hand, or it has outlived its entry.
 RESTATED = f"{PREFIX}20"
 ENTRY_GONE = f"{PREFIX}21"
+# The marks of `ops/sync/forgotten_imports.py`: a device imported a fact with --restore-forgotten, or its hub erased the
+# fact because it had forgotten lines.
+RESTORED = f"{PREFIX}28"
+HELD_BACK = f"{PREFIX}29"
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"
 

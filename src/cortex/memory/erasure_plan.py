@@ -91,6 +91,9 @@ class ErasurePlan(NamedTuple):
     text: ForgottenText
     # The reason why `copies` may be incomplete.
     unchecked: str = ""
+    has_headings: bool = False
+    # The `copies` that are earlier versions of other entries of the same file, which the text has since left.
+    former_places: Sequence[str] = ()
 
 
 class _Revision(NamedTuple):
@@ -122,17 +125,25 @@ def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str
         kept = {one: revisions for one, revisions in kept.items() if one not in erased}
         copies = {one: revisions for one, revisions in copies.items() if one not in erased}
     current = [revisions[-1] for one, revisions in erased.items() if versions.is_current(tx, one, now)]
+    files = _list_files(tx, recorded)
     return ErasurePlan(
         erased=sorted(erased, key=lambda one: (erased[one][-1].valid_from, erased[one][0].rev)),
         kept=sorted(kept),
         shadowed=[one for one in kept if versions.is_shadowed(tx, one, now, erased)],
         copies=list(copies),
-        files=_list_files(tx, recorded),
+        files=files,
         projects={revisions[0].project for revisions in erased.values()},
         keys=[(one.project, one.part.key) for one in current if one.part.key],
         first_recorded_at=min((revisions[0].recorded_at for revisions in erased.values()), default=now),
         text=text,
+        has_headings=any(revisions[0].part.split_label()[0] for revisions in recorded.values()),
+        former_places=_find_former_places(tx, copies, set(files), now),
     )
+
+
+def _find_former_places(tx: Tx, copies: dict[str, list[_Revision]], files: set[str], now: str) -> list[str]:
+    nearby = (one for one, revisions in copies.items() if files.intersection(revisions[0].part.list_files()))
+    return [one for one in nearby if versions.find_latest(tx, one, now) not in copies]
 
 
 def _read_facts(tx: Tx, fact_ids: Iterable[str]) -> dict[str, list[_Revision]]:

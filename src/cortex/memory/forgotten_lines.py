@@ -4,7 +4,8 @@ Forgetting an imported fact leaves keyed hashes (`import_marks.py`) of its lines
 line is held back depends on where it turns up:
 
 - In the same entry of the same file: always.
-- Nearby (in that file, or under the same headings in another): unless it is short and a current fact has it too.
+- Nearby (in that file, or under the same headings in another): unless a current fact of the file has it too. For a
+  short line, any current fact counts.
 - Elsewhere in the project: if it is a whole, distinctive line that no current fact has.
 
 Headings are not lines. These rules keep boilerplate and common cell values in the entries that were not forgotten.
@@ -13,15 +14,17 @@ Headings are not lines. These rules keep boilerplate and common cell values in t
 import hashlib
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
+from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory import captured, histories, import_marks, lookup, projects, record_values, slots, team, text_lines
 from cortex.memory.import_marks import FilePart
+from cortex.memory.marks import was_marked
 from cortex.memory.model import RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
 from cortex.memory.time_view import TimeView
@@ -36,6 +39,9 @@ _RARE_VALUE_MAX = 20
 # `meta` keys that say where an entry is, rather than what it states.
 _POSITION_KEYS = ("path", "imported")
 _REVISIONS = f"SELECT r.log, r.idx, {import_marks.COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number"
+_BY_PHRASE = "revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid WHERE revision_fts MATCH :wanted"
+# The full-text index splits and folds other scripts differently.
+_NOT_ASCII = "revision AS r WHERE r.project_id = :wanted AND octet_length(r.content) > length(r.content)"
 # A fact that a restore dropped has no project, so its marks apply to every project.
 _OWNER = (
     "SELECT (SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id"
@@ -52,6 +58,9 @@ def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
     for fact_id in fact_ids:
         rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
         parts = [FilePart(*row[2:]) for row in rows]
+        if parts and was_marked(tx, HELD_BACK, fact_id):
+            _mark_held_back(tx, secret, fact_id, parts)
+            continue
         is_team_fact = team.is_team_fact(tx, fact_id)
         if is_team_fact:  # a team file is recognized by its text alone, and after an edit by its id
             texts = {team.normalize_text(part.content) for part in parts}
@@ -67,6 +76,21 @@ def mark_shared_entries(tx: Tx, key: "NodeKey", entries: Iterable[tuple[str, Rev
     if secret := import_marks.derive_secret(key):
         for private_id, new in entries:
             store_marks(tx, secret, private_id, [FilePart.from_revision(new)])
+
+
+def _mark_held_back(tx: Tx, secret: bytes, fact_id: str, parts: list[FilePart]) -> None:
+    """Mark only the lines that the hub left out when it stored the rest of a fact under a new id."""
+    if lookup.get_current(tx, fact_id).valid_until is not None:  # an ended fact has no copy to compare it with
+        return
+    store_marks(tx, secret, fact_id, parts)
+    rows: list[Any] = [row for one in histories.list_later(tx, fact_id) for row in tx.execute(_REVISIONS, (one,))]
+    if not rows:
+        return
+    kept = [_hash(secret, b"line", words) for row in rows for words in list_phrases(FilePart(*row[2:]))]
+    for part in parts:
+        kept += import_marks.compute_marks(secret, part)
+        kept.append(_hash_cells(secret, record_values.collect_values(part.content)))
+    tx.executemany("DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?", [(mark, fact_id) for mark in kept])
 
 
 def store_marks(tx: Tx, secret: bytes, fact_id: str, parts: Iterable[FilePart]) -> None:
@@ -130,16 +154,21 @@ class _Match(NamedTuple):
 
 
 class ForgottenLines:
-    """A snapshot of the marks in a database and in its shared or private counterpart. It is false if there are none."""
+    """A snapshot of the marks in a database and in its shared or private counterpart. It is false if there are none.
 
-    def __init__(self, secret: bytes, now: str) -> None:
+    `arrived` has the ids of facts that are checked although they are already stored.
+    """
+
+    def __init__(self, secret: bytes, now: str, arrived: Collection[str] = ()) -> None:
+        self._arrived = arrived
         self._secret = secret
         self._now = now
         self._facts: dict[bytes, set[str]] = defaultdict(set)
         self._projects: dict[str, set[str] | None] = {}
         self._shared: dict[str, set[str]] = {}
         self._by_project: dict[tuple[bytes, str], set[str]] = {}
-        self._is_common: dict[tuple[Words, str], bool] = {}
+        self._holders: dict[tuple[Words, str], set[str]] = {}
+        self._unindexed: dict[int, dict[str, str]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._facts)
@@ -163,10 +192,16 @@ class ForgottenLines:
             elif project is not None:
                 self._projects[fact_id] = names[project]
 
-    def remove_from(self, tx: Tx, new: RevisionContent) -> RevisionContent | None:
+    def drop_foreign(self) -> None:
+        """Ignore the marks of facts that these databases never had. On a client, those are the server's."""
+        self._projects = {fact_id: names for fact_id, names in self._projects.items() if names is not None}
+        self._facts = {mark: ids for mark, ids in self._facts.items() if not self._projects.keys().isdisjoint(ids)}
+
+    def remove_from(self, tx: Tx, new: RevisionContent, earlier: str = "") -> RevisionContent | None:
         """Return an entry without its forgotten lines: `new` itself if it has none, and None if nothing else remains.
 
-        `tx` is the database in which the entry would be stored.
+        `tx` is the database in which the entry would be stored. `earlier` is the text of the fact that it continues.
+        That fact was not forgotten, so an edit or a move must not cost it the lines that it already has.
         """
         if not self._projects:
             return new
@@ -179,9 +214,10 @@ class ForgottenLines:
             return None
         held = [match for match in matches if self._is_held(tx, match, part, new.project)]
         if held and (current_id := slots.find_current_id(tx, new.project, new.key, self._now)):
-            # This entry's own fact was not forgotten, so an edit must not cost it the lines that it already has.
             current = lookup.get_current(tx, current_id)
-            held = [one for one in held if current.source != new.source or not _contains(current.content, [one.words])]
+            if current.source == new.source and current_id not in self._arrived:
+                earlier += f"\n{current.content}"
+        held = [match for match in held if not _contains(earlier, [match.words])]
         if not held:
             return new
         rest = text_lines.remove_lines(body, {line for match in held for line in match.lines})
@@ -212,12 +248,19 @@ class ForgottenLines:
                 return max(ids), mark in same_text
         return None
 
-    def list_rows(self, new: RevisionContent) -> list[tuple[bytes, str]]:
-        """Return the rows of `forgotten_part` that could hold back any of an entry."""
+    def list_owners(self, new: RevisionContent) -> set[str]:
+        """Return the forgotten facts that could hold back any of an entry."""
+        return {fact_id for mark in self._list_marks(new) for fact_id in self._find(mark, new.project)}
+
+    def _list_marks(self, new: RevisionContent) -> list[bytes]:
         part = FilePart.from_revision(new)
         matches = self._match(part.split_label()[1], new.project, is_record=part.is_record)
         marks = [*import_marks.compute_marks(self._secret, part), *(match.mark for match in matches)]
-        marks += self._find_cells(part.content, new.project) if part.is_record else []
+        return marks + (self._find_cells(part.content, new.project) if part.is_record else [])
+
+    def list_rows(self, new: RevisionContent) -> list[tuple[bytes, str]]:
+        """Return the rows of `forgotten_part` that could hold back any of an entry."""
+        marks = self._list_marks(new)
         rows = [(mark, fact_id) for mark in marks for fact_id in self._find(mark, new.project)]
         # The caller deletes these rows, so each is returned only once.
         self._by_project.update({(mark, new.project): set() for mark in marks})
@@ -274,25 +317,41 @@ class ForgottenLines:
             return True
         is_distinctive = text_lines.is_distinctive(match.words)
         if is_at(b"nearby", _name_surroundings(part)):
-            return is_distinctive or not self._is_in_current_fact(tx, match.words, project)
+            files = self._find_holders(tx, match.words, project)
+            return files.isdisjoint(part.list_files()) if is_distinctive else not files
         is_same = is_distinctive and (match.is_whole or len(match.words) >= _QUOTE_WORDS_MIN)
-        return is_same and not self._is_in_current_fact(tx, match.words, project)
+        return is_same and not self._find_holders(tx, match.words, project)
 
-    def _is_in_current_fact(self, tx: Tx, words: Words, project: str) -> bool:
+    def _find_holders(self, tx: Tx, words: Words, project: str) -> set[str]:
+        """Return the files of the current sections that have a phrase, and "" if another current fact has it."""
         project_id = projects.find_number(tx, project)
         if project_id is None:
-            return False
-        if (words, project) not in self._is_common:
+            return set()
+        if (words, project) not in self._holders:
             phrase = " ".join(words)
-            visible, bindings = TimeView(self._now).to_sql()
-            rows: Any = tx.execute(
-                "SELECT r.content FROM revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid"
-                f" WHERE revision_fts MATCH :query AND {visible}",
-                {**bindings, "query": full_text.match_phrases([f'"{phrase}"'], (project_id,), full_text.FACTS)},
-            )
-            self._is_common[words, project] = any(_contains(content, [words]) for (content,) in rows)
-            rows.close()
-        return self._is_common[words, project]
+            if phrase.isascii():
+                texts = self._read_current(
+                    tx, _BY_PHRASE, full_text.match_phrases([f'"{phrase}"'], (project_id,), full_text.FACTS)
+                )
+            else:
+                if project_id not in self._unindexed:
+                    self._unindexed[project_id] = self._read_current(tx, _NOT_ASCII, project_id)
+                texts = self._unindexed[project_id]
+            self._holders[words, project] = {file for file, text in texts.items() if f" {phrase} " in text}
+        return self._holders[words, project]
+
+    def _read_current(self, tx: Tx, selection: str, wanted: str | int) -> dict[str, str]:
+        """Return the words of the selected current facts, by file."""
+        visible, bindings = TimeView(self._now).to_sql()
+        if self._arrived:  # they have already ended the facts that were current
+            visible = "r.retired_at IS NULL"
+        query = f"SELECT r.fact_id, r.source, r.content FROM {selection} AND {visible}"
+        rows: Any = tx.execute(query, {**bindings, "wanted": wanted})
+        texts = defaultdict(list)
+        for fact_id, source, content in rows:
+            if fact_id not in self._arrived:
+                texts[(source or "").rpartition("#")[0]].append(f" {' '.join(text_lines.split_words(content))} ")
+        return {file: "\n".join(own) for file, own in texts.items()}
 
 
 def _contains(text: str, phrases: Iterable[Words]) -> bool:

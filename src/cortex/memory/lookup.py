@@ -15,7 +15,7 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import change_order, fact_numbers, kept_sessions, pins
-from cortex.memory.model import TEAM_META_KEY, Fact, NearbyFact, Objection
+from cortex.memory.model import SHARED_AS_KEY, TEAM_META_KEY, Fact, NearbyFact, Objection
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.staleness import Staleness
 from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
@@ -93,6 +93,8 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
     fields["tags"], fields["pinned"] = _decode_tags(fields["tags"]), bool(fields["pinned"])
     if fields["meta"] is not None:
         fields["meta"] = _decode_meta(fields["meta"])
+        if SHARED_AS_KEY in fields["meta"] and _HEX.fullmatch(ending := str(fields["meta"][SHARED_AS_KEY])[-8:]):
+            fields["caveats"] = [f"unshared edit of the shared fact {ending}"]
         if TEAM_META_KEY in fields["meta"]:
             from cortex.memory import team  # most memories have no team facts
 

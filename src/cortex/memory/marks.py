@@ -63,6 +63,11 @@ def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
     return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])
 
 
+def was_marked(tx: Tx, mark: str, fact_id: str) -> bool:
+    """Check whether any agent, vouched for or not, has ever written this mark."""
+    return query_value(tx, "SELECT 1 FROM transactions WHERE subject = ?", (mark + fact_id[8:],)) is not None
+
+
 def build_is_marked_sql(mark: str) -> str:
     """Return SQL that tests whether revision `r` has this mark. The test costs nothing if no fact has the mark."""
     latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = '{mark}' || substr(r.fact_id, 9)"

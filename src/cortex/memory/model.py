@@ -14,6 +14,8 @@ from cortex.votes.tally import Verdict
 NEAREST_MAX = 3
 # The `meta` key under which a fact records the team file that it follows.
 TEAM_META_KEY = "cortex.team"
+# The `meta` key of a private entry that was edited after `private share`. It holds the id of the shared fact.
+SHARED_AS_KEY = "cortex.shared_as"
 # The `caveats` of a fact. They are determined when it is read, and never stored.
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"

@@ -26,8 +26,10 @@ _SENTENCE_END = re.compile(rf"{_NO_ABBREVIATION}[.!?…\u0964][\"'”)\]*_`]{{0,
 _LINE_END = re.compile(r"(?<!,)\n|;(?=\s)")
 _CELL_END = re.compile(r"(?<!,)\n|;(?=\s)| (?=\([^():]{1,60}: )|\):(?=\s)")
 # Layout that states nothing: the header of a table, and the fence of a code block.
-_LAYOUT = re.compile(r"\|[^\n]*\n[ \t]*\|[ :]*-[-| :]*(?=\n|$)|```\w*\s*")
+_LAYOUT = re.compile(r"\|[^\n]*\n[ \t]*\|[ :]*-[-| :]*(?=\n|$)|```[\w+{}-]*\s*")
+# U+FDD0 stands for a removed line, and U+FDD1 for a removed block. Unicode reserves them for such internal use.
 _EMPTY_ITEM = re.compile(rf"^[ \t>]*(?:{_BULLET}[ \t]*(?:\[[ xX]\] )?)?\ufdd0[\ufdd0 \t\r]*(?:\n|$)", re.MULTILINE)
+_CODE_BLOCK = re.compile(r"```[^\n`]*\n(.*?)```", re.DOTALL)
 
 
 class Line(NamedTuple):
@@ -73,16 +75,23 @@ def list_phrases(text: str, *, is_record: bool = False) -> list[Words]:
 
 
 def remove_lines(text: str, lines: Iterable[Line]) -> str:
-    """Return the text without these lines, and without the list items and paragraphs that they leave empty."""
+    """Return the text without these lines, and without the list items, paragraphs and code blocks left empty."""
     pieces = []
     position = 0
     for line in sorted(lines):
         pieces.append(text[position : line.start])
         position = line.end
-    # U+FDD0 is a noncharacter, which Unicode reserves for such internal use.
-    rest = _EMPTY_ITEM.sub("", "\ufdd0".join([*pieces, text[position:]]))
-    rest = re.sub(r"\ufdd0[ \t]*", "", rest)
-    return re.sub(r"\n{3,}", "\n\n", rest).strip().removesuffix(";")
+    rest = _CODE_BLOCK.sub(_remove_emptied_code, "\ufdd0".join([*pieces, text[position:]]))
+    rest = re.sub(r"\ufdd0[ \t]*", "", _EMPTY_ITEM.sub("\ufdd1", rest))
+    return re.sub(r"[\n\ufdd1]+", _close_gap, rest).strip().removesuffix(";")
+
+
+def _remove_emptied_code(block: re.Match[str]) -> str:
+    return "\ufdd0" if "\ufdd0" in block[1] and not split_words(block[1]) else block[0]
+
+
+def _close_gap(gap: re.Match[str]) -> str:
+    return gap[0].replace("\ufdd1", "")[:2] if "\ufdd1" in gap[0] else gap[0]
 
 
 def _skip(pattern: re.Pattern[str], text: str, start: int, end: int) -> int:

@@ -1,9 +1,11 @@
 """Says which entry is which: pairs the new entries of a file with the statements of their earlier versions."""
 
 import itertools
+import re
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
+from difflib import SequenceMatcher
 
 from msgspec import structs
 
@@ -25,6 +27,10 @@ MOVED_WITHIN_SECONDS = 600
 # The number of files, or of statements, that one clue may lead to.
 _CANDIDATES_MAX = 8
 _MOVES_TRIED = 3
+# The title of a row whose other cells follow with the names of their columns.
+_TITLE = re.compile(r"([^:;(]{1,200}): [^:;(]{1,60}: ")
+_TITLE_LIKENESS_MIN = 0.8
+_CATEGORY_WORDS_MAX = 4
 
 
 @dataclass(eq=False)
@@ -97,6 +103,9 @@ class EntryPairing:
         matcher = _Matcher(new, old, {})
         matcher.match_by(lambda one: one.anchor and (one.anchor, one.body))
         matcher.match_by(lambda one: one.anchor and _is_distinctive(one.body) and one.body, _has_same_date)
+        # Equal headings are numbered, so a section that is added above the others takes over one of their anchors.
+        matcher.match_by(lambda one: one.part.is_section and one.anchor, _are_alike)
+        matcher.match_by(lambda one: one.part.split_label()[0].rstrip(), _are_alike)
         matcher.match_by(lambda one: one.anchor)
         matcher.match_by(lambda one: (one.part.key, one.body, one.part.thread, one.part.seq), _has_same_date)
         matcher.match_by(lambda one: one.part.key, _has_same_date)
@@ -206,7 +215,7 @@ class _Matcher:
             entries.add(item)
         by_id = {old.statement.entry.id: old for old in self._old}
         for fact_id, found in entries.match([old.statement.entry for old in self._old], name, kept_threads).items():
-            if by_item.get(id(found)) in self._new:
+            if by_item.get(id(found)) in self._new and not _is_other_row(by_item[id(found)], by_id[fact_id]):
                 self._add(by_item[id(found)], by_id[fact_id])
 
     def match_sections(self) -> None:
@@ -273,6 +282,18 @@ def _has_same_core(new: NewEntry, old: OldEntry) -> bool:
     if old.part.is_record and record_values.collect_values(old.body) <= record_values.collect_cells(new.body):
         return True
     return _are_alike(new, old) and not sentences.collect(new.body).isdisjoint(statements.list_distinctive(old.body))
+
+
+def _is_other_row(new: NewEntry, old: OldEntry) -> bool:
+    """Check whether two rows have different titles, and share only short values such as a team or a city."""
+    titles = [found[1].casefold() for one in (new, old) if one.part.is_record and (found := _TITLE.match(one.body))]
+    if len(titles) < 2:
+        return False
+    shorter, longer = sorted(titles, key=len)
+    if shorter in longer or SequenceMatcher(None, shorter, longer).ratio() >= _TITLE_LIKENESS_MIN:
+        return False
+    common = record_values.collect_values(new.body) & record_values.collect_values(old.body)
+    return all(len(words) <= _CATEGORY_WORDS_MAX for words in common)
 
 
 def _has_same_date(new: NewEntry, old: OldEntry) -> bool:

@@ -10,8 +10,8 @@ from cortex.db.connect import Tx
 from cortex.ingest import versions
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.mark_entries import ENTRY_GONE
-from cortex.memory import captured, entry_marks, pins
+from cortex.ledger.mark_entries import ENTRY_GONE, RESTORED
+from cortex.memory import captured, entry_marks, marks, pins
 from cortex.memory.changes import facts, import_runs
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
@@ -93,6 +93,7 @@ class VersionsImported(Command[ImportRun], frozen=True, kw_only=True, tag="versi
         stored = [version for version in self.versions if captured.is_used(tx, version.id)]
         for version in stored:
             _complete_version(tx, log, version)
+        _unpin_newcomers(tx, log, self.facts, stored)
         endings = tuple(_end_on_recording(version.ending, log.ts) for version in stored if version.ending)
         FileChangesImported(actor=self.actor, at=self.at, run=self.closing, changes=endings).apply(tx, log)
         return run
@@ -106,6 +107,15 @@ def _complete_version(tx: Tx, log: LogAppender, version: NewVersion) -> None:
     versions.continue_statement(tx, log, version.earlier_id, version.id, version.project)
     if not pins.is_pinned(tx, log, version.earlier_id):  # its key may have brought the pin of another fact
         pins.set_pinned(tx, log, version.id, version.project, pinned=False)
+
+
+def _unpin_newcomers(tx: Tx, log: LogAppender, entries: Sequence[RevisionContent], stored: list[NewVersion]) -> None:
+    """Take back the pin that a new entry got with the key of a statement that continues under another key."""
+    vacated = {version.ending.new.key for version in stored if version.ending}
+    continuing = {version.id for version in stored}
+    for new in entries:
+        if new.key and new.key in vacated and new.id not in continuing and not new.pinned:
+            pins.set_pinned(tx, log, new.id, new.project, pinned=False)
 
 
 def _end_on_recording(ending: ImportedChange, recorded_at: str) -> ImportedChange:
@@ -127,6 +137,18 @@ class EntriesMarked(Command[None], frozen=True, kw_only=True, tag="entries_marke
     def apply(self, tx: Tx, log: LogAppender) -> None:
         for fact_id, project in self.facts:
             entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
+
+
+class RestoreAnnounced(Command[None], frozen=True, kw_only=True, tag="restore_announced"):
+    """The command that tells the hub not to hold back these facts, given with their projects. It precedes them."""
+
+    order: ClassVar[Order] = "gossip"
+
+    facts: tuple[tuple[str, str], ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for fact_id, project in self.facts:
+            marks.write_mark(tx, log, RESTORED, fact_id, project, 1)
 
 
 def create_closing_run(ctx: Context, project: str, name: str = "", form: str = "ended") -> ImportRun:

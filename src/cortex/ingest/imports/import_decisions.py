@@ -15,7 +15,7 @@ from cortex.memory import entry_marks, histories, import_marks, lookup, replacem
 from cortex.memory.changes import facts, restored_facts
 from cortex.memory.changes.restored_facts import RestoredFact
 from cortex.memory.forgotten_lines import ForgottenLines
-from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.model import SHARED_AS_KEY, Fact, RevisionContent
 from cortex.memory.text_lines import Words
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -86,7 +86,7 @@ class EntryJudge:
 
     def judge(self, new: RevisionContent, earlier_id: str | None = None) -> Verdict:
         """Decide about an entry. `earlier_id` is the fact of its earlier version, if the file shows which that is."""
-        rest = self._remove_forgotten(new)
+        rest = self._remove_forgotten(new, earlier_id)
         shared = self._forgotten.find_shared(new) if self._ctx.settings.is_private_file else None
         is_plain = rest is new and not (earlier_id or shared or self._list_same(new))
         if is_plain:
@@ -105,10 +105,21 @@ class EntryJudge:
             verdict = self._judge_text(rest, earlier_id)
         if shared is not None and verdict.earlier is None:
             verdict = verdict._replace(shared_id=shared[0])
+        if shared is not None and not verdict.reason:
+            verdict = self._note_shared(verdict, shared[0])
         if rest is not new:
             notice = "still has lines that were forgotten here, which are held back; delete them from the file"
             verdict = verdict._replace(notices=(*verdict.notices, notice))
         return verdict
+
+    def _note_shared(self, verdict: Verdict, private_id: str) -> Verdict:
+        """Say that an edit does not reach the shared fact. The fact says so too, since following shows no report."""
+        shared_id = histories.find_shared_id(self._tx, private_id)
+        if shared_id is None:
+            return verdict
+        new, *revisions = (_add_to_meta(one, SHARED_AS_KEY, shared_id) for one in (verdict.new, *verdict.revisions))
+        notice = f"was edited after it was shared as {shared_id[-8:]}; `cortex private share` publishes the new text"
+        return verdict._replace(new=new, revisions=tuple(revisions), notices=(*verdict.notices, notice))
 
     def overrule(self, new: RevisionContent, earlier_id: str | None) -> Verdict:
         """Store an entry as it is, whatever was decided about it."""
@@ -123,10 +134,12 @@ class EntryJudge:
             return Verdict(new)
         return Verdict(new, kept=facts.find_duplicate(self._tx, new, self._now, self._ctx.caller.actor))
 
-    def _remove_forgotten(self, new: RevisionContent) -> RevisionContent | None:
+    def _remove_forgotten(self, new: RevisionContent, earlier_id: str | None) -> RevisionContent | None:
         if not self._forgotten:
             return new
         rest = self._forgotten.remove_from(self._tx, new)
+        if rest is not new and earlier_id and (history := lookup.read_history(self._tx, earlier_id)):
+            rest = self._forgotten.remove_from(self._tx, new, history[-1].content)
         if not isinstance(rest, RestoredFact):
             return rest
         earlier = tuple(filter(None, (self._forgotten.remove_from(self._tx, one) for one in rest.earlier)))
@@ -300,7 +313,7 @@ def _repeat_details(new: RevisionContent, earlier: StoredStatement) -> RevisionC
     return repeated
 
 
-def _add_to_meta(new: RevisionContent, name: str, value: int) -> RevisionContent:
+def _add_to_meta(new: RevisionContent, name: str, value: int | str) -> RevisionContent:
     return structs.replace(new, meta=fields.encode_meta({**msgspec.json.decode(new.meta or "{}"), name: value}))
 
 

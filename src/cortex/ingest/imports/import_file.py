@@ -218,6 +218,9 @@ class _BatchWriter:
             # Never resume this run, because the next caller may have access to projects that this one skipped.
             run = structs.replace(run, finished=True)
         actor = ctx.caller.actor
+        if new and self._task.request.restore_forgotten and ctx.settings.hub_file.exists():
+            restored = tuple((one.id, one.project) for one in new)
+            await ctx.journal.commit(import_changes.RestoreAnnounced(actor=actor, at=now, facts=restored))
         if new and self._versions:
             closing = import_changes.create_closing_run(ctx, self._versions[0].project)
             command = VersionsImported(

@@ -43,6 +43,8 @@ class SliceResult(Struct, kw_only=True):
     has_team_version: bool = False
     # The facts that were erased, retracted or continued. A removal may have to be applied to their other versions.
     versions: set[str] = set()
+    # The new facts that may come from a file.
+    imported: list[str] = []
 
 
 def take_slice(
@@ -207,6 +209,8 @@ class _SliceWriter:
             tx.execute(facts.INSERT_FACT, (fact_id, project_id))
             _insert_revision(tx, log, entry, text, project_id, 1)
             self._grown.add(project)
+            if text.source or text.meta:
+                self.result.imported.append(fact_id)
             return len(entries) > 1
         if fact_row[1] is None:
             last = query_integer(tx, "SELECT coalesce(max(number), 0) FROM revision WHERE fact_id = ?", (fact_id,))

@@ -14,6 +14,7 @@ from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.ledger.chain import LogAppender
+from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory import erasure, forgotten_lines, histories, lookup, slots, team, versions
 from cortex.memory.activity.record import list_records
 from cortex.memory.changes import bulk_erase
@@ -38,12 +39,13 @@ ERASE_BATCH_FACTS = 250
 RESIDENT_STOP_SECONDS = 3
 # After a bulk erasure, the raw files are searched for only this many facts. Each search reads a whole file.
 SAMPLED_FACTS = 8
-# Two erasures are not a `forget`: a device moves its `user` facts to its private database, and a hub retracts and
-# copies a fact whose erasure an admin chose to skip.
+# Three erasures are not a `forget`: a device moves its `user` facts to its private database, a hub retracts and
+# copies a fact whose erasure an admin chose to skip, and a hub holds back a device's import.
 _IS_FORGOTTEN = (
     "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?1 AND f.erased_at IS NOT NULL"
     f" AND p.name <> '{USER}'"
     " AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = ?1 AND kind = 'retract' AND actor = 'hub')"
+    f" AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = '{HELD_BACK}' || substr(?1, 9))"
 )
 
 
@@ -210,6 +212,8 @@ async def _check_copies(
         notes.append(f"An earlier value of the same key is current again: {erasure_notes.format_ids(revived)}")
     is_local = ctx.caller.grant.key is None
     traces = [plan.unchecked] if plan.unchecked else []
+    if plan.former_places:
+        traces.append(erasure_notes.describe_former_places(plan.former_places))
     if is_local:
         left = await asyncio.to_thread(erase_files.clean_files, ctx.settings, plan.text, plan.projects)
         traces += erasure_notes.describe_files(left)

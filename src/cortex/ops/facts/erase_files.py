@@ -36,6 +36,10 @@ def clean_files(settings: Settings, text: ForgottenText, projects: set[str]) -> 
     return left
 
 
+def has_queued_text(settings: Settings) -> bool:
+    return any(any(_list_files(settings, row)) for row in state_files.STATE_FILES if row.name == "save queue")
+
+
 def _list_files(settings: Settings, row: state_files.StateFile) -> Iterator[Path]:
     for path in state_files.list_paths(settings, row):
         yield from filter(Path.is_file, [path, *path.rglob("*")])

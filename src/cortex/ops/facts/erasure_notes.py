@@ -27,9 +27,18 @@ def describe_plan(plan: ErasurePlan, selected: Collection[str], *, is_preview: b
             f"The text came from {_format_names(plan.files)}, which Cortex does not change: delete it there too. "
             "Imports hold back the forgotten lines"
         )
+    if plan.has_headings:
+        notes.append("A heading is imported again with any new text below it, so reword it if it must go too")
     if plan.copies:
         notes.append(_describe_copies(plan.copies))
     return notes
+
+
+def describe_former_places(fact_ids: Sequence[str]) -> str:
+    return (
+        f"Earlier versions of other entries in the file have the text ({format_ids(fact_ids)}): forgetting them also "
+        "erases their current versions, which `cortex import --restore-forgotten` brings back from the cleaned file"
+    )
 
 
 def describe_kept_copies(copies: Sequence[KeptCopy], *, is_local: bool) -> str:

@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.errors import Conflict, NotFound
+from cortex.errors import Conflict, CortexError, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.memory import forgotten_lines, histories, import_marks
 from cortex.memory.changes import bulk_erase
@@ -91,9 +91,12 @@ async def _erase_shared(both: BothFiles, request: Any, names: list[str]) -> Any:
 
 async def _confirm(both: BothFiles, run: Run, request: Any, preview: Any) -> Any:
     confirmed = structs.replace(request, yes=True, if_digest=preview.digest)
-    # Reading a server's facts takes a request each, so a large selection is read only if it came from files.
-    if run is both.shared and hasattr(preview, "erased") and (preview.files or preview.facts <= PREVIEW_FACTS):
-        return await _erase_shared(both, confirmed, preview.erased)
+    if run is not both.shared or not hasattr(preview, "erased"):
+        return await run(confirmed)
+    # Reading a server's facts takes a request each, so a large selection is read only if its text may be here.
+    if preview.files or preview.facts <= PREVIEW_FACTS or erase_files.has_queued_text(both.ctx.settings):
+        # An older server names only the newest facts.
+        return await _erase_shared(both, confirmed, preview.erased or [fact.id for fact in preview.newest])
     return await run(confirmed)
 
 
@@ -120,6 +123,24 @@ async def _forget_linked(both: BothFiles, erased: Collection[str]) -> list[Forge
     for shared_id in shared:
         await ctx.journal.commit(ShareForgotten(actor=ctx.caller.actor, at=ctx.now(), shared_id=shared_id))
     return receipts
+
+
+async def note_forgotten_shares(both: BothFiles) -> None:
+    """Ask the server which shared entries of private files it has forgotten, so that an edit does not revive them."""
+    ctx = both.ctx
+
+    def read(tx: Tx) -> set[str | None]:
+        rows = tx.execute("SELECT DISTINCT fact_id FROM forgotten_part").fetchall()
+        return {histories.find_shared_id(tx, str(fact_id)) for (fact_id,) in rows}
+
+    for shared_id in filter(None, await ctx.database.read(read)):
+        try:
+            await both.shared(ReadHistory(id=shared_id))
+        except NotFound as error:
+            if "was forgotten" in error.message:  # rather than unknown to this server or API key
+                await ctx.journal.commit(ShareForgotten(actor=ctx.caller.actor, at=ctx.now(), shared_id=shared_id))
+        except CortexError:  # Private imports work while the server is down.
+            return
 
 
 def _merge_results(main: Any, results: list[Any], linked_ids: list[str]) -> Any:

@@ -14,7 +14,7 @@ from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory import captured, erasure, forgotten_lines, histories, lookup, replacements, slots, versions
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
-from cortex.memory.model import Fact
+from cortex.memory.model import SHARED_AS_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
 from cortex.ops import fields
@@ -196,7 +196,7 @@ async def _read_shareable(both: BothFiles, name: str) -> Fact:
 def _make_store(fact: Fact) -> StoreFact:
     """Build the store request. Drop client tags, since they would hide the fact from every user of that client."""
     own_tags = {captured.make_memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
-    meta = {key: value for key, value in (fact.meta or {}).items() if key not in _PRIVATE_META}
+    meta = {key: value for key, value in (fact.meta or {}).items() if key not in (*_PRIVATE_META, SHARED_AS_KEY)}
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
     return StoreFact(**values, project=fact.project, compare=False, detect_preference=False)

@@ -39,7 +39,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     if (probe := message.probe) is not None:
         answer = await ctx.database.read(lambda tx: digests.answer_probe(tx, probe))
         return SyncMessage(node=node, at=ctx.now(), probe_answer=answer)
-    side = ExchangeSide(ctx, node, peer, member=member)
+    side = ExchangeSide(ctx, node, peer, member=member, is_hub=not member)
     refusals: dict[str, devices.Refusal] = {}
     if not member and message.logs:
         refusals = await ctx.database.read(lambda tx: key_rules.find_refusals(tx, ctx, key_name, message.logs))

@@ -20,7 +20,7 @@ from cortex.memory.replication import erasures, intake, outgoing, reasons, valid
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
 from cortex.ops.private import undone_shares
-from cortex.ops.sync import compression
+from cortex.ops.sync import compression, forgotten_imports
 from cortex.ops.sync_handle import RoundResult
 
 SCRUB_ATTEMPTS_MAX = 3
@@ -67,7 +67,8 @@ def log_sizes(have: dict[str, str]) -> dict[str, int]:
 class ExchangeSide:
     """One node's state in an exchange with `peer`. Vote reasons are exchanged only between cluster members."""
 
-    def __init__(self, ctx: Context, node: str, peer: str, *, member: bool) -> None:
+    def __init__(self, ctx: Context, node: str, peer: str, *, member: bool, is_hub: bool = False) -> None:
+        self._holds_back = is_hub
         self._ctx, self._node, self._peer = ctx, node, peer
         self._missing = ctx.sync.missing_reasons.setdefault(peer, reasons.MissingReasons()) if member else None
         # The actor of entries that the exchange itself writes.
@@ -155,6 +156,7 @@ class ExchangeSide:
         rest, invalid = await asyncio.to_thread(validation.check_ranges, ranges)
         self.refuse(invalid)
         versions: set[str] = set()
+        imported: list[str] = []
         while rest:
             take = partial(
                 intake.take_slice, ranges=rest, key=ctx.node_key, at=ctx.now(), actor=self.actor, api_key=self._api_key
@@ -164,6 +166,7 @@ class ExchangeSide:
             forks += taken.forks
             samples, erased = samples or taken.samples, erased + taken.erased
             versions |= taken.versions
+            imported += taken.imported
             if taken.has_team_version:
                 await asyncio.to_thread(_expire_team_sources, self._ctx)
             self.refuse(taken.refused)
@@ -172,6 +175,8 @@ class ExchangeSide:
             metrics.SYNC_ENTRIES.labels("received").inc(taken.entries)
             progress(self.result.received, 0, "receiving")
         erased += await erase.complete_removals(ctx, versions)
+        if self._holds_back:
+            erased += await forgotten_imports.hold_back(ctx, imported)
         ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx, samples)
