@@ -556,3 +556,24 @@ def test_a_client_without_private_facts_cleans_its_save_queue(world: World, hub:
         client.forget_many(ids=[fact.id, *ids], yes=True)
 
     assert not save_queue.list_queued_paths(world.state_folder)
+
+
+@pytest.mark.parametrize(("old", "new"), [("a.md", "b.md"), ("b.md", "a.md")])
+def test_a_retraction_follows_an_edited_section_into_an_existing_file(memory: Any, old: str, new: str) -> None:
+    import_text(memory, f"## Lunch\n\nAt noon\n\n## Office\n\n{opens_at(8)}\n", old)
+    import_text(memory, "## Parking\n\nFree\n", new)
+    memory.retract(memory.search("Orlo")[0].fact.id)
+    Path(old).write_text("## Lunch\n\nAt noon\n\n## Tea\n\nAt five\n", "utf-8")
+    Path(new).write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(9)}\n", "utf-8")
+
+    memory.import_files(["a.md", "b.md"], end_missing=True)
+
+    assert ["Lunch: At noon", "Office: The office opens at 9", "Parking: Free", "Tea: At five"] == list_texts(memory)
+
+
+def test_one_chinese_word_holds_back_no_other_sentence(memory: Any) -> None:
+    memory.forget(*import_office(memory, "- bc: 计算器\n- 奥洛生病了。"))
+
+    import_text(memory, "## Tips\n\n需要计算器时请找安娜。听说奥洛生病了。\n")
+
+    assert ["Tips: 需要计算器时请找安娜。"] == list_texts(memory)

@@ -315,11 +315,14 @@ class ForgottenLines:
 
         if is_at(b"entry", _name_entry(part)):
             return True
+        length = text_lines.count_words(match.words)
+        if not match.is_whole and length < PHRASE_WORDS_MIN:
+            return False
         is_distinctive = text_lines.is_distinctive(match.words)
         if is_at(b"nearby", _name_surroundings(part)):
             files = self._find_holders(tx, match.words, project)
             return files.isdisjoint(part.list_files()) if is_distinctive else not files
-        is_same = is_distinctive and (match.is_whole or len(match.words) >= _QUOTE_WORDS_MIN)
+        is_same = is_distinctive and (match.is_whole or length >= _QUOTE_WORDS_MIN)
         return is_same and not self._find_holders(tx, match.words, project)
 
     def _find_holders(self, tx: Tx, words: Words, project: str) -> set[str]:

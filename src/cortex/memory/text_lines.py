@@ -17,6 +17,8 @@ PHRASE_WORDS_MAX = 60
 _DISTINCT_CHARS_MIN = 16
 
 _UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
+_UNSPACED_CHARACTER = re.compile(f"[{_UNSPACED}]")
+_UNSPACED_WORD_CHARS = 1.6
 _WORD = re.compile(rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+")
 _BULLET = r"(?:[-*+•]|\d{1,3}[.)]|#{1,6})[ \t]"
 _MARKER = re.compile(rf"[\s>]*(?:{_BULLET}\s*(?:\[[ xX]\] )?)?")
@@ -49,6 +51,12 @@ def split_words(text: str) -> Words:
 def is_distinctive(words: Words) -> bool:
     """Check whether a line is long enough to be the same statement wherever it appears."""
     return len(words) >= PHRASE_WORDS_MIN or sum(map(len, words)) >= _DISTINCT_CHARS_MIN
+
+
+def count_words(words: Words) -> float:
+    """Estimate the number of words. In scripts without spaces, `split_words` returns single characters."""
+    characters = len(_UNSPACED_CHARACTER.findall("".join(words)))
+    return len(words) - characters + characters / _UNSPACED_WORD_CHARS
 
 
 def split_sentences(text: str, *, is_record: bool = False) -> Iterator[list[Line]]:

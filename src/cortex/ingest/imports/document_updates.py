@@ -53,6 +53,7 @@ _MARK_START = f'"{import_marks.META_KEY}":'
 _TAKEN = (
     f"SELECT fingerprint FROM revision WHERE {facts.FINGERPRINTED} AND fingerprint IN (SELECT value FROM json_each(?))"
 )
+_IS_KEPT = "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL"
 
 
 class DocumentUpdate:
@@ -304,6 +305,7 @@ class DocumentUpdate:
             if self._published:
                 key = task.ctx.node_key
                 await task.ctx.database.write(lambda tx: forgotten_lines.mark_shared_entries(tx, key, self._published))
+            await self._mark_retracted_gone()
         if not (self._known.by_id or self._rewritten or self._shared):
             return
         rewrites, revisions = await task.ctx.database.read(self._plan_revisions)
@@ -323,6 +325,23 @@ class DocumentUpdate:
         unseen = [one for one in self._known.by_id if one not in self._seen and one not in self._continued]
         if unseen and not self._is_cut_off:
             await self._end_missing(unseen)
+
+    async def _mark_retracted_gone(self) -> None:
+        """Record the retracted sections that have left the file, since they may turn up edited in another."""
+        task = self._task
+        past = set(self._known.ids) - self._known.by_id.keys() - self._outlived - task.decisions.claimed
+        if not past or self._is_damaged or self._has_other_entries:
+            return
+
+        def read(tx: Tx) -> list[OldEntry]:
+            retracted = (one for one in sorted(past) if not tx.execute(_IS_KEPT, (one,)).fetchall())
+            return EntryPairing(tx, task, self._known.now, set()).read_entries(retracted)
+
+        entries = await task.ctx.database.read(read)
+        gone = [one.statement.fact for one in entries if one.statement.dismissal and one.part.key not in self._keys]
+        if gone:
+            await document_endings.mark_gone(task.ctx, [(fact.id, fact.project) for fact in gone])
+            task.decisions.expire_outlived()
 
     async def _end_missing(self, unseen: list[str]) -> None:
         task = self._task

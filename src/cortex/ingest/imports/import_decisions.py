@@ -67,6 +67,11 @@ class UserDecisions:
             self._forgotten = holding_back.read(tx, ctx)
         return self._forgotten
 
+    def expire_outlived(self) -> None:
+        """Let the next files of this import see the entries that have just left theirs."""
+        for past in self._past.values():
+            past.expire_outlived()
+
     def read_past(self, tx: Tx, project: str) -> PastEntries:
         past = self._past.setdefault(project, PastEntries(project))
         past.refresh(tx)

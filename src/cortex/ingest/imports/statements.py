@@ -192,6 +192,10 @@ class PastEntries:
                     self._outlived_texts[fact_id] = statement.describe().last_read
         return self._outlived_texts
 
+    def expire_outlived(self) -> None:
+        self._outlived = None
+        self._outlived_texts = None
+
     def list_outlived(self, tx: Tx, text: str, now: str) -> list[str]:
         """Return the facts of `read_outlived` that share a sentence or a value with a text."""
         if self._outlived is None:
