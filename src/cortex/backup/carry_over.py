@@ -17,10 +17,12 @@ from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import CortexError
+from cortex.ingest.imports import statements
 from cortex.ingest.imports.import_changes import FileChangesImported, ImportedChange
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import (
+    captured,
     change_order,
     change_versions,
     erasure,
@@ -344,17 +346,27 @@ class CarryOver:
             self._record_change(tx, partial(histories.join, earlier_id=other, later_id=copy.id, project=copy.project))
 
     def _read_last_entry(self, fact_id: str) -> Fact | None:
-        """Return the last revision that an import wrote of a fact. The next import compares with it."""
+        """Return a fact as its file last had it, without a person's corrections. The next import compares with it."""
         current = self._side.current
         if current is None:
             return None
-        numbers = self._side.list_imported_numbers(fact_id)
-        revisions = reversed(lookup.read_history(current, fact_id))
-        return next((one for one in revisions if one.revision in numbers or _matches_team_file(one)), None)
+        statement = statements.read_statement(current, fact_id, times.now())
+        if statement is None:
+            return None
+        entry: Fact | None = statement.entry
+        meta = statement.fact.meta or {}
+        if captured.ORIGIN_KEY in meta:  # A note is recognized by its origin, whatever its text.
+            entry = statement.fact
+        elif team.META_KEY in meta:
+            versions = histories.list_versions(current, fact_id)
+            own = versions[: versions.index(fact_id) + 1]
+            revisions = [revision for one in own for revision in lookup.read_history(current, one)]
+            entry = next(filter(_matches_team_file, reversed(revisions)), None)
+        return None if entry is None else structs.replace(entry, id=fact_id)
 
     def _adapt_copy(self, tx: Tx, fact: Fact) -> Fact:
         """Prepare a newer fact for the backup. Another node may have it, and one id cannot begin in two logs."""
-        if self._settings.hub_file.exists() or self._side.has_peers:
+        if self._settings.hub_file.exists() or self._side.has_peers or self._side.survives(fact.id):
             fact = structs.replace(fact, id=ids.uuid7(times.to_micros(times.now())))
         return structs.replace(fact, project=self._side.former_projects.get(fact.project, fact.project))
 

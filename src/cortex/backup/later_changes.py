@@ -19,6 +19,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import CONTINUED_BY, UNDO_STEP, is_of_kind_sql
 from cortex.memory import (
+    captured,
     change_order,
     histories,
     import_marks,
@@ -194,7 +195,18 @@ class Side:
         newer = dict.fromkeys(
             one.id for one in self.list_newer() if one.list_documents() or one.read_meta(team.META_KEY)
         )
-        return [fact_id for fact_id in newer if self.is_dismissed(fact_id)]
+        return [fact_id for fact_id in (*newer, *self._list_changed_notes()) if self.is_dismissed(fact_id)]
+
+    def _list_changed_notes(self) -> Iterator[str]:
+        """Yield the memory notes that are new, or were edited or moved. A note keeps its fact's id through both."""
+        if self.backup is None:
+            return
+        query = f"SELECT DISTINCT fact_id FROM revision WHERE instr(meta, '{captured.ORIGIN_KEY}')"
+        for fact_id in select_ids(self.current, query):
+            versions = (read_version(tx, fact_id) for tx in (self.backup, self.current))
+            before, now = (version and version.read_meta(captured.ORIGIN_KEY) for version in versions)
+            if now and now != before:
+                yield fact_id
 
     @cached_property
     def erased(self) -> set[str]:
