@@ -90,7 +90,7 @@ class Statement:
         self.state = replace(self.state, **fields)
 
     def retract(self) -> None:
-        self.change(status="retracted", retracted=self.state.retracted.union(self.state.markers, self.in_file[-1:]))
+        self.change(status="retracted", retracted=self.state.retracted.union(self.state.markers, self.in_file))
 
 
 @dataclass

@@ -1,5 +1,7 @@
 """The kinds of files that Cortex reads. Each writes its statements to disk as a user would."""
 
+import os
+import time
 from pathlib import Path
 
 from tests.cli.teams import run_git
@@ -7,6 +9,13 @@ from tests.model.expected import Statement, write_text
 from tests.model.world import World
 
 from cortex.base.system.client_folders import locate_claude_notes
+
+
+def stamp_exactly(path: Path) -> None:
+    """Give a file and its folder the exact time. The file system's own clock may not tell two changes apart."""
+    now = time.time_ns()
+    for each in (path, path.parent):
+        os.utime(each, ns=(now, now))
 
 
 def create_repository(world: World) -> None:
@@ -55,6 +64,7 @@ class Source:
 
     def write(self) -> None:
         self.path.write_text(self.format_file())
+        stamp_exactly(self.path)
 
     def remove(self) -> None:
         self.path.unlink()
@@ -170,6 +180,8 @@ class FilePerStatement(Source):
         for path, text in texts.items():
             if not path.exists() or path.read_text() != text:
                 path.write_text(text)
+                stamp_exactly(path)
+        stamp_exactly(self.path)
 
     def remove(self) -> None:
         for path in self.path.glob("*.md"):

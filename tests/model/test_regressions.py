@@ -19,6 +19,18 @@ SCRIPTS = {
     "a shared note keeps its history when it moves": """
         start(sources=('memory',)); share_private(pick=1); move_file(); edit_published_entry_and_forget()
     """,
+    "a restore keeps an entry retracted after an undo": """
+        start(sources=('notes',)); back_up(); add_entry(); revise(); review(); retract(); restore()
+    """,
+    "a restore keeps a corrected and edited entry retracted": """
+        start(sources=('notes',)); back_up(); revise(); edit_entry(); retract(); restore()
+    """,
+    "a restore keeps new and moved notes retracted": """
+        start(sources=('memory',)); back_up(); move_file(); edit_entry(); retract(); add_entry(); retract(); restore()
+    """,
+    "a device follows a file after the user retracted one of its facts": """
+        start(sources=('tracked',), has_hub=True); edit_entry(); retract(pick=1); add_entry()
+    """,
 }
 
 

@@ -101,6 +101,9 @@ class World:
         self._patch.setattr(DeviceLoop, "start", lambda _: None)
         for name in _TIME_LIMITS:
             self._patch.setattr(name, 120)
+        # Cortex rereads a file that changed within the last tick of the clock. The sources give theirs exact times.
+        self._patch.setattr("cortex.importers.following.stamps._TICK_NS", 0)
+        self._patch.setattr("cortex.ingest.following.files._CHECKOUT_SECONDS", 0)
         # Deriving a backup's key is slow by design.
         self._patch.setattr(archive, "KDF_PASSES", 1)
         self._patch.setattr(archive, "KDF_MEMORY_BYTES", 1 << 20)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from tests.model.actions.registry import Targets, action, current, statements
 from tests.model.expected import Statement, write_sentence
 from tests.model.invariants import FACTS_MAX, check_files, check_laptop, list_facts, require_none
-from tests.model.sources import SOURCES, Source, Table
+from tests.model.sources import SOURCES, Source, Table, stamp_exactly
 from tests.model.world import World
 
 
@@ -112,6 +112,7 @@ def restate_and_delete_entry(world: World, statement: Statement) -> None:
 @action(sources(lambda source: source.can_move), weight=3)
 def move_file(world: World, source: Source) -> None:
     source.move()
+    stamp_exactly(source.path)
     source.publish()
 
 
@@ -158,6 +159,7 @@ def add_conflict_copy(world: World, source: Source, suffix: str) -> None:
     marker = source.list_statements()[0].in_file[-1]
     text = source.format_file().replace(marker, world.expected.create_marker(is_private=source.is_private))
     source.path.with_stem(source.path.stem + suffix).write_text(text)
+    stamp_exactly(source.path)
     source.publish()
 
 

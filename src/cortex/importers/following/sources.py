@@ -69,6 +69,8 @@ class FollowedFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
     stamp: int = 0
     format: str | None = None
     version: str = ""
+    # The number of its document's revisions that imports had written, and the time of the last.
+    imports: tuple[int, str] | None = None
     # True if discovery found it only through another file's `@path` line.
     is_included: bool = False
     # None if a release without the privacy rule imported it.

@@ -298,15 +298,12 @@ class _ChangedFiles:
         refused = await asyncio.to_thread(self._find_exports, step) if self._source.repository else {}
         allowed = [file for file in step if file.name not in refused]
         if is_shared := await self._check_shared():
-            versions = {file.name: known[file.name].version for file in allowed if file.name in known}
-            request = structs.replace(self._request, project=self._source.project)
-            refused |= await shared_versions.find_outdated(
-                run.access.call, request, allowed, versions, self._view.commit or "HEAD"
-            )
+            refused |= await self._find_outdated(allowed)
             allowed = [file for file in step if file.name not in refused]
         if (reports := await self._import_allowed(allowed)) is None:
             return {}
         documents = await shared_versions.read_documents(run.access.call, self._source.project) if is_shared else {}
+        imports = await shared_versions.count_imports(run.access, self._source.project, allowed) if is_shared else {}
         for file in step:
             if file.name in refused:
                 reports[file.name] = report_unread(file.path, file.format or "", error=refused[file.name])
@@ -318,10 +315,28 @@ class _ChangedFiles:
                 stamp=UNSETTLED if reports[file.name].failed else stamps[file.name],
                 format=file.format,
                 version=shared_versions.format_version(documents.get(file.name)),
+                imports=imports.get(file.name),
                 is_included=file.path in self.included,
                 is_private=self._request.private,
             )
         return reports
+
+    async def _find_outdated(self, listed: Sequence[SourceFile]) -> dict[str, str]:
+        access = self._run.access
+        known = self._run.state.files
+        imports = await shared_versions.count_imports(access, self._source.project, listed)
+        suspects = [
+            file
+            for file in listed
+            if not shared_versions.is_last_importer(known.get(file.name), imports.get(file.name))
+        ]
+        if not suspects:
+            return {}
+        versions = {file.name: known[file.name].version for file in suspects if file.name in known}
+        request = structs.replace(self._request, project=self._source.project)
+        return await shared_versions.find_outdated(
+            access.call, request, suspects, versions, self._view.commit or "HEAD"
+        )
 
     async def _import_allowed(self, allowed: Sequence[SourceFile]) -> dict[str, FileImported] | None:
         """Import files, or return None if the run must stop.

@@ -6,18 +6,21 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any
 
-from msgspec import structs
+from msgspec import json, structs
 
 from cortex.base import times
-from cortex.db.connect import query_value
+from cortex.db.connect import Tx, query_value
 from cortex.importers.following import checkouts, sources
-from cortex.importers.following.sources import FollowedSource
+from cortex.importers.following.sources import FollowedFile, FollowedSource
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports import documents
+from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.documents import ImportedDocument
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
+from cortex.memory import import_marks
 from cortex.settings import project_detection
 
 # The number of a file's earlier versions in git that are compared with the memory.
@@ -25,6 +28,10 @@ VERSIONS_COMPARED_MAX = 20
 
 OUTDATED = "the memory has a version from another checkout: pull, or run `cortex import FILE` to replace it"
 
+_IMPORTS = (
+    "SELECT count(*), ifnull(max(r.recorded_at), '') FROM json_each(?) AS j CROSS JOIN revision AS r"
+    f" ON r.fact_id = j.value WHERE r.number = 1 OR ({import_marks.build_is_import_sql('r.log', 'r.idx')})"
+)
 _HAS_KEY_USERS = "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL AND scope != 'read'"
 
 
@@ -47,6 +54,25 @@ async def read_documents(call: RequestRunner, project: str | None) -> dict[str, 
 
 def format_version(document: ImportedDocument | None) -> str:
     return "" if document is None else f"{document.facts} {document.changed_at}"
+
+
+async def count_imports(access: MemoryAccess, project: str, files: Sequence[SourceFile]) -> dict[str, tuple[int, str]]:
+    """Return `FollowedFile.imports` by document name. A server does not report it."""
+
+    def count(tx: Tx) -> dict[str, tuple[int, str]]:
+        index = DocumentIndex(project)
+        ids = {file.name: json.encode(index.list_ids(tx, file.name)).decode() for file in files}
+        rows: dict[str, Any] = {name: tx.execute(_IMPORTS, (own,)).fetchall()[0] for name, own in ids.items()}
+        return rows
+
+    return {} if access.local is None else await access.local.database.read(count)
+
+
+def is_last_importer(file: FollowedFile | None, imports: tuple[int, str] | None) -> bool:
+    """Check that no other checkout has imported a file since. A person's corrections and removals do not count."""
+    if file is None or file.imports is None or imports is None:
+        return False
+    return imports[0] <= file.imports[0] and imports[1] <= file.imports[1]
 
 
 async def find_outdated(
