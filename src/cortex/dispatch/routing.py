@@ -206,7 +206,7 @@ ROUTES: dict[str, Route] = {
     "memory.hook_facts": _defer("reading", "select_hook_facts"),
     "fact.list": _defer("listing", "list_facts"),
     "project.list": _defer("listing", "list_projects"),
-    "transfer.export": _defer("reading", "export"),
+    "transfer.export": _defer("exporting", "export"),
     "transfer.import": _import,
     "node.status": _read_status,
     "activity.facts": _look_up_shown_facts,

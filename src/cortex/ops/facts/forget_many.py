@@ -10,7 +10,7 @@ from cortex.errors import NotFound
 from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, SourceFiles
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts import erase, erasure_notes, selection
+from cortex.ops.facts import selection
 from cortex.ops.facts.selection import SELECTOR_OPTIONS, Digest, FactSelector, Yes, bulk_removal
 from cortex.ops.node_state.code_files import describe_kept_code
 from cortex.ops.operation import Cli, Request
@@ -117,6 +117,8 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
 
 
 async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
+    from cortex.ops.facts import erase, erasure_notes  # imported late: `retract` loads this module too
+
     selected = await selection.select_ids(ctx, request)
     plan = await erase.make_plan(ctx, selected)
     with_versions = list(dict.fromkeys([*selected, *reversed(plan.erased)]))

@@ -1,19 +1,13 @@
 """Reads that query the shared and the private database and merge the results."""
 
-import asyncio
 import heapq
 import itertools
-import shutil
-import tempfile
 from collections.abc import Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
 from cortex.base import times
-from cortex.base.system import files
-from cortex.errors import Invalid
 from cortex.memory import private_facts
 from cortex.memory.model import Fact
 from cortex.memory.prompts import selection
@@ -35,7 +29,6 @@ from cortex.ops.search.search_plan import read_phrase
 
 if TYPE_CHECKING:
     from cortex.ops.search.recall import Recall
-    from cortex.ops.transfer.export import ExportFacts
 
 # The score bonus for matching all query words. It is added to the cosine similarity.
 _WORDS_WEIGHT = 0.35
@@ -191,50 +184,3 @@ async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
 
     filters = fields.filters(both.ctx, fields.search_projects(both.ctx, request.project, every=False), [], [])
     return (await later_facts.read_both_files(both.ctx, filters, read) if merged.facts else None) or merged
-
-
-async def export(both: BothFiles, request: "ExportFacts") -> Any:
-    """Export facts. Only an export of all projects includes both databases.
-
-    An export of one shared project is often meant for other people, so it omits private facts.
-    """
-    if not request.all_projects:
-        return await (both.private if both.is_only_private(request) else both.shared)(request)
-    if request.output is None and both.ctx.emit is None:
-        raise Invalid("the export has no destination", "pass `output`")
-    file_format: Any = request.choose_format()
-    with tempfile.TemporaryDirectory(prefix=".export-", dir=both.ctx.settings.db.parent) as folder:
-        parts = Path(folder, "shared"), Path(folder, "private")
-        shared = await both.shared(structs.replace(request, output=str(parts[0]), format=file_format))
-        private = await both.private(structs.replace(request, output=str(parts[1]), format=file_format))
-        path = await asyncio.to_thread(_join_exports, both, request, parts)
-    return structs.replace(shared, facts=shared.facts + private.facts, path=path)
-
-
-def _copy_lines(request: "ExportFacts", parts: tuple[Path, Path], write: Any) -> None:
-    from cortex.ops.transfer import private_marks  # imported late: it loads the importers
-
-    write(b"")  # Start the stream even if there are no facts.
-    mark = private_marks.mark_csv_rows if request.choose_format() == "csv" else private_marks.mark_json_lines
-    with parts[0].open("rb") as lines:
-        for line in itertools.chain(lines, mark(parts[1])):
-            write(line)
-
-
-def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Path]) -> str | None:
-    from cortex.ops.transfer import private_marks  # imported late: it loads the importers
-
-    if request.output is None:
-        _copy_lines(request, parts, both.ctx.emit)
-        return None
-    target = Path(request.output)
-    if request.format == "markdown":
-        with files.create_folder(target) as folder:
-            for page in parts[0].iterdir():
-                shutil.copy(page, folder)
-            for page in parts[1].iterdir():
-                files.write_atomically(folder / f"{page.stem}.private.md", private_marks.mark_page(page.read_bytes()))
-    else:
-        with files.create_file(target) as file:
-            _copy_lines(request, parts, file.write)
-    return str(target.absolute())
