@@ -171,3 +171,5 @@ class Expected:
             self.forget(statement)
         if now.retracted - saved.retracted:
             statement.change(status="retracted", retracted=now.retracted)
+            if saved.is_private and not now.is_private:  # it may stay shared, so its private ids may be gone
+                statement.change(is_private=False, ids=())

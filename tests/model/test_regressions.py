@@ -31,6 +31,15 @@ SCRIPTS = {
     "a device follows a file after the user retracted one of its facts": """
         start(sources=('tracked',), has_hub=True); edit_entry(); retract(pick=1); add_entry()
     """,
+    "a retracted note stays out after a move and an edit": """
+        start(sources=('memory',)); retract(); move_file(); edit_dismissed_note()
+    """,
+    "a restore keeps a shared entry of a private file retracted": """
+        start(sources=('memory',)); back_up(); add_entry(); share_private(); retract(); restore(); restore()
+    """,
+    "a restore undoes the rename of a project with only private facts": """
+        start(sources=('diary',)); back_up(); rename_project(); restore()
+    """,
 }
 
 

@@ -358,7 +358,17 @@ class LaterChanges:
     @cached_property
     def unshared(self) -> set[str]:
         """The private facts whose sharing the restore undoes."""
-        return {one for one, shared_id in self.shares.items() if not self._survives(self.shared, shared_id)}
+        return {one for one, shared_id in self._dropped_shares.items() if shared_id not in self.dismissed_shares}
+
+    @cached_property
+    def _dropped_shares(self) -> dict[str, str]:
+        return {one: shared_id for one, shared_id in self.shares.items() if not self._survives(self.shared, shared_id)}
+
+    @cached_property
+    def dismissed_shares(self) -> set[str]:
+        """The retracted shared facts whose private version the backup lacks. Only the share keeps its entry out."""
+        newer = {shared_id for one, shared_id in self._dropped_shares.items() if not self.private.survives(one)}
+        return {one for one in newer if self.shared.is_dismissed(self._find_current(self.shared, one)[1])}
 
     @cached_property
     def _forgotten(self) -> set[str]:

@@ -43,7 +43,11 @@ def add_entry(world: World, source: Source, sentences: int) -> None:
 
 def _is_published(statement: Statement) -> bool:
     """Check whether the user shared this entry of a private file."""
-    return SOURCES[statement.origin].is_private and not statement.state.is_private and bool(statement.state.ids)
+    return (
+        SOURCES[statement.origin].is_private
+        and not statement.state.is_private
+        and statement.state.status != "forgotten"
+    )
 
 
 @action(current(lambda each: each.in_file and _is_published(each)), weight=3, version=("private", "shared"))

@@ -112,6 +112,9 @@ class _NoteMatcher:
         self._by_note = {each.origin.note or each.fact.id: each for each in self._by_fact.values()}
         self._forgotten = forgotten
         self._present: set[str] = set()
+        # The dismissed notes that have left the folder which is being matched, and their texts once they are needed.
+        self._dismissed: list[StoredNote] = []
+        self._dismissed_sentences: set[tuple[str, ...]] | None = None
 
     def match_folder(self, folder: MemoryFolder, deadline: float) -> None:
         entries = {entry.note.id: entry for entry in self._read_entries(folder, deadline)}
@@ -122,6 +125,8 @@ class _NoteMatcher:
             if note_id not in self._present and _is_below(each.origin, Path(folder.path))
             if not any(_is_below(each.origin, path) for path in unread)
         }
+        self._dismissed = list(filter(_was_dismissed, vanished.values()))
+        self._dismissed_sentences = None
         earlier = _pair_notes([entry for entry in entries.values() if entry.note.id not in self._by_note], vanished)
         for note_id, entry in entries.items():
             stored = self._by_note.get(note_id) or earlier.get(note_id)
@@ -173,6 +178,8 @@ class _NoteMatcher:
             self.changes.shared.append((shared_id, new))
         text = None if is_same else self._forgotten.remove_lines(new)
         statement = stored and self._describe(stored)
+        if text is not None and self._dismissed:
+            text = self._remove_dismissed(text, statement.last_read if statement else "")
         outcome = reconcile.decide(statement, text, has_moved=True)
         if outcome.action == "end" and stored is not None and entry.note.id in self._by_note:
             self.changes.deleted.append(stored)
@@ -184,6 +191,17 @@ class _NoteMatcher:
         if shared_id is None and self._was_shared(entry.note.id):  # the origin of an older fact has no note id
             shared_id = entry.note.id
         return NoteChange(entry, outcome, self._choose_id(entry.note.id), None, shared_id)
+
+    def _remove_dismissed(self, text: str, last_read: str) -> str | None:
+        """Hold back the new sentences that are from a dismissed note. Such a note leaves no fact where it moves."""
+        from cortex.ingest import sentences  # most hooks find no changed note
+        from cortex.memory.text_lines import is_distinctive
+
+        if self._dismissed_sentences is None:
+            texts = "\n\n".join(self._describe(each).last_read for each in self._dismissed)
+            self._dismissed_sentences = set(filter(is_distinctive, sentences.collect(texts)))
+        rest = sentences.remove(text, self._dismissed_sentences - sentences.collect(last_read))
+        return rest if rest == text or sentences.collect(rest) else None
 
     def _describe(self, stored: StoredNote) -> reconcile.Statement:
         """Read what a person did to a note's fact, across undone retractions."""
