@@ -85,6 +85,14 @@ def test_note_is_stored_revised_ended_and_restored(home: Home, notes: Path) -> N
     assert "" == home.trouble()
 
 
+def test_conflict_copy_is_not_a_note(home: Home, notes: Path) -> None:
+    write_note(notes / "tests.md")
+    write_note(notes / "tests.sync-conflict-20260101-101010-ABCDEFG.md", "Integration tests use mocks.")
+
+    assert "mocks" not in start(home, "codex", "1")
+    assert [FACT] == follow(home)
+
+
 def test_nothing_is_followed_without_the_option(home: Home, notes: Path) -> None:
     write_note(notes / "tests.md")
 

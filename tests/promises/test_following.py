@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 import pytest
 from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
@@ -10,6 +11,7 @@ from tests.cli.teams import Team, Teammate, run_git
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.importers.conflict_copies import is_conflict_copy
 from cortex.ops.consistency import reads_facts
+from nodes import running
 
 OLD = "The build needs Node 18."
 NEW = "The build needs Node 22."
@@ -238,3 +240,26 @@ def test_same_file_names_do_not_take_over_a_missing_folder(ana: Teammate) -> Non
     write(ana, "other/AGENTS.md", NEW)
     ana.run("import", "other", "--follow")
     assert list_texts(ana) == [OLD, NEW]
+
+
+def test_cached_responses_hide_no_change(ana: Teammate, home: Path) -> None:
+    with running(home) as node:
+        ana.variables |= {"CORTEX_DB": str(node.db)}
+        key = ana.ask("key", "create", "--name", "writer", "--scopes", "read,write")["secret"]
+        request = Request(f"{node.url}/v1/search?query=Node&project=shop", headers={"Authorization": f"Bearer {key}"})
+
+        def search_until_cached(expected: str) -> None:
+            for _ in range(20):
+                with urlopen(request) as response:
+                    assert expected in response.read().decode()
+
+        ana.run("import", "docs", "--project", "shop")
+        search_until_cached(OLD)
+        ana.run(*FOLDER, "--project", "shop")
+        write(ana, RULES, NEW)
+        search_until_cached(NEW)
+        write(ana, "docs/more.md", "Node runs in Docker.")
+        search_until_cached("Docker")
+        write(ana, RULES, "Use Node 22 with ghp_" + "aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dF3hJ5")
+        ana.run("list", "--project", "shop")
+        search_until_cached(MARK)

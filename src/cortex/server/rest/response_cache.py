@@ -14,6 +14,7 @@ from starlette.types import Scope
 
 from cortex.base import limits, metrics, times
 from cortex.base.system.files import locate_restore_plan
+from cortex.ingest.following.idle import IdleCheck
 from cortex.memory.project_location import may_follow_files
 from cortex.ops.context import Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess
@@ -56,6 +57,7 @@ class ResponseCache:
         self._posted: set[bytes] = set()
         self._bytes = 0
         self._restore_plan = locate_restore_plan(context.settings.db)
+        self._following = IdleCheck(context.settings)
         context.answers.followers.append(self._clear)
 
     def __len__(self) -> int:
@@ -69,6 +71,9 @@ class ResponseCache:
             return None
         entry = self._entries.get(_build_cache_key(scope, body))
         if entry is None:
+            return None
+        # A followed file changes without a commit. Check it first, because its import would be a commit.
+        if may_follow_files(self._context.settings) and not self._following.is_idle():
             return None
         database = self._context.database
         if database.version() != self._version or database.is_replaced() or os.access(self._restore_plan, os.F_OK):
@@ -96,8 +101,6 @@ class ResponseCache:
         """Cache a response whose result is in the query cache, unless the API key is rate-limited."""
         until, version = self._context.answers.get_expiry(answer), self._context.database.version()
         if until is None or version is None or admitted.per_minute is not None:
-            return
-        if may_follow_files(self._context.settings):  # a file changes without a commit
             return
         if version != self._version:
             # The result may predate this `version`, so start caching with the next response.
