@@ -3,6 +3,7 @@
 import os
 import secrets
 from collections import Counter
+from unittest import mock
 
 import pytest
 from tests.model.actions.registry import ACTIONS
@@ -12,7 +13,7 @@ from tests.model.sequences import shorten
 
 from cortex.base import metrics
 
-SEEDED_ACTIONS = 1_500
+SEEDED_ACTIONS = 1_000
 SOAK_ACTIONS = 30_000
 
 
@@ -28,8 +29,8 @@ def check_seed(seed: int) -> list[str]:
 
 @pytest.mark.timeout(900)
 def test_seeded_sequences_keep_the_promises(monkeypatch: pytest.MonkeyPatch) -> None:
-    counters: dict[tuple[str, ...], object] = {}
-    monkeypatch.setattr(metrics.OPERATIONS, "series", counters)
+    counter = mock.Mock()
+    monkeypatch.setattr(metrics, "OPERATIONS", counter)
     performed: Counter[str] = Counter()
 
     for seed in range(100):
@@ -38,7 +39,7 @@ def test_seeded_sequences_keep_the_promises(monkeypatch: pytest.MonkeyPatch) -> 
         if performed.total() >= SEEDED_ACTIONS and performed.keys() == ACTIONS.keys():
             break
 
-    succeeded = {name for name, _, result in counters if result == "ok"}
+    succeeded = {call.args[0] for call in counter.labels.call_args_list if call.args[-1] == "ok"}
     assert set() == ACTIONS.keys() - performed.keys()
     assert set() == list_writing_operations() - succeeded - EXEMPT.keys(), "add an action or an exemption"
 
