@@ -40,6 +40,9 @@ SCRIPTS = {
     "a restore undoes the rename of a project with only private facts": """
         start(sources=('diary',)); back_up(); rename_project(); restore()
     """,
+    "a retracted entry keeps its history through moves and an edit": """
+        start(sources=('notes',)); retract(pick=1); move_file(); move_file(); edit_entry(); forget()
+    """,
 }
 
 

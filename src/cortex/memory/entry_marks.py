@@ -1,9 +1,9 @@
 """Marks (`marks.py`) on a fact from a file: it was also stored by hand, or it has outlived its entry."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from cortex.db.connect import Tx
-from cortex.ledger.mark_entries import OVERRULES_KEY, RESTATED
+from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY, RESTATED, is_of_kind_sql
 from cortex.memory import import_marks, lookup, marks
 
 if TYPE_CHECKING:
@@ -23,6 +23,21 @@ def is_marked(tx: Tx, mark: str, fact_id: str) -> bool:
 def set_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, *, is_set: bool = True) -> None:
     if bool(marks.read_mark(tx, log, mark, fact_id)) != is_set and marks.can_mark(tx, log.actor):
         marks.write_mark(tx, log, mark, fact_id, project, int(is_set))
+
+
+def hash_document(name: str) -> int:
+    """Return the value of the mark ENTRY_GONE for an entry that is now in this document. It is never 0 or 1."""
+    return int(import_marks.hash_text(name), 16) | 2
+
+
+def read_arrivals(tx: Tx) -> dict[str, int]:
+    """Map the dismissed facts whose entries have turned up in another document to its `hash_document`."""
+    rows: Any = tx.execute(
+        f"SELECT max(m.digest) FROM transactions AS m WHERE {is_of_kind_sql(ENTRY_GONE)} AND {marks.COUNTS}"
+        " GROUP BY m.subject"
+    )
+    values = {marks.read_fact_id(digest): int.from_bytes(digest[24:]) for (digest,) in rows if digest}
+    return {fact_id: value for fact_id, value in values.items() if value > 1}
 
 
 def note_restated(tx: Tx, log: "LogAppender", fact: "Fact") -> None:

@@ -120,11 +120,15 @@ def list_unmarked(tx: Tx, facts: Iterable[Fact]) -> list[Fact]:
     return [fact for fact in facts if not entry_marks.is_marked(tx, ENTRY_GONE, fact.id)]
 
 
-async def mark_gone(ctx: Context, facts: Sequence[tuple[str, str]], *, is_gone: bool = True) -> None:
+async def mark_gone(
+    ctx: Context, facts: Sequence[tuple[str, str]], *, is_gone: bool = True, document: str | None = None
+) -> None:
     """Record that facts, given with their projects, have outlived their entries, or that the entries are back."""
     for start in range(0, len(facts), limits.IMPORT_BATCH_FACTS):
         batch = tuple(facts[start : start + limits.IMPORT_BATCH_FACTS])
-        await ctx.journal.commit(EntriesMarked(actor=ctx.caller.actor, at=ctx.now(), facts=batch, is_gone=is_gone))
+        await ctx.journal.commit(
+            EntriesMarked(actor=ctx.caller.actor, at=ctx.now(), facts=batch, is_gone=is_gone, document=document)
+        )
 
 
 async def end_entries(

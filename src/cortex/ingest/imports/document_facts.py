@@ -76,6 +76,28 @@ class DocumentIndex:
         self._runs: dict[str, list[_Run]] | None = None
         self._marked: dict[str, dict[str, None]] | None = None
         self._records: dict[int, str] = {}
+        self._arrivals: dict[str, int] | None = None
+        self._arrived: dict[int, list[str]] = defaultdict(list)
+
+    def read_arrivals(self, tx: Tx) -> dict[str, int]:
+        """Return the project's part of `entry_marks.read_arrivals`."""
+        if self._arrivals is None:
+            self._arrivals = {}
+            query = f"SELECT 1 FROM fact WHERE id = :id AND project_id = {_PROJECT}"
+            for fact_id, place in entry_marks.read_arrivals(tx).items():
+                if tx.execute(query, {"id": fact_id, "project": self._project}).fetchall():
+                    self._arrivals[fact_id] = place
+                    self._arrived[place].append(fact_id)
+        return self._arrivals
+
+    def list_arrived(self, tx: Tx, name: str) -> list[str]:
+        """Return the dismissed facts of other files whose entries were last seen in this one."""
+        return self._arrived.get(entry_marks.hash_document(name), []) if self.read_arrivals(tx) else []
+
+    def list_last_seen(self, tx: Tx, name: str) -> list[str]:
+        """Like `list_ids`, but count a dismissed fact towards the file that its entry has moved to."""
+        arrivals = self.read_arrivals(tx)
+        return [one for one in self.list_ids(tx, name) if one not in arrivals] + self.list_arrived(tx, name)
 
     def list_ids(self, tx: Tx, name: str, *, is_note: bool = False) -> list[str]:
         """Return the ids of a file's facts, including ended and retracted ones.

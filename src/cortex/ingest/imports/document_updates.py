@@ -149,7 +149,8 @@ class DocumentUpdate:
     def _pair(self, tx: Tx) -> None:
         task = self._task
         pairing = EntryPairing(tx, task, self._known.now, self._kept_threads)
-        unseen = (one for one in self._known.ids if one not in self._seen and one not in self._undated)
+        own = dict.fromkeys((*self._known.ids, *task.index.list_arrived(tx, task.name)))
+        unseen = (one for one in own if one not in self._seen and one not in self._undated)
         old = [one for one in pairing.read_entries(unseen) if self._may_continue(one)]
         pairs = pairing.pair([self._describe_new(tx, item) for item in self._unpaired], old)
         if task.open_line:
@@ -249,8 +250,10 @@ class DocumentUpdate:
 
     def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
         """Note a dismissed entry that came from another file. It leaves no fact here for its next edit to find."""
-        is_from_elsewhere = statements.find_document(statements.to_part(fact)) not in (None, self._task.name)
-        if is_from_elsewhere and not entry_marks.is_marked(tx, ENTRY_GONE, fact.id):
+        task = self._task
+        origin = statements.find_document(statements.to_part(fact)) or task.name
+        place = task.index.read_arrivals(tx).get(fact.id) or entry_marks.hash_document(origin)
+        if place != entry_marks.hash_document(task.name):
             self._arrived[fact.id] = fact.project
 
     def _build_version(self, tx: Tx, verdict: Verdict, now: str) -> NewVersion:
@@ -301,7 +304,7 @@ class DocumentUpdate:
         """Apply the collected changes. Call this after all entries are compared and stored."""
         task = self._task
         if not task.request.dry_run:
-            await document_endings.mark_gone(task.ctx, list(self._arrived.items()))
+            await document_endings.mark_gone(task.ctx, list(self._arrived.items()), document=task.name)
             if self._published:
                 key = task.ctx.node_key
                 await task.ctx.database.write(lambda tx: forgotten_lines.mark_shared_entries(tx, key, self._published))

@@ -133,10 +133,15 @@ class EntriesMarked(Command[None], frozen=True, kw_only=True, tag="entries_marke
 
     facts: tuple[tuple[str, str], ...]
     is_gone: bool
+    # The document that has the entries now, if that is known.
+    document: str | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
         for fact_id, project in self.facts:
-            entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
+            if self.document is None:
+                entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
+            elif marks.can_mark(tx, log.actor):
+                marks.write_mark(tx, log, ENTRY_GONE, fact_id, project, entry_marks.hash_document(self.document))
 
 
 class RestoreAnnounced(Command[None], frozen=True, kw_only=True, tag="restore_announced"):
