@@ -20,6 +20,10 @@ _UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
 _UNSPACED_CHARACTER = re.compile(f"[{_UNSPACED}]")
 _UNSPACED_WORD_CHARS = 1.6
 _WORD = re.compile(rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+")
+# A comparison sign is part of the next word. A plain ">" is left out, because it also marks quotations and ends tags.
+_SIGN = re.compile(r"[<>!]=|[≤≥≠]|<(?=[\s\d$€£]|-\d)")
+_SIGNED_WORD = re.compile(rf"(?:({_SIGN.pattern})\s*[$€£*_`\"'-]{{0,4}})?({_WORD.pattern})")
+_ASCII_SIGNS = {"≤": "<=", "≥": ">=", "≠": "!="}
 _BULLET = r"(?:[-*+•]|\d{1,3}[.)]|#{1,6})[ \t]"
 _MARKER = re.compile(rf"[\s>]*(?:{_BULLET}\s*(?:\[[ xX]\] )?)?")
 _BLOCK_END = re.compile(rf"\n(?=[ \t>\r]*(?:\n|\||```|{_BULLET}))|(?<=\|)\n")
@@ -45,7 +49,10 @@ class Line(NamedTuple):
 
 
 def split_words(text: str) -> Words:
-    return tuple(_WORD.findall(unicodedata.normalize("NFKC", text).casefold()))
+    folded = unicodedata.normalize("NFKC", text).casefold()
+    if not _SIGN.search(folded):
+        return tuple(_WORD.findall(folded))
+    return tuple(_ASCII_SIGNS.get(sign, sign) + word for sign, word in _SIGNED_WORD.findall(folded))
 
 
 def is_distinctive(words: Words) -> bool:

@@ -41,8 +41,8 @@ RESIDENT_STOP_SECONDS = 3
 SAMPLED_FACTS = 8
 # Three erasures are not a `forget`: a device moves its `user` facts to its private database, a hub retracts and
 # copies a fact whose erasure an admin chose to skip, and a hub holds back a device's import.
-_IS_FORGOTTEN = (
-    "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?1 AND f.erased_at IS NOT NULL"
+_WOULD_BE_FORGOTTEN = (
+    "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?1"
     f" AND p.name <> '{USER}'"
     " AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = ?1 AND kind = 'retract' AND actor = 'hub')"
     f" AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = '{HELD_BACK}' || substr(?1, 9))"
@@ -152,6 +152,23 @@ async def erase_facts(ctx: Context, plan: ErasurePlan, selected: Sequence[str]) 
     return await _confirm_erasures(ctx, await _check_copies(ctx, cleanup, plan, selected), remarks)
 
 
+def would_be_forgotten(tx: Tx, fact_id: str) -> bool:
+    """Check whether a peer's erasure of this fact would be a `forget`."""
+    return query_value(tx, _WOULD_BE_FORGOTTEN, (fact_id,)) is not None
+
+
+def is_forgotten(tx: Tx, fact_id: str) -> bool:
+    return query_value(tx, f"{_WOULD_BE_FORGOTTEN} AND f.erased_at IS NOT NULL", (fact_id,)) is not None
+
+
+async def remove_versions(ctx: Context, erased: Sequence[str], ended: Sequence[str]) -> int:
+    """Erase some versions of a forgotten statement and end others. Return the number erased."""
+    await _end_versions(ctx, ended)
+    if erased:
+        await _prepare_erasure(ctx, erased)
+    return len(await _erase_singly(ctx, erased))
+
+
 async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
     """Apply a peer's erasures and retractions to the rest of their histories. Return the number of facts erased.
 
@@ -160,7 +177,7 @@ async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
     """
     if not fact_ids or stat_or_none(ctx.settings.hub_file) is not None:
         return 0
-    forgotten = await ctx.database.read(lambda tx: [one for one in fact_ids if query_value(tx, _IS_FORGOTTEN, (one,))])
+    forgotten = await ctx.database.read(lambda tx: [one for one in fact_ids if is_forgotten(tx, one)])
     erased = await erase_remaining(ctx, forgotten)
     await _end_versions(ctx, await ctx.database.read(partial(versions.list_revived, fact_ids=fact_ids, now=ctx.now())))
     return len(erased)

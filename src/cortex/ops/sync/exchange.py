@@ -10,9 +10,11 @@ import msgspec
 
 from cortex.base import metrics
 from cortex.base.progress import Progress, ignore_progress
+from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import Invalid, Unavailable
 from cortex.ledger.exchange import heads, messages
+from cortex.ledger.exchange.foreign_log import CheckedRange
 from cortex.ledger.exchange.heads import Comparison
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.memory.erasure import Sample, list_unscrubbed
@@ -20,7 +22,7 @@ from cortex.memory.replication import erasures, intake, outgoing, reasons, valid
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
 from cortex.ops.private import undone_shares
-from cortex.ops.sync import compression, forgotten_imports
+from cortex.ops.sync import compression, follow_ups
 from cortex.ops.sync_handle import RoundResult
 
 SCRUB_ATTEMPTS_MAX = 3
@@ -68,7 +70,8 @@ class ExchangeSide:
     """One node's state in an exchange with `peer`. Vote reasons are exchanged only between cluster members."""
 
     def __init__(self, ctx: Context, node: str, peer: str, *, member: bool, is_hub: bool = False) -> None:
-        self._holds_back = is_hub
+        # A hub that has a hub leaves the follow-ups to it.
+        self._follows_up = is_hub and stat_or_none(ctx.settings.hub_file) is None
         self._ctx, self._node, self._peer = ctx, node, peer
         self._missing = ctx.sync.missing_reasons.setdefault(peer, reasons.MissingReasons()) if member else None
         # The actor of entries that the exchange itself writes.
@@ -149,6 +152,9 @@ class ExchangeSide:
         samples: tuple[Sample, ...] = ()
         erased = 0
         if not ranges:
+            if await self._complete_follow_ups():
+                ctx.semantic_index.on_commit()
+                await _scrub_received(ctx, samples)
             return forks
         # Erasures free space, so they are accepted even when the disk is nearly full.
         if ctx.resource_guard is not None and any(one.texts for one in ranges):
@@ -156,17 +162,15 @@ class ExchangeSide:
         rest, invalid = await asyncio.to_thread(validation.check_ranges, ranges)
         self.refuse(invalid)
         versions: set[str] = set()
-        imported: list[str] = []
+        if self._follows_up:
+            for checked in rest:
+                await follow_ups.record_unlinked(ctx, self._peer, checked.sent)
         while rest:
-            take = partial(
-                intake.take_slice, ranges=rest, key=ctx.node_key, at=ctx.now(), actor=self.actor, api_key=self._api_key
-            )
-            taken = await ctx.database.write(take)
+            taken = await ctx.database.write(partial(self._take_slice, ranges=rest, at=ctx.now()))
             rest = taken.rest
             forks += taken.forks
             samples, erased = samples or taken.samples, erased + taken.erased
             versions |= taken.versions
-            imported += taken.imported
             if taken.has_team_version:
                 await asyncio.to_thread(_expire_team_sources, self._ctx)
             self.refuse(taken.refused)
@@ -174,14 +178,25 @@ class ExchangeSide:
             self.result.received += taken.entries
             metrics.SYNC_ENTRIES.labels("received").inc(taken.entries)
             progress(self.result.received, 0, "receiving")
-        erased += await erase.complete_removals(ctx, versions)
-        if self._holds_back:
-            erased += await forgotten_imports.hold_back(ctx, imported)
+        erased += await (self._complete_follow_ups() if self._follows_up else erase.complete_removals(ctx, versions))
         ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx, samples)
         await undone_shares.complete_shares(ctx)
         return forks
+
+    def _take_slice(self, tx: Tx, ranges: list[CheckedRange], at: str) -> intake.SliceResult:
+        taken = intake.take_slice(tx, ranges, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key)
+        if self._follows_up:
+            follow_ups.record_slice(tx, self._ctx, self._peer, taken)
+        return taken
+
+    async def _complete_follow_ups(self) -> int:
+        """Other peers may still be sending, so only the first exchange after a start completes theirs too."""
+        if not self._follows_up:
+            return 0
+        is_first = self._ctx.sync.unscrubbed is None
+        return await follow_ups.complete_follow_ups(self._ctx, None if is_first else self._peer)
 
     def _report_clocks(self, origins: list[str]) -> None:
         self.result.clock_ahead = sorted({*self.result.clock_ahead, *origins})

@@ -10,7 +10,6 @@ from typing import Any, ClassVar
 
 from msgspec import structs
 
-from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import HELD_BACK, RESTATED, RESTORED
@@ -59,8 +58,8 @@ class ImportHeldBack(Command[None], frozen=True, kw_only=True, tag="import_held_
 
 
 async def hold_back(ctx: Context, fact_ids: Sequence[str]) -> int:
-    """Check the facts that a device just sent. Return the number erased. A hub that has a hub leaves this to it."""
-    if not fact_ids or stat_or_none(ctx.settings.hub_file) is not None:
+    """Check the facts that a device just sent. Return the number erased."""
+    if not fact_ids:
         return 0
     imported = await ctx.database.read(lambda tx: list(_read_imported(tx, fact_ids)))
     if not imported:

@@ -1,0 +1,101 @@
+"""What a hub still has to do about the entries that it received. It is stored, so that a crash cannot skip it."""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from cortex.db.connect import Tx, query_value
+from cortex.ledger.exchange.messages import LogRange
+from cortex.memory import versions
+from cortex.memory.erasure_plan import plan_erasure
+from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.replication.intake import SliceResult
+from cortex.memory.time_view import compute_effective_now
+from cortex.ops.context import Context
+from cortex.ops.facts import erase
+from cortex.ops.node_state import hub_state
+from cortex.ops.sync import forgotten_imports
+
+_PREFIX = "follow-up "
+_FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
+
+
+class _FollowUp(Struct, omit_defaults=True):
+    """Fact ids to check (see `SliceResult`), to erase and to end, once the facts in `awaited` are forgotten."""
+
+    peer: str
+    versions: set[str] = set()
+    imported: list[str] = []
+    awaited: list[str] = []
+    erased: list[str] = []
+    ended: list[str] = []
+
+
+async def record_unlinked(ctx: Context, peer: str, part: LogRange) -> None:
+    """Record the versions that an older device's erasures leave behind. Only the text, while it exists, finds them."""
+    fact_ids = {str(leaf.subject) for leaf in part.leaves if leaf.kind == "erase"}
+    if not fact_ids:
+        return
+
+    def plan(tx: Tx) -> _FollowUp:
+        now = compute_effective_now(tx, ctx.now())
+        latest = sorted(one for one in fact_ids if erase.would_be_forgotten(tx, one) and _is_latest(tx, one, now))
+        planned = plan_erasure(tx, latest, EVERYWHERE, now)
+        erased = [one for one in planned.erased if one not in fact_ids]
+        return _FollowUp(peer, awaited=latest, erased=erased, ended=planned.shadowed)
+
+    follow_up = await ctx.database.read(plan)
+    if follow_up.erased or follow_up.ended:
+        await ctx.database.write(partial(_write, name=follow_up.awaited[0], follow_up=follow_up))
+
+
+def record_slice(tx: Tx, ctx: Context, peer: str, taken: SliceResult) -> None:
+    """Record the facts to check, in the transaction that stores them."""
+    if taken.versions or taken.imported:
+        _write(tx, ctx.new_id(), _FollowUp(peer, taken.versions, taken.imported))
+
+
+async def complete_follow_ups(ctx: Context, peer: str | None) -> int:
+    """Do what is recorded for a peer, or for all peers. Return the number of facts erased."""
+    due = await ctx.database.read(partial(_read_due, peer=peer))
+    if not due:
+        return 0
+    erased = 0
+    for follow_up in due.values():
+        erased += await erase.remove_versions(ctx, follow_up.erased, follow_up.ended)
+    erased += await erase.complete_removals(ctx, {one for each in due.values() for one in each.versions})
+    erased += await forgotten_imports.hold_back(ctx, [one for each in due.values() for one in each.imported])
+    await ctx.database.write(partial(_delete, names=list(due)))
+    return erased
+
+
+def _is_latest(tx: Tx, fact_id: str, now: str) -> bool:
+    """Check for an entry's last version. A device also erases inferred ones, whose other lines are not forgotten."""
+    own = query_value(tx, _FIRST_REV, (fact_id,))
+    if own is None:
+        return False
+    if versions.is_current(tx, fact_id, now):
+        return True
+    others = versions.list_same_entry(tx, fact_id)
+    return bool(others) and all(str(query_value(tx, _FIRST_REV, (one,))) < str(own) for one in others)
+
+
+def _read_due(tx: Tx, peer: str | None) -> dict[str, _FollowUp]:
+    rows: Any = tx.execute(f"SELECT name, value FROM hub_state WHERE name GLOB '{_PREFIX}*' ORDER BY name")
+    recorded = {name: msgspec.json.decode(value, type=_FollowUp) for name, value in rows}
+    return {
+        name: each
+        for name, each in recorded.items()
+        if peer in (None, each.peer) and all(erase.is_forgotten(tx, one) for one in each.awaited)
+    }
+
+
+def _write(tx: Tx, name: str, follow_up: _FollowUp) -> None:
+    hub_state.write_value(tx, _PREFIX + name, msgspec.json.encode(follow_up).decode())
+
+
+def _delete(tx: Tx, names: Sequence[str]) -> None:
+    tx.executemany("DELETE FROM hub_state WHERE name = ?", [(name,) for name in names])
