@@ -263,3 +263,36 @@ def test_cached_responses_hide_no_change(ana: Teammate, home: Path) -> None:
         write(ana, RULES, "Use Node 22 with ghp_" + "aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dF3hJ5")
         ana.run("list", "--project", "shop")
         search_until_cached(MARK)
+
+
+@pytest.mark.parametrize("how", [FOLDER, FILE])
+def test_a_refused_section_marks_only_its_own_fact(ana: Teammate, how: tuple[str, ...]) -> None:
+    token = "ghp_" + "aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dF3hJ5"
+    text = f"## Login\n\nUse {token}\n\n## Tests\n\nNode runs them.\n\n## Build\n\n{OLD}"
+    write(ana, RULES, text)
+    ana.run(*how, code=1)
+    assert "outdated" not in json.dumps(ana.ask("search", "Node"))
+
+    write(ana, RULES, f"{text} Use {token}")
+
+    assert [fact["content"] for fact in ana.ask("list")["facts"] if fact.get("caveats")] == [f"Build: {OLD}"]
+    ana.run("doctor", code=1)
+
+
+@pytest.mark.parametrize(("in_clone", "reads_between"), [(True, False), (False, False), (False, True)])
+def test_a_file_is_followed_under_its_new_name(ana: Teammate, in_clone: bool, reads_between: bool) -> None:
+    old = ana.clone / RULES if in_clone else ana.home / "notes.md"
+    old.write_text(f"## Build\n\n{OLD}\n\n## Lunch\n\nAt noon\n", encoding="utf-8")
+    ana.run("import", str(old), "--follow")
+    fact_id = next(fact["id"] for fact in ana.ask("list")["facts"] if OLD in fact["content"])
+    ana.run("revise", fact_id, NEW)
+    ana.run("pin", fact_id)
+    new = old.rename(old.with_name("build.md"))
+    if reads_between:
+        ana.run("list")
+
+    ana.run("import", str(new), "--follow")
+
+    assert list_texts(ana) == ["Lunch: At noon", NEW]
+    assert [fact["content"] for fact in ana.ask("list")["facts"] if fact.get("pinned")] == [NEW]
+    assert "unknown place" not in ana.run("document", "list")

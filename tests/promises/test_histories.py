@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -12,10 +12,11 @@ from tests.cluster.sync.sites import Site
 from tests.model.world import World
 
 import cortex
-from cortex.errors import NotFound, RevisionConflict
+from cortex.errors import CortexError, NotFound, RevisionConflict, Unavailable
 from cortex.integrations.hooks import save_queue
 from cortex.memory import histories
-from cortex.ops.facts import erase_files
+from cortex.ops.facts import erase, erase_files
+from cortex.ops.sync import forgotten_imports
 from cortex.requests import ForgetFact, ListFacts
 from cortex.settings import state_files
 
@@ -577,3 +578,58 @@ def test_one_chinese_word_holds_back_no_other_sentence(memory: Any) -> None:
     import_text(memory, "## Tips\n\n需要计算器时请找安娜。听说奥洛生病了。\n")
 
     assert ["Tips: 需要计算器时请找安娜。"] == list_texts(memory)
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_the_hub_removes_unlinked_versions(world: World, memory: Any, hub: Site, is_old: bool) -> None:
+    memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["write"]))
+    with without_links():
+        ids = import_office(memory, "The office opens at 8", opens_at(8), opens_at(9))
+    memory.sync_hub()
+    plan_erasure = erase.plan_erasure
+
+    def plan_one_version(*arguments: Any) -> Any:
+        return plan_erasure(*arguments)._replace(erased=ids[2:], shadowed=[])
+
+    with mock.patch.object(erase, "plan_erasure", plan_one_version if is_old else plan_erasure):
+        memory.forget(ids[2])
+    memory.sync_hub()
+
+    assert ids[:1] == [fact.id for fact in hub.call(ListFacts(all_projects=True, every=True)).facts]
+    assert [] == list_texts(memory)
+    assert [] == find_traces(world)
+
+
+def test_the_hub_resumes_an_interrupted_check_for_forgotten_lines(memory: Any, hub: Site) -> None:
+    forget_on_hub(hub)
+    memory.set_hub(hub.url, key=hub.make_key(name="bo", scopes=["write"]))
+    failure = Unavailable("the hub stopped", "start it")
+    with mock.patch.object(forgotten_imports, "hold_back", side_effect=failure) as check, suppress(CortexError):
+        import_office(memory, opens_at(9))
+        memory.sync_hub()
+    assert check.called
+
+    memory.sync_hub()
+
+    assert ["Office: The office opens at 9"] == list_texts(memory)
+
+
+@pytest.mark.parametrize(("old", "new"), [(">", "<"), ("<", ">"), ("≤", ">="), ("==", "!=")])
+def test_a_line_with_another_comparison_sign_is_not_held_back(memory: Any, old: str, new: str) -> None:
+    memory.forget(*import_office(memory, f"Alert when the load is {old} 100."))
+
+    import_office(memory, f"Alert when the load is {old}100. Alert when the load is {new} 100.")
+
+    assert [f"Office: Alert when the load is {new} 100."] == list_texts(memory)
+
+
+@pytest.mark.parametrize("private", [False, True])
+def test_a_retraction_follows_an_edited_section_into_another_followed_file(memory: Any, private: bool) -> None:
+    import_text(memory, "## Parking\n\nFree\n", "a.md", follow=True, private=private)
+    import_text(memory, f"## Lunch\n\nAt noon\n\n## Office\n\n{opens_at(8)}\n", "b.md", follow=True, private=private)
+    memory.retract(memory.search("Orlo")[0].fact.id)
+
+    Path("a.md").write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(9)}\n", "utf-8")
+    Path("b.md").write_text("## Lunch\n\nAt noon\n", "utf-8")
+
+    assert ["Lunch: At noon", "Office: The office opens at 9", "Parking: Free"] == list_texts(memory)

@@ -82,12 +82,14 @@ class SourceState(Struct):
 
     files: dict[str, FollowedFile] = {}
     problems: dict[str, str] = {}
-    # The documents or team files whose facts may be outdated because of these problems.
+    # The documents or team files whose facts may be outdated because of these problems, or the ids of such facts.
     outdated: list[str] = []
     # The commit that the files were read from, unless they came from the working tree.
     commit: str = ""
     # Former default branches that the remote no longer has.
     retired: list[str] = []
+    # The inode, size and modification time of a file that is followed on its own. `mv` keeps them.
+    file_identity: str = ""
 
 
 def locate_folder(settings: Settings) -> Path:

@@ -96,6 +96,8 @@ async def _import_path(run: SourceRun, view: DiskView, fate: moves.Fate | None) 
     path = view.locate(Path(source.path))
     request = msgspec.convert(source.options | {"paths": [str(path)]}, ImportFiles)
     target = _ChangedFiles(run, view)
+    if source.kind == "file":
+        run.state.file_identity = moves.identify_file(source.path) or run.state.file_identity
     if source.repository and any(resolve_path(each) != each for each in (path, Path(source.path))):
         return await target.finish([report_unread(shown, "", error=_SYMLINK)], [])
     if files.is_missing(path) or fate == "scattered":
@@ -310,6 +312,8 @@ class _ChangedFiles:
                 continue
             if not await destinations.leave_other_database(run, file, reports[file.name], self._request):
                 continue
+            if (outdated := reports[file.name].outdated) is not None:
+                run.outdated_facts[file.name] = outdated
             known[file.name] = FollowedFile(
                 path=self._view.show(file.shown),
                 stamp=UNSETTLED if reports[file.name].failed else stamps[file.name],

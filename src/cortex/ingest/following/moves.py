@@ -75,6 +75,29 @@ def find_former_source(settings: Settings, new: FollowedSource) -> FollowedSourc
     return None
 
 
+def list_missing_files(settings: Settings, project: str) -> list[FollowedSource]:
+    """List a project's individually followed files that are no longer at their paths."""
+    own = (each for each in sources.list_sources(settings) if each.kind == "file" and each.project == project)
+    return [each for each in own if files.is_missing(Path(each.path))]
+
+
+def identify_file(path: str) -> str:
+    """Return the attributes that a file keeps when it is renamed, or "" if it is missing."""
+    try:
+        status = Path(path).stat()
+    except OSError:
+        return ""
+    return f"{status.st_ino}:{status.st_size}:{status.st_mtime_ns}"
+
+
+def drop_former_file(settings: Settings, new: FollowedSource) -> None:
+    """Stop following the path from which a file was moved, once its document has ended."""
+    for old in list_missing_files(settings, new.project):
+        state = sources.read_state(settings, old)
+        if state.file_identity == identify_file(new.path) != "" and not (state.files or old.exposed):
+            sources.remove_source(settings, old)
+
+
 def move_source(settings: Settings, old: FollowedSource, new: FollowedSource) -> None:
     """Hand a source's documents over to `new`, whose import then continues them. The caller holds the source's lock."""
     state = sources.read_state(settings, old)

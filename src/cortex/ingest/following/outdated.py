@@ -94,7 +94,7 @@ def _list_edited(settings: Settings, source: FollowedSource) -> list[str]:
 
 
 def _list_origins(fact: Fact) -> list[str]:
-    """List the names of the files that a fact may come from. TEAM_FOLDER stands for all team files."""
+    """List a fact's id and the files that it may come from. TEAM_FOLDER stands for all team files."""
     from cortex.memory import import_marks  # files are rarely outdated
 
     source = fact.source or ""
@@ -103,4 +103,4 @@ def _list_origins(fact: Fact) -> list[str]:
     if path.startswith(f"{TEAM_FOLDER}/"):
         return [TEAM_FOLDER, path]
     places = [source.rpartition("#")[0], source.rpartition(":")[0], (fact.key or "").partition("#")[0]]
-    return [source, fact.thread or "", *places, *import_marks.list_files(fact.meta)]
+    return [fact.id, source, fact.thread or "", *places, *import_marks.list_files(fact.meta)]

@@ -7,8 +7,9 @@ import os
 import pkgutil
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from msgspec import structs
@@ -48,7 +49,7 @@ async def refresh_sources(
     """Import sources again. Return those that stay due, because time ran out or the memory could not be written."""
     deadline = time.monotonic() + seconds
     left = []
-    for source in due:
+    for source in await _order_sources(access, due):
         try:
             is_complete = await _refresh_source(access, source, deadline)
         except (Forbidden, Unauthenticated):
@@ -58,6 +59,26 @@ async def refresh_sources(
         if not is_complete:
             left.append(source)
     return left
+
+
+async def _order_sources(access: MemoryAccess, due: Sequence[FollowedSource]) -> Sequence[FollowedSource]:
+    """Begin with the sources that have retracted sections, as an import does with its files."""
+    with_files = [source for source in due if source.kind != "team"]
+    if access.local is None or len(with_files) <= 1:
+        return due
+    from cortex.ingest.imports.import_files import map_retractions  # a team memory does not need the importers
+
+    retractions: dict[tuple[str, bool], dict[str | None, str]] = {}
+    latest = {source.id: "" for source in due}
+    for source in with_files:
+        with suppress(CortexError):  # the import reports a lost or damaged database
+            for name, file in sources.read_state(access.settings, source).files.items():
+                place = source.project, bool(file.is_private)
+                if place not in retractions:
+                    ctx = await access.local.private.open() if file.is_private else access.local
+                    retractions[place] = await ctx.database.read(partial(map_retractions, project=source.project))
+                latest[source.id] = max(latest[source.id], retractions[place].get(name, ""))
+    return sorted(due, key=lambda source: latest[source.id], reverse=True)
 
 
 async def _refresh_source(access: MemoryAccess, source: FollowedSource, deadline: float) -> bool:
@@ -105,7 +126,7 @@ def begin_run(access: MemoryAccess, source: FollowedSource, deadline: float = ma
     run = SourceRun(access, source, state, Stamps(only_rules=source.kind == "rules"), deadline)
     with suspend_following():
         yield run
-    state.outdated += _list_failed(run)
+    state.outdated += [one for name in _list_failed(run) for one in run.outdated_facts.get(name, [name])]
     run.save_state()
     # The files of a commit never change, so only a failure of a team memory as a whole is worth retrying.
     if state.problems and (source.kind != "team" or escape_name(source.path) in state.problems):

@@ -1,7 +1,7 @@
 """The state of one import of a followed source."""
 
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from cortex.importers.following import check, checkouts, sources
@@ -22,6 +22,8 @@ class SourceRun:
     is_complete: bool = True
     # True if the user ran the import. Every file is then read and reported, whatever the branch.
     is_requested: bool = False
+    # The ids of the outdated facts of each document that was imported except for single entries.
+    outdated_facts: dict[str, list[str]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self._head = self._stamp_head()

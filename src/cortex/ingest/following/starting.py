@@ -55,6 +55,9 @@ async def follow_source(access: MemoryAccess, source: FollowedSource) -> ImportR
     settings = access.settings
     main = locate_in_main(source)
     reason = explain_wrong_checkout(source)
+    if source.kind == "file" and not reason:
+        # A moved file continues its history only if its former document has ended.
+        await refresh.refresh_sources(access, moves.list_missing_files(settings, main.project))
     is_followed = sources.find_source(settings, main) is not None
     if not (reason or is_followed) and (former := moves.find_former_source(settings, main)):
         async with refresh.lock_source(settings, former, math.inf):
@@ -74,6 +77,8 @@ async def follow_source(access: MemoryAccess, source: FollowedSource) -> ImportR
         if not is_followed:
             sources.remove_source(settings, main)
         raise
+    if source.kind == "file":
+        moves.drop_former_file(settings, main)
     if reason and report.files:
         first = structs.replace(report.files[0], notices=[*report.files[0].notices, describe_replacement(reason)])
         return structs.replace(report, files=[first, *report.files[1:]])

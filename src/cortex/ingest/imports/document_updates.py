@@ -100,6 +100,8 @@ class DocumentUpdate:
         self._earlier: dict[int, str] = {}
         # The facts that ended when their next versions were stored.
         self._continued: set[str] = set()
+        # The facts whose entries were deleted from the file.
+        self._deleted: set[str] = set()
         # The projects of other files' dismissed facts whose entries are now in this file, by fact id.
         self._arrived: dict[str, str] = {}
         # The entries that were skipped because they were shared, each with its former private id.
@@ -328,6 +330,15 @@ class DocumentUpdate:
         unseen = [one for one in self._known.by_id if one not in self._seen and one not in self._continued]
         if unseen and not self._is_cut_off:
             await self._end_missing(unseen)
+
+    def list_outdated(self) -> list[str] | None:
+        """List the facts whose entries could not be imported. Return None if the file is too damaged to tell."""
+        if self._is_damaged:
+            return None
+        settled = self._seen | self._continued | self._deleted
+        failed_keys = self._failed_keys - {None}
+        current = (known for known in self._known.by_id.values() if known.is_current)
+        return [known.id for known in current if known.id not in settled or known.key in failed_keys]
 
     async def _mark_retracted_gone(self) -> None:
         """Record the retracted sections that have left the file, since they may turn up edited in another."""
@@ -608,6 +619,7 @@ class DocumentUpdate:
             else:
                 past.append(fact)
         ending = self._choose_endings(tx, gone)
+        self._deleted = ending | self._outlived
         blocked = {fact.key for fact in gone if fact.id not in ending}
         endings = [
             Ending(fact, self._hides_entry(fact))

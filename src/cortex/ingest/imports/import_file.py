@@ -148,9 +148,12 @@ async def _import_entries(task: ImportTask) -> None:
     if not writer.run.finished and task.trust is not None:
         await import_cortex4_votes.import_votes(task.ctx, task.trust, await _find_voted_facts(task, task.trust.voted))
         await writer.commit(structs.replace(writer.run, finished=True), (), task.ctx.now())
+    lost = task.report().lost
     await document.finish(writer.run)
     if displaced := document.repeats.list_displaced():
         await _store_displaced(task, document, displaced)
+    if lost and lost == task.report().lost:
+        task.outdated = document.list_outdated()
 
 
 async def _store_displaced(task: ImportTask, document: DocumentUpdate, items: list[Item]) -> None:

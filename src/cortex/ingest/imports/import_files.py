@@ -72,6 +72,12 @@ async def embed_imported(ctx: Context) -> int:
     return await ctx.database.read(lambda tx: ctx.semantic_index.count_pending(tx, ctx.reach))
 
 
+def map_retractions(tx: Tx, project: str) -> dict[str | None, str]:
+    """Map each document to the time of the last retraction among its facts."""
+    rows: Any = tx.execute(_RETRACTED, (projects.find_number(tx, project),))
+    return {document_names.find_document(key, source): at for key, source, at in rows}
+
+
 class _LocalTarget:
     def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
         self._ctx, self._project, self._request = ctx, project, request
@@ -102,12 +108,7 @@ class _LocalTarget:
         """
         if len(sources) == 1:
             return [0]
-
-        def read(tx: Tx) -> dict[str | None, str]:
-            rows: Any = tx.execute(_RETRACTED, (projects.find_number(tx, self._project),))
-            return {document_names.find_document(key, source): at for key, source, at in rows}
-
-        retracted_at = await self._ctx.database.read(read)
+        retracted_at = await self._ctx.database.read(lambda tx: map_retractions(tx, self._project))
         return sorted(range(len(sources)), key=lambda one: retracted_at.get(sources[one].name, ""), reverse=True)
 
     async def find_names(self, names: Sequence[str]) -> set[str]:

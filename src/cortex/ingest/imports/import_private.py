@@ -104,4 +104,5 @@ def _add_reports(shared: FileImported, private: FileImported) -> FileImported:
         notices=list(dict.fromkeys(notices)),
         projects=sorted({*shared.projects, *private.projects}),
         error=shared.error or private.error,
+        outdated=None if private.failed else shared.outdated,
     )

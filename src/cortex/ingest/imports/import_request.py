@@ -33,7 +33,8 @@ class FileImported(Struct, frozen=True, kw_only=True):
     the first skipped parts. `projects` lists the projects that received facts. `resumed_at` is the position at which an
     interrupted import resumed; the counts cover the entire import. `ended` counts the facts of deleted sections, and
     `personal` the facts with personal data that this run read. `trust` reports on imported agents and votes, and on
-    whether the file's ledger is intact.
+    whether the file's ledger is intact. If only single entries were lost, `outdated` has the ids of the facts that
+    they would have updated. Otherwise it is null.
     """
 
     path: str
@@ -53,6 +54,7 @@ class FileImported(Struct, frozen=True, kw_only=True):
     passages: int = 0
     lost: int = 0
     notices: list[str] = []
+    outdated: list[str] | None = None
 
     @property
     def failed(self) -> bool:

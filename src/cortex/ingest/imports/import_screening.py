@@ -79,4 +79,4 @@ class ScreenedTarget:
         if source.name not in self._with_unmatched_tag:
             return report
         counts = {name: getattr(report, name) + 1 for name in ("parts", "skipped", "lost")}
-        return structs.replace(report, skips=[*report.skips, _UNMATCHED], **counts)
+        return structs.replace(report, skips=[*report.skips, _UNMATCHED], outdated=None, **counts)

@@ -68,6 +68,7 @@ class ImportTask:
         # The end of the file's last line, if no line break follows it.
         self.open_line = ""
         self.skips: list[Skipped] = []
+        self.outdated: list[str] | None = None
         # The agents and votes of a Cortex 4 database.
         self.trust: VotesImport | None = None
         self._skipped_by_loss: Counter[bool] = Counter()
@@ -216,6 +217,7 @@ class ImportTask:
             resumed_at=self.resumed_at,
             projects=sorted(self.projects),
             error=error,
+            outdated=None if error else self.outdated,
             ended=self.ended,
             personal=self.personal,
             trust=None if self.trust is None else self.trust.report(),
