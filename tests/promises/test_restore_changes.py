@@ -282,6 +282,30 @@ def test_share_is_completed_when_a_device_returns_it_to_the_restored_hub(tmp_pat
         assert hub.call(requests.VerifyLedger()).ok
 
 
+def test_replacement_is_completed_when_a_device_returns_it_to_the_restored_hub(tmp_path: Path) -> None:
+    with closing(Site(tmp_path / "hub").serve()) as hub, closing(Site(tmp_path / "device").join(hub)) as device:
+        old = hub.store(GRAZ, private=True)
+        hub.call(requests.Backup(target=str(tmp_path / "b")))
+        hub.call(requests.ReviseFact(id=hub.store(LINZ).id, replaces=[old.id]))
+        device.sync()
+        restore(hub.settings, tmp_path / "b", ignore_progress)
+        assert [GRAZ] == [fact.content for fact in hub.call(requests.ListFacts()).facts]
+
+        assert device.sync().ok
+
+        assert [LINZ] == [fact.content for fact in hub.call(requests.ListFacts()).facts]
+
+
+def test_private_erasure_is_not_doubtful_if_the_shared_database_was_lost(home: Path) -> None:
+    mine = store(MINE, "--private")
+    ask("backup", "b")
+    ask("forget", mine, "--yes")
+    (home / "cortex.db").unlink()
+
+    assert [] == ask("restore", "b")["warnings"]
+    assert [] == list_texts()
+
+
 def test_shared_fact_is_not_doubled_if_the_private_database_was_lost(home: Path) -> None:
     mine = store(MINE, "--private")
     ask("backup", "b")

@@ -54,4 +54,4 @@ def test_changes_by_an_earlier_release_stay_whole(tmp_path: Path, monkeypatch: p
         shutil.rmtree(home)
 
     shutil.copytree(old_home, home, ignore=shutil.ignore_patterns("cortex.db"))
-    assert "looks forgotten" in ask("restore", "plain")["notes"][-1]
+    assert "looks forgotten" in ask("restore", "plain", code=1)["warnings"][-1]

@@ -166,6 +166,8 @@ class CarryOver:
         for private_id in later.unshared:
             if later.private.is_restored and later.private.survives(private_id):
                 undone_shares.record_undone_share(tx, private_id, later.shares[private_id], times.now())
+        for private_id, shared_id in later.map_undone_replacements().items():
+            undone_shares.record_undone_replacement(tx, private_id, shared_id, times.now())
 
     def _carry_agent_revocations(self, tx: Tx) -> None:
         try:

@@ -318,6 +318,28 @@ class LaterChanges:
                 shares[fact_id] = shared_id
         return shares
 
+    def list_doubtful_shares(self, before: str | None) -> list[str]:
+        """List the private facts erased before a time, if only the lost shared database could say they were shared."""
+        current = self.private.current
+        if current is None or not (self.shared.is_restored and (self.shared.is_gone or self.shared.is_unreadable)):
+            return []
+        unlinked = (
+            one for one in self.private.erased.difference(self.shares) if read_version(self.private.backup, one)
+        )
+        return [one for one in unlinked if before is None or str(query_value(current, _ERASED_AT, (one,))) < before]
+
+    def map_undone_replacements(self) -> dict[str, str]:
+        """Map the restored private facts to the shared facts that had replaced them, and that the restore drops."""
+        undone = {}
+        for fact_id in select_ids(self.private.current, "SELECT fact_id FROM revision WHERE valid_until IS NOT NULL"):
+            version = read_version(self.private.current, fact_id)
+            link = version and version.read_meta(replacements.REPLACED_BY)
+            if not (isinstance(link, str) and self.private.is_restored and self.private.survives(fact_id)):
+                continue
+            if not (_is_recorded(self.private.current, link) or _is_recorded(self.shared.backup, link)):
+                undone[fact_id] = link
+        return undone
+
     def _infer_shares(self) -> dict[str, str]:
         """Find shares without the private database, by their text and the microsecond at which they start."""
         if self.private.backup is None or not self.private.is_restored:

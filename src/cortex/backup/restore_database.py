@@ -179,6 +179,7 @@ def stage_restore(
             sides = [_open_side(staging, stack, database) for database in (shared, private)]
             later = LaterChanges(*sides, is_remote=settings.url is not None, switches=_guess_switches(settings))
             notes += _describe_unknown_changes(later)
+            warnings = [] if options.restore_forgotten else _warn_of_doubtful_shares(settings, later)
             notes += staged_following.stage_following(staging, settings, state_files, later)
             reports, erased = _carry_over(staging, later, shared, private, options, progress)
     staged, errors = stage_workspaces(staging, settings, workspaces, restore_forgotten=options.restore_forgotten)
@@ -186,6 +187,7 @@ def stage_restore(
         reports[0],
         private=reports[1] if len(reports) > 1 else None,
         notes=notes,
+        warnings=[*reports[0].warnings, *warnings],
         workspaces=len(staged),
         workspace_errors=errors,
         files_before=[one.before for one in staged if one.before],
@@ -282,14 +284,20 @@ def _describe_unknown_changes(later: LaterChanges) -> list[str]:
             "later erasures of private facts are unknown, because the private database that was backed up is missing"
             " here: any that were forgotten or retracted since the backup are back"
         )
-    unlinked = later.private.erased.difference(later.shares)
-    is_shared_lost = later.shared.is_restored and (later.shared.is_gone or later.shared.is_unreadable)
-    if is_shared_lost and any(map(later.private.survives, unlinked)):
-        notes.append(
-            "without the shared database, a private fact that an earlier version of Cortex shared looks forgotten;"
-            " if one is missing, restore again with `--only private --restore-forgotten`"
-        )
     return notes
+
+
+def _warn_of_doubtful_shares(settings: Settings, later: LaterChanges) -> list[str]:
+    # Only versions that record their shares also record their backups, so a later erasure is certainly a `forget`.
+    doubtful = later.list_doubtful_shares(before=kept_copies.find_first_backup_time(settings))
+    if not doubtful:
+        return []
+    warning = (
+        f"left out {format_count(len(doubtful), 'erased private fact')}: without the shared database, a fact that an"
+        " earlier version of Cortex shared looks forgotten; if one is missing, restore again with"
+        " `--only private --restore-forgotten`"
+    )
+    return [warning]
 
 
 def _prepare_copy(staging: Staging, keys: ExitStack, database: _Database, source: str, progress: Progress) -> None:

@@ -58,6 +58,11 @@ def list_kept_copies(settings: Settings) -> list[KeptCopy]:
     return copies
 
 
+def find_first_backup_time(settings: Settings) -> str | None:
+    """Return the time at which the oldest recorded backup began."""
+    return min(filter(None, _read_backups(settings).values()), default=None)
+
+
 def format_removals(copies: Sequence[KeptCopy]) -> str:
     """Return the commands that remove these copies, as part of a sentence."""
     commands = ", ".join(f"`{copy.command}`" for copy in copies[:COPIES_NAMED_MAX])

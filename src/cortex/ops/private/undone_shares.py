@@ -1,29 +1,34 @@
 """Shares that a restore undid, although another node may still have the shared fact.
 
 A restore cannot know whether that node will ever sync again, so it brings back the private fact. If a sync then
-delivers the shared fact, the share is completed a second time.
+delivers the shared fact, the share is completed a second time. So is the replacement of a private fact by a shared one.
 """
 
 import logging
 from functools import partial
 from typing import Any
 
+from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, NotFound
-from cortex.memory import histories, lookup
+from cortex.memory import histories, lookup, replacements
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
 from cortex.ops.node_state import hub_state
 
 logger = logging.getLogger(__name__)
 
-_PREFIX = "undone share "
+_PREFIX = "undone "
 _RECORDS = f"SELECT name, value FROM hub_state WHERE name GLOB '{_PREFIX}*'"
 
 
 def record_undone_share(tx: Tx, private_id: str, shared_id: str, at: str) -> None:
     """Record in the shared database that the private fact, as it is at the time `at`, stands in for a shared one."""
-    hub_state.write_value(tx, f"{_PREFIX}{private_id} {shared_id}", at)
+    hub_state.write_value(tx, f"{_PREFIX}share {private_id} {shared_id}", at)
+
+
+def record_undone_replacement(tx: Tx, private_id: str, shared_id: str, at: str) -> None:
+    hub_state.write_value(tx, f"{_PREFIX}replacement {private_id} {shared_id}", at)
 
 
 def copy_records(source: Tx, target: Tx) -> None:
@@ -34,9 +39,10 @@ def copy_records(source: Tx, target: Tx) -> None:
 async def complete_shares(ctx: Context) -> None:
     """Complete the shares whose shared facts have arrived. After a failure, a later sync tries again."""
     for name, at in await ctx.database.read(_list_arrived):
-        private_id, shared_id = name.removeprefix(_PREFIX).split()
+        kind, private_id, shared_id = name.removeprefix(_PREFIX).split()
+        complete = _complete_share if kind == "share" else _complete_replacement
         try:
-            await _complete_share(ctx, private_id, shared_id, at)
+            await complete(ctx, private_id, shared_id, at)
         except (Conflict, NotFound):
             pass  # The private fact has a newer version, or is gone.
         except CortexError as error:  # A lost or damaged private database must not stop the sync.
@@ -64,6 +70,20 @@ async def _complete_share(ctx: Context, private_id: str, shared_id: str, at: str
     fact = await private.database.read(partial(lookup.get_current, fact_id=private_id))
     if fact.recorded_at <= at:  # A revision since the restore was never shared, so it must stay.
         await erase_private(private, fact, shared_id)
+
+
+async def _complete_replacement(ctx: Context, private_id: str, shared_id: str, at: str) -> None:
+    from cortex.ops.facts.replacing import choose_end  # few syncs follow a restore
+    from cortex.ops.facts.write import ReviseFact
+
+    private = await ctx.private.open()
+    old = await private.database.read(partial(lookup.get_current, fact_id=private_id))
+    new = await ctx.database.read(partial(lookup.get_current, fact_id=shared_id))
+    if old.recorded_at > at or old.retired_at or new.retired_at or replacements.read_link(old):
+        return
+    end = Deadline(choose_end(old, new.valid_from, ctx.now()))
+    meta = {**(old.meta or {}), replacements.REPLACED_BY: shared_id}
+    await private.call(ReviseFact(id=old.id, valid_until=end, meta=meta, if_revision=old.revision, allow_secret=True))
 
 
 def _is_forgotten(tx: Tx, fact_id: str) -> bool:

@@ -246,7 +246,7 @@ def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo |
 
 def forget_hub(tx: Tx) -> None:
     verdicts.clear_verdicts(tx)
-    tx.execute("DELETE FROM hub_state WHERE name NOT GLOB 'device *' AND name NOT GLOB 'undone share *'")
+    tx.execute("DELETE FROM hub_state WHERE name NOT GLOB 'device *' AND name NOT GLOB 'undone *'")
     for table in ("sync_fork", "sync_log"):
         tx.execute(f"DELETE FROM {table} WHERE node = ?", (HUB,))
 
