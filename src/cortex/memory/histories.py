@@ -56,15 +56,19 @@ def collect_ids(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
     """Return these ids, followed by all other ids of their histories, including erased ones.
 
     A link into another project is ignored, so a history never leads beyond the projects that a caller may access.
+    The exception is a private fact that was shared: a rename skips the private database if it has only erased facts.
     """
     collected = dict.fromkeys(fact_ids)
     waiting = [(fact_id, query_value(tx, _PROJECT, (fact_id,))) for fact_id in collected]
     while waiting:
         fact_id, project_id = waiting.pop()
         for other in (*list_earlier(tx, fact_id), *list_later(tx, fact_id)):
-            if other not in collected and query_value(tx, _PROJECT, (other,)) in (project_id, None):
+            if other in collected:
+                continue
+            other_project = query_value(tx, _PROJECT, (other,)) or project_id
+            if other_project == project_id or any(_read_links(tx, SHARED_AS, one) for one in (fact_id, other)):
                 collected[other] = None
-                waiting.append((other, project_id))
+                waiting.append((other, other_project))
     return list(collected)
 
 
