@@ -50,6 +50,8 @@ class MemoryMachine(RuleBasedStateMachine):
         # This rejects the simplest example, with which Hypothesis begins whatever the seed.
         hypothesis.assume(first != second)
         self.sequence.start(sources=tuple(filter(None, (first, second))), has_hub=has_hub)
+        invariants.check_laptop(self.sequence.world)
+        self.sequence.perform("back_up")  # so that every sequence can restore
 
     @invariant()
     def promises_hold(self) -> None:

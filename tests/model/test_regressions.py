@@ -43,6 +43,15 @@ SCRIPTS = {
     "a retracted entry keeps its history through moves and an edit": """
         start(sources=('notes',)); retract(pick=1); move_file(); move_file(); edit_entry(); forget()
     """,
+    "a note that was moved and edited since the backup keeps its pin": """
+        start(sources=('memory',)); pin(); back_up(); edit_entry(); move_file(); restore()
+    """,
+    "a fact that was shared since the backup follows its team file": """
+        start(sources=('team',)); store(); back_up(); share_with_team(); restore(); edit_entry()
+    """,
+    "a shared entry keeps its history when the project is renamed": """
+        start(sources=('diary',)); forget(); share_private(); rename_project(); edit_published_entry_and_forget()
+    """,
 }
 
 

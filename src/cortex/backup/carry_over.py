@@ -11,7 +11,7 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct, structs
 
 from cortex.app import get_default_actor
-from cortex.backup.later_changes import LaterChanges, Removal, Side
+from cortex.backup.later_changes import LaterChanges, Removal, Side, select_ids
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
@@ -144,6 +144,7 @@ class CarryOver:
         if self._side.current is not None:
             self.changes += self._keep_other_halves(tx)
             self._count_dropped(tx, self._moved)
+            self._keep_team_links(tx, self._side.current)
             self.changes += _revoke_api_keys(tx)
             tx.execute(_KEEP_DEVICES)
             self._carry_agent_revocations(tx)
@@ -158,6 +159,16 @@ class CarryOver:
                 self._keep_dismissed_entry(tx, fact_id)
         if self._side is self._later.shared:
             self._record_undone_shares(tx)
+
+    def _keep_team_links(self, tx: Tx, current: Tx) -> None:
+        """Link the facts that were shared through git since the backup. Their files exist whatever is restored."""
+        for project in select_ids(current, "SELECT name FROM project"):
+            for fact_id, (file_id, revision) in team.read_links(current, project).items():
+                if not self._side.survives(fact_id) or team.is_team_fact(tx, fact_id):
+                    continue
+                fact = lookup.get_current(tx, fact_id)
+                link = partial(team.write_link, fact_id=fact_id, project=fact.project, file_id=file_id)
+                self._record_change(tx, partial(link, revision=min(revision, fact.revision)))
 
     def _record_undone_shares(self, tx: Tx) -> None:
         later = self._later

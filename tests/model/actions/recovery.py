@@ -21,7 +21,7 @@ def list_saved_databases(world: World) -> list[Path]:
     return [world.shared_db, world.private_db] if world.backup.has_private else [world.shared_db]
 
 
-@action(weight=2, is_encrypted=(False, False, False, True))
+@action(is_encrypted=(False, True))
 def back_up(world: World, *, is_encrypted: bool) -> None:
     path = world.name_file(".backup")
     if is_encrypted:

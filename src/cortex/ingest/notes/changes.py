@@ -1,6 +1,7 @@
 """Matches the notes of memory folders with their facts, and asks `reconcile` what follows. It only reads."""
 
 import math
+import os
 import time
 import zlib
 from collections import defaultdict
@@ -127,7 +128,10 @@ class _NoteMatcher:
         }
         self._dismissed = list(filter(_was_dismissed, vanished.values()))
         self._dismissed_sentences = None
-        earlier = _pair_notes([entry for entry in entries.values() if entry.note.id not in self._by_note], vanished)
+        known_files = {each.origin.file for each in self._by_note.values()}
+        earlier = _pair_notes(
+            [entry for entry in entries.values() if entry.note.id not in self._by_note], vanished, known_files
+        )
         for note_id, entry in entries.items():
             stored = self._by_note.get(note_id) or earlier.get(note_id)
             if change := self._decide(entry, stored):
@@ -257,8 +261,8 @@ def _build_revision(entry: NoteEntry, project: str) -> RevisionContent:
     )  # fmt: skip
 
 
-def _pair_notes(new: list[NoteEntry], vanished: dict[str, StoredNote]) -> dict[str, StoredNote]:
-    """Find the earlier fact of each new note, by note id: the same text in any file, or an edit within one file."""
+def _pair_notes(new: list[NoteEntry], vanished: dict[str, StoredNote], known_files: set[str]) -> dict[str, StoredNote]:
+    """Find the earlier fact of each new note, by note id: the same text in any file, or an edit of its file."""
     if not (new and vanished):
         return {}
     from cortex.importers import likeness  # most hooks find no moved note
@@ -269,8 +273,12 @@ def _pair_notes(new: list[NoteEntry], vanished: dict[str, StoredNote]) -> dict[s
     for each in by_checksum.values():
         if not each.origin.deleted:
             by_file[each.origin.file].append(each)
+    # A file may have been renamed and edited since the last hook.
+    orphans = [
+        each for file, notes in by_file.items() if not os.path.lexists(file) for each in notes if _is_current(each.fact)
+    ]
     for entry in (one for one in new if one.note.id not in pairs):
-        candidates = by_file[entry.origin.file]
+        candidates = by_file.get(entry.origin.file, [] if entry.origin.file in known_files else orphans)
         alike = [
             each
             for each in candidates[:EDIT_CANDIDATES_MAX]
