@@ -149,8 +149,11 @@ def test_rule_is_not_claimed_if_it_cannot_be_queued(home: Home) -> None:
     (home.own / "hooks").mkdir(parents=True)
     (home.own / "hooks" / "waiting").touch()
 
-    assert {"model": "", "user": ""} == prompt(home, RULE)
-    assert "FileExistsError" in home.trouble()
+    reply = prompt(home, RULE)
+
+    assert reply["user"].startswith("Cortex could not store")
+    assert "it is not saved" in reply["model"]
+    assert "cannot queue a rule" in home.trouble()
 
 
 def test_nudges_are_limited(home: Home) -> None:

@@ -473,8 +473,8 @@ def test_python_and_mcp_agree(folder: Path) -> None:
     expected = perform("python", folder / "one", only=shared)
     found = perform("mcp", folder / "two")
 
-    # The status lists the MCP client itself, and a model may only propose.
-    alike(expected, found, frozenset({"clients", "may_decide"}))
+    # The status lists the MCP client itself, and a model may only propose. It cannot list renames.
+    alike(expected, found, frozenset({"clients", "may_decide", "renames"}))
 
 
 def test_server_and_local_database_agree(folder: Path) -> None:

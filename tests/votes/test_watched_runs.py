@@ -65,14 +65,14 @@ def test_unfinished_verification_is_recorded_and_reported(voted: Memory) -> None
     look(voted)
     voted.clock.advance(days=2)
     before = figure("votes")
-    kept = voted.path.with_name("kept.db")
-    voted.path.rename(kept)
-    voted.path.write_bytes(b"no database" * 1_000)
+    # The verifier cannot open a database with two links, but the open connections still work.
+    link = voted.path.with_name("link.db")
+    link.hardlink_to(voted.path)
 
     look(voted)
 
     assert before + 1 == figure("votes")
-    kept.replace(voted.path)
+    link.unlink()
     assert [("transactions", 0, 0), ("votes", 0, 0)] == runs(voted)[2:]
     assert [["UNFINISHED"], ["UNFINISHED"]] == [run.codes for run in voted.call(ReadStatus()).verified]
 
