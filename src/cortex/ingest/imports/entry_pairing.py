@@ -150,7 +150,7 @@ class EntryPairing:
     def _read_vanished(self, name: str) -> list[OldEntry]:
         """Return a file's statements if all of them have left it."""
         task = self._task
-        fact_ids = task.index.list_ids(self._tx, name)
+        fact_ids = task.index.list_last_seen(self._tx, name)
         if document_facts.has_present_entry(self._tx, fact_ids, self._now):
             return []
         old = self.read_entries(one for one in fact_ids if one not in task.decisions.claimed)
