@@ -30,7 +30,7 @@ OUTDATED = "the memory has a version from another checkout: pull, or run `cortex
 
 _IMPORTS = (
     "SELECT count(*), ifnull(max(r.recorded_at), '') FROM json_each(?) AS j CROSS JOIN revision AS r"
-    f" ON r.fact_id = j.value WHERE r.number = 1 OR ({import_marks.build_is_import_sql('r.log', 'r.idx')})"
+    f" ON r.fact_id = j.value WHERE ({import_marks.build_is_import_sql('r.log', 'r.idx')})"
 )
 _HAS_KEY_USERS = "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL AND scope != 'read'"
 
