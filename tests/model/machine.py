@@ -31,6 +31,7 @@ _ONE_SEQUENCE = hypothesis.settings(
     stateful_step_count=STEPS,
     phases=[hypothesis.Phase.generate],
     database=None,
+    print_blob=False,
     deadline=None,
     derandomize=False,
     suppress_health_check=list(hypothesis.HealthCheck),

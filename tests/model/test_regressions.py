@@ -52,6 +52,9 @@ SCRIPTS = {
     "a shared entry keeps its history when the project is renamed": """
         start(sources=('diary',)); forget(); share_private(); rename_project(); edit_published_entry_and_forget()
     """,
+    "a restore reports private facts that keep the project's new name": """
+        start(); store(); back_up(); store(is_private=True); rename_project(); restore()
+    """,
 }
 
 

@@ -4,6 +4,7 @@ The backup is the schema `main`, and the readable content of the database that i
 `later_changes` decides which changes to facts still apply.
 """
 
+import shlex
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Annotated, Any
@@ -131,6 +132,7 @@ class CarryOver:
         self._dismissed = self._side.list_dismissed_entries()
         if self._side is self._later.shared:
             self._dismissed += sorted(self._later.dismissed_shares.difference(self._dismissed))
+            self._warn_of_split_projects()
         self._warn_of_lost_decisions()
         if stranded := self._later.list_stranded(self._side):
             self.warnings.append(
@@ -159,6 +161,19 @@ class CarryOver:
                 self._keep_dismissed_entry(tx, fact_id)
         if self._side is self._later.shared:
             self._record_undone_shares(tx)
+
+    def _warn_of_split_projects(self) -> None:
+        """Report a rename that is undone only for the shared facts. A hub would repeat it at the next sync."""
+        private = self._later.private
+        if private.is_restored or private.current is None or self._settings.hub_file.exists():
+            return
+        for new, old in self._side.former_projects.items():
+            if projects.has_facts(private.current, new):
+                command = shlex.join(["cortex", "project", "rename", new, old, "--join"])
+                self.warnings.append(
+                    f"the project {new!r} is named {old!r} again, except for its private facts, which were not"
+                    f" restored; to move them, run `{command}`"
+                )
 
     def _keep_team_links(self, tx: Tx, current: Tx) -> None:
         """Link the facts that were shared through git since the backup. Their files exist whatever is restored."""

@@ -83,6 +83,13 @@ def _expect_backup(world: World, backup: Backup) -> None:
         world.is_user_private = backup.is_user_private
 
 
+def _splits_project(world: World) -> bool:
+    """Check whether a restore undoes a rename, but must leave the private facts under the new name untouched."""
+    private = (each for each in world.expected.statements if each.state.is_private and not each.is_personal)
+    is_renamed = world.project != world.backup.project
+    return is_renamed and not world.backup.has_private and any(each.state.ids for each in private)
+
+
 def _resume_work(world: World, *, may_lack_removals: bool = False) -> None:
     backup = world.backup
     assert backup is not None
@@ -91,6 +98,8 @@ def _resume_work(world: World, *, may_lack_removals: bool = False) -> None:
         require_none("LOST", {each.state.markers for each in unchanged} - list_facts(world.memory).keys())
         world.is_over = True
         return
+    if _splits_project(world):
+        world.run_command("project", "rename", world.project, backup.project, "--join")
     _expect_backup(world, backup)
     if world.hub is None:
         world.use_project(backup.project)
@@ -106,7 +115,11 @@ def _resume_work(world: World, *, may_lack_removals: bool = False) -> None:
 @action(when=lambda world: world.backup, weight=2)
 def restore(world: World) -> None:
     _stop_work(world)
-    world.run_command("restore", world.backup.path)
+    code, output = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
+    if _splits_project(world):
+        assert (1, True) == (code, "project rename" in output), f"STRANDED: {output}"
+    else:
+        assert code == 0, f"REFUSED: {output}"
     _resume_work(world)
 
 
