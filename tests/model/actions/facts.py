@@ -55,7 +55,7 @@ def replace(world: World, old: Statement, *, is_private: bool) -> None:
     old.change(status="replaced")
 
 
-@action(current(lambda each: not each.state.is_pinned), weight=3)
+@action(current(lambda each: not each.state.is_pinned), weight=6)
 def pin(world: World, statement: Statement) -> None:
     world.memory.pin(statement.id)
     statement.change(is_pinned=True)

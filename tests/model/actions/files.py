@@ -50,7 +50,7 @@ def _is_published(statement: Statement) -> bool:
     )
 
 
-@action(current(lambda each: each.in_file and _is_published(each)), weight=3, version=("private", "shared"))
+@action(current(lambda each: each.in_file and _is_published(each)), weight=5, version=("private", "shared"))
 def edit_published_entry_and_forget(world: World, statement: Statement, version: str) -> None:
     """Edit a private file after sharing its entry. The edit stays private, and `forget` erases both versions."""
     marker = world.expected.create_marker(is_private=True, edits=statement.in_file[-1])
@@ -69,7 +69,7 @@ def _is_dismissed_note(statement: Statement) -> bool:
     return statement.origin == "memory" and not statement.is_current
 
 
-@action(statements(lambda each: each.in_file and _is_dismissed_note(each) and not _is_published(each)), weight=2)
+@action(statements(lambda each: each.in_file and _is_dismissed_note(each) and not _is_published(each)), weight=4)
 def edit_dismissed_note(world: World, statement: Statement) -> None:
     """Let the client extend a note that the user removed. Hooks may ignore it, but must not bring its old text back."""
     removed = statement.in_file
@@ -129,13 +129,13 @@ def remove_file_briefly(world: World, source: Source) -> None:
     _save(source)
 
 
-@action(sources(lambda source: isinstance(source, Table)), weight=2)
+@action(sources(lambda source: isinstance(source, Table)), weight=4)
 def add_column(world: World, table: Table) -> None:
     table.added_columns += 1
     _save(table)
 
 
-@action(sources(lambda source: isinstance(source, Table)), weight=2)
+@action(sources(lambda source: isinstance(source, Table)), weight=4)
 def truncate_table(world: World, table: Table) -> None:
     """Cut the file off inside its last sentence, as an interrupted copy does. Then complete it."""
     before = {fact.content for fact in list_facts(world.memory).values()}
@@ -186,7 +186,7 @@ def import_and_end_document(world: World) -> None:
 @action(
     current(lambda each: each.origin == "hand" and not each.state.is_private and not each.key),
     when=lambda world: "team" in world.sources,
-    weight=2,
+    weight=6,
 )
 def share_with_team(world: World, statement: Statement) -> None:
     team = world.sources["team"]

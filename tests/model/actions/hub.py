@@ -17,7 +17,7 @@ def sync(world: World) -> None:
     sync_and_check(world)
 
 
-@action(when=has_hub)
+@action(when=has_hub, weight=2)
 def store_on_hub(world: World) -> None:
     statement = world.expected.add("hand")
     world.colleague.store(write_text(statement.state.markers), project=world.project)
@@ -51,7 +51,7 @@ def forget_on_hub(world: World, statement: Statement) -> None:
     sync_and_check(world)
 
 
-@action(when=lambda world: has_hub(world) and SHARED(world))
+@action(when=lambda world: has_hub(world) and SHARED(world), weight=3)
 def rename_on_hub(world: World) -> None:
     if world.project not in {fact.project for fact in list_facts(world.colleague).values()}:
         sync_hub(world)
@@ -62,7 +62,7 @@ def rename_on_hub(world: World) -> None:
     sync_and_check(world)
 
 
-@action(SHARED, when=has_hub, winner=("hub", "laptop"))
+@action(SHARED, when=has_hub, weight=2, winner=("hub", "laptop"))
 def revise_on_both_sides(world: World, statement: Statement, winner: str) -> None:
     sync_hub(world)
     markers = {}

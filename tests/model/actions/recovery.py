@@ -21,7 +21,7 @@ def list_saved_databases(world: World) -> list[Path]:
     return [world.shared_db, world.private_db] if world.backup.has_private else [world.shared_db]
 
 
-@action(is_encrypted=(False, True))
+@action(weight=2, is_encrypted=(False, True))
 def back_up(world: World, *, is_encrypted: bool) -> None:
     path = world.name_file(".backup")
     if is_encrypted:
@@ -112,7 +112,7 @@ def _resume_work(world: World, *, may_lack_removals: bool = False) -> None:
         sync_and_check(world)
 
 
-@action(when=lambda world: world.backup, weight=2)
+@action(when=lambda world: world.backup)
 def restore(world: World) -> None:
     _stop_work(world)
     code, output = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
