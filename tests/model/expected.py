@@ -75,6 +75,7 @@ class Statement:
     is_personal: bool = False
     key: str | None = None
     replaces: "Statement | None" = None
+    replaced_id: str | None = None
     # Other acceptable results of the last action. The next check adopts the one that it finds.
     alternatives: list[State] = field(default_factory=list)
 

@@ -52,6 +52,7 @@ def replace(world: World, old: Statement, *, is_private: bool) -> None:
     world.memory.store(write_text(new.state.markers), replaces=[old.id], private=is_private or None)
     new.change(is_pinned=old.state.is_pinned)
     new.replaces = old
+    new.replaced_id = old.id
     old.change(status="replaced")
 
 

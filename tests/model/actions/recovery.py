@@ -67,6 +67,9 @@ def _expect_backup(world: World, backup: Backup) -> None:
             survivors.add(new)
     still_replaced: set[Statement] = set()
     for new in reversed(replacements):
+        saved = backup.states.get(new.replaces)
+        if saved is not None and (new.replaced_id,) != saved.ids[-1:]:
+            continue  # It replaced a later version. The backup's own version was never replaced, so it returns.
         if new in still_replaced or (new in survivors and new.is_current):
             still_replaced.add(new.replaces)
     for statement in world.expected.statements:
