@@ -75,6 +75,7 @@ class Statement:
     is_personal: bool = False
     key: str | None = None
     replaces: "Statement | None" = None
+    quoted_by: "Statement | None" = None
     replaced_id: str | None = None
     # Other acceptable results of the last action. The next check adopts the one that it finds.
     alternatives: list[State] = field(default_factory=list)
@@ -141,6 +142,8 @@ class Expected:
     def forget(self, statement: Statement) -> None:
         state = statement.state
         self.forgotten |= state.history
+        if statement.quoted_by is not None:  # the episode is erased, and stored again without the quote
+            statement.quoted_by.change(ids=())
         statement.state = State("forgotten", imported=state.imported, is_private=state.is_private)
 
     def follow_file(self, statement: Statement) -> None:

@@ -35,10 +35,13 @@ def capture_rule(world: World) -> None:
 def end_session(world: World, *, has_lesson: bool) -> None:
     """End a session. Its episode is private on a device. Otherwise it is not, and neither is the lesson that it quotes."""
     is_device = world.hub is not None
-    (marker,) = world.expected.add("episode", is_private=is_device).state.markers
+    episode = world.expected.add("episode", is_private=is_device)
+    (marker,) = episode.state.markers
     lines = _write_turn(f"Rename the flag. {_write_private_aside(world)}", f"The flag is now called {marker}.")
     if has_lesson:
-        (marker,) = world.expected.add("lesson", is_private=True).state.markers
+        lesson = world.expected.add("lesson", is_private=True)
+        lesson.quoted_by = episode
+        (marker,) = lesson.state.markers
         if not is_device:
             world.expected.private.remove(marker)
         lines += _write_turn("Why does the build hang?", f"The root cause was a stale lock file in the {marker} cache.")
