@@ -42,10 +42,22 @@ async def follow_local_renames(ctx: Context, known: Sequence[ProjectRename] | No
     renames = await ctx.database.read(projects.list_renames)
     if known is not None:
         times = {(one.old, one.at) for one in known}
-        renames = [one if (one.old, one.at) in times else structs.replace(one, at=ctx.now()) for one in renames]
+        for position, rename in enumerate(renames):
+            if (rename.old, rename.at) not in times:
+                # What this machine wrote under the old name before it knew of the rename is not a new project.
+                is_reused = await ctx.database.read(partial(_has_foreign_facts, ctx=ctx, project=rename.old))
+                renames[position] = structs.replace(rename, at=ctx.now(), is_reused=is_reused)
     if renames:
         with suppress(Unavailable):  # a read-only or full disk; the next call tries again
             await follow_renames(ctx.settings, await ctx.private.open(ctx) if ctx.private.exists() else None, renames)
+
+
+def _has_foreign_facts(tx: Tx, ctx: Context, project: str) -> bool:
+    from cortex.ops.private.moving import list_own_logs  # projects are rarely renamed
+
+    own = {log.id for log in list_own_logs(tx, ctx)}
+    rows = tx.execute("SELECT DISTINCT log FROM revision WHERE project_id = ?", (projects.find_number(tx, project),))
+    return not own.issuperset(log for (log,) in rows.fetchall())
 
 
 def _read_first_time(tx: Tx, project: str) -> str:
