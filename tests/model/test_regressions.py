@@ -6,6 +6,7 @@ from tests.model.sequences import replay
 SCRIPTS = {
     "a restored device follows its hub's rename": """
         start(sources=('notes',), has_hub=True); back_up(); rename_on_hub(); add_entry(); retract(); restore()
+        edit_entry(); forget()
     """,
     "a correction follows a file that was moved and edited since the backup": """
         start(sources=('notes',)); revise(); back_up(); move_file(); edit_entry(); restore()

@@ -24,7 +24,7 @@ from cortex.ledger.mark_entries import (
     SHARED_FROM,
     is_of_kind_sql,
 )
-from cortex.memory import marks
+from cortex.memory import marks, projects
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
@@ -55,7 +55,7 @@ def list_later(tx: Tx, fact_id: str) -> list[str]:
 def collect_ids(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
     """Return these ids, followed by all other ids of their histories, including erased ones.
 
-    A link into another project is ignored, so a history never leads beyond the projects that a caller may access.
+    A link into another project is ignored, so a history stays within one project and its former names.
     The exception is a private fact that was shared: a rename skips the private database if it has only erased facts.
     """
     collected = dict.fromkeys(fact_ids)
@@ -66,10 +66,19 @@ def collect_ids(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
             if other in collected:
                 continue
             other_project = query_value(tx, _PROJECT, (other,)) or project_id
-            if other_project == project_id or any(_read_links(tx, SHARED_AS, one) for one in (fact_id, other)):
+            is_same_project = _is_same_project(tx, project_id, other_project)
+            if is_same_project or any(_read_links(tx, SHARED_AS, one) for one in (fact_id, other)):
                 collected[other] = None
                 waiting.append((other, other_project))
     return list(collected)
+
+
+def _is_same_project(tx: Tx, first_id: object, second_id: object) -> bool:
+    """Compare two projects. A device that has not heard of a rename writes its versions under the former name."""
+    if first_id == second_id:
+        return True
+    names = {query_value(tx, "SELECT name FROM project WHERE id = ?", (one,)) for one in (first_id, second_id)}
+    return any({rename.old, rename.new} == names for rename in projects.list_renames(tx))
 
 
 def list_versions(tx: Tx, fact_id: str) -> list[str]:
