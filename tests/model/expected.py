@@ -175,5 +175,7 @@ class Expected:
             self.forget(statement)
         if now.retracted - saved.retracted:
             statement.change(status="retracted", retracted=now.retracted)
+            # The restore keeps the retracted entry as a version, so a later `forget` covers its text too.
+            statement.change(history=statement.state.history | now.retracted.intersection(now.imported))
             if saved.is_private and not now.is_private:  # it may stay shared, so its private ids may be gone
                 statement.change(is_private=False, ids=())

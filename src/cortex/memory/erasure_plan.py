@@ -107,7 +107,7 @@ class _Revision(NamedTuple):
 
 def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str) -> ErasurePlan:
     now = compute_effective_now(tx, now)
-    erased = _read_facts(tx, histories.collect_ids(tx, fact_ids))
+    erased = _read_facts(tx, histories.collect_ids(tx, fact_ids, with_former_names=True))
     text = ForgottenText(one.part for revisions in erased.values() for one in revisions)
     copies = _read_facts(tx, text.find_facts(tx, reach, erased))
     kept: dict[str, list[_Revision]] = {}

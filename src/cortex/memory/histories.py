@@ -52,11 +52,12 @@ def list_later(tx: Tx, fact_id: str) -> list[str]:
     return _read_links(tx, CONTINUED_BY, fact_id)
 
 
-def collect_ids(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
+def collect_ids(tx: Tx, fact_ids: Iterable[str], *, with_former_names: bool = False) -> list[str]:
     """Return these ids, followed by all other ids of their histories, including erased ones.
 
-    A link into another project is ignored, so a history stays within one project and its former names.
+    A link into another project is ignored, so a history never leads beyond the projects that a caller may access.
     The exception is a private fact that was shared: a rename skips the private database if it has only erased facts.
+    An erasure passes `with_former_names`, because a device uses a project's old name until it hears of the rename.
     """
     collected = dict.fromkeys(fact_ids)
     waiting = [(fact_id, query_value(tx, _PROJECT, (fact_id,))) for fact_id in collected]
@@ -66,19 +67,18 @@ def collect_ids(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
             if other in collected:
                 continue
             other_project = query_value(tx, _PROJECT, (other,)) or project_id
-            is_same_project = _is_same_project(tx, project_id, other_project)
+            is_same_project = other_project == project_id or (
+                with_former_names and _was_renamed(tx, other_project, project_id)
+            )
             if is_same_project or any(_read_links(tx, SHARED_AS, one) for one in (fact_id, other)):
                 collected[other] = None
                 waiting.append((other, other_project))
     return list(collected)
 
 
-def _is_same_project(tx: Tx, first_id: object, second_id: object) -> bool:
-    """Compare two projects. A device that has not heard of a rename writes its versions under the former name."""
-    if first_id == second_id:
-        return True
-    names = {query_value(tx, "SELECT name FROM project WHERE id = ?", (one,)) for one in (first_id, second_id)}
-    return any({rename.old, rename.new} == names for rename in projects.list_renames(tx))
+def _was_renamed(tx: Tx, old_id: object, new_id: object) -> bool:
+    names = [query_value(tx, "SELECT name FROM project WHERE id = ?", (one,)) for one in (old_id, new_id)]
+    return any([rename.old, rename.new] == names for rename in projects.list_renames(tx))
 
 
 def list_versions(tx: Tx, fact_id: str) -> list[str]:

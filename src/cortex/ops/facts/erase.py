@@ -187,7 +187,7 @@ async def erase_remaining(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Er
     """Erase what is left of the histories of erased facts, such as an edit that another process just imported."""
 
     def read(tx: Tx) -> list[str]:
-        ids = histories.collect_ids(tx, fact_ids)
+        ids = histories.collect_ids(tx, fact_ids, with_former_names=True)
         return sorted(one for one in ids if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,)))
 
     if remaining := await ctx.database.read(read):
