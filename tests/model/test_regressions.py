@@ -4,6 +4,12 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a restore keeps the episode of a forgotten lesson": """
+        start(); end_session(has_lesson=True); back_up(); forget(); restore(); restore()
+    """,
+    "a forgotten lesson leaves a retracted episode": """
+        start(); end_session(has_lesson=True); retract(pick=1); forget(pick=1)
+    """,
     "a restored device follows its hub's rename": """
         start(sources=('notes',), has_hub=True); back_up(); rename_on_hub(); add_entry(); retract(); restore()
         edit_entry(); forget()

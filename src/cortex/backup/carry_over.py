@@ -247,7 +247,7 @@ class CarryOver:
                 continue
             fact = self._adapt_copy(tx, fact)
             self._record_change(tx, partial(_copy_fact, fact=fact, earlier_id=fact_id))
-            what = f"fact {fact.id} is kept, because it took the place of a fact in the other database"
+            what = f"fact {fact.id} is kept, because it took the place of a fact that the restore cannot bring back"
             yield CarriedChange("keep", fact.id, what)
 
     def _count_dropped(self, tx: Tx, moved: dict[str, list[Fact]]) -> None:

@@ -23,6 +23,7 @@ from cortex.memory import (
     change_order,
     histories,
     import_marks,
+    kept_sessions,
     marks,
     private_record,
     projects,
@@ -196,6 +197,14 @@ class Side:
             one.id for one in self.list_newer() if one.list_documents() or one.read_meta(team.META_KEY)
         )
         return [fact_id for fact_id in (*newer, *self._list_changed_notes()) if self.is_dismissed(fact_id)]
+
+    def list_rewritten_episodes(self) -> list[str]:
+        """List the newer episodes that took the place of erased ones, which quoted a forgotten lesson."""
+        erased = filter(None, (read_version(self.backup, one) for one in self.erased))
+        sessions = {(one.key, one.valid_from) for one in erased if str(one.key).startswith(kept_sessions.KEY_PREFIX)}
+        if not sessions:
+            return []
+        return [one.id for one in self.list_newer() if (one.key, one.valid_from) in sessions]
 
     def _list_changed_notes(self) -> Iterator[str]:
         """Yield the memory notes that are new, or were edited or moved. A note keeps its fact's id through both."""
@@ -521,12 +530,13 @@ class LaterChanges:
                 if not other.is_restored or any(other.may_have_synced(str(old)) for old in replaced)
             ]
         elif other.is_restored:
-            return []
+            wanted = []
         else:
             wanted = [shared_id for one, shared_id in self.shares.items() if read_version(other.backup, one)]
             ended = select_ids(other.current, "SELECT fact_id FROM revision WHERE valid_until IS NOT NULL")
             versions = [read_version(other.current, one) for one in ended if read_version(other.backup, one)]
             wanted += [str(one.read_meta(replacements.REPLACED_BY)) for one in versions if one]
+        wanted += side.list_rewritten_episodes()
         halves = []
         for fact_id in wanted:  # The list grows while a chain of replacements is followed.
             last = read_version(*self._find_current(side, fact_id))

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
-from cortex.errors import CortexError, NotFound
+from cortex.errors import CortexError, Invalid, NotFound
 from cortex.importers.transcripts.outcomes import find_lessons
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import captured, kept_sessions
@@ -106,7 +106,11 @@ async def _find_first_wording(both: BothFiles, link: SharedLesson, project: str,
 
 
 async def _list_episodes(run: Run, project: str, key: str) -> list[Fact]:
-    page: FactPage = await run(ListFacts(project=project, types=[kept_sessions.TYPE], key=key, every=True))
+    """List a session's episodes. The retracted ones come last, because they may be earlier versions of the others."""
+    request = ListFacts(project=project, types=[kept_sessions.TYPE], key=key, every=True)
+    page: FactPage = await run(request)
+    with suppress(Invalid):  # an older server cannot list retracted facts
+        return [*page.facts, *(await run(structs.replace(request, retracted=True))).facts]
     return page.facts
 
 
@@ -117,20 +121,22 @@ async def _rewrite_episodes(run: Run, project: str, key: str, lessons: list[str]
     """
     notes = {}
     for episode in await _list_episodes(run, project, key):
-        revisions: list[Fact] = (await run(ReadHistory(id=episode.id))).revisions
+        revisions = await _read_revisions(run, episode.id) or []
         texts = [[one.content, one.meta] for one in revisions]
         if _remove_quotes(texts, lessons) == texts:
             continue
         fields = {name: getattr(episode, name) for name in FACT_FIELDS}
         fields |= _remove_quotes({"content": episode.content, "meta": episode.meta}, lessons)
         await run(ForgetFact(id=episode.id))
+        if episode.retired_at is not None:
+            notes[episode.id] = f"The retracted episode {shorten_id(episode.id)} quoted the lesson, so it was erased."
+            continue
         stored = await run(StoreFact(**fields, project=project, compare=False))
         if episode.pinned:
             await run(PinFact(id=stored.id))
         notes[episode.id] = (
             f"The episode {shorten_id(episode.id)} quoted the lesson, so it was replaced by {shorten_id(stored.id)}, "
-            "which does "
-            "not."
+            "which does not."
         )
     return notes
 
