@@ -8,6 +8,7 @@ uses the database. Every step can be repeated.
 import json
 import os
 import shutil
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
@@ -167,7 +168,7 @@ def _read_plan(path: Path) -> RestorePlan | None:
 
 def _refuse_foreign_plan(path: Path, plan: RestorePlan) -> None:
     """Refuse a plan of another user, and a copied one that would change files outside its new folder."""
-    if os.name == "posix" and path.stat().st_uid != os.geteuid():
+    if sys.platform != "win32" and path.stat().st_uid != os.geteuid():
         raise Unavailable("another user began it")
     place = path.parent.resolve()
     names: list[str | None] = [plan.folder]
