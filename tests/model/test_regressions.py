@@ -35,6 +35,9 @@ SCRIPTS = {
     "a restore keeps a corrected and edited entry retracted": """
         start(sources=('notes',)); back_up(); revise(); edit_entry(); retract(); restore()
     """,
+    "a restore keeps a team fact retracted whose file was briefly gone": """
+        start(sources=('team',)); back_up(); replace(); edit_entry(); remove_file_briefly(); retract(); restore()
+    """,
     "a restore keeps new and moved notes retracted": """
         start(sources=('memory',)); back_up(); move_file(); edit_entry(); retract(); add_entry(); retract(); restore()
     """,

@@ -391,7 +391,7 @@ class CarryOver:
             versions = histories.list_versions(current, fact_id)
             own = versions[: versions.index(fact_id) + 1]
             revisions = [revision for one in own for revision in lookup.read_history(current, one)]
-            entry = next(filter(_matches_team_file, reversed(revisions)), None)
+            entry = next(filter(team.matches_file, reversed(revisions)), None)
         return None if entry is None else structs.replace(entry, id=fact_id)
 
     def _adapt_copy(self, tx: Tx, fact: Fact) -> Fact:
@@ -414,10 +414,6 @@ class CarryOver:
             from cortex.memory.replication.settle import settle_own_entries
 
             settle_own_entries(tx, state.id, log.opened.size)
-
-
-def _matches_team_file(fact: Fact) -> bool:
-    return team.META_KEY in (fact.meta or ()) and not team.list_caveats(fact.content, fact.meta)
 
 
 def _build_revision(fact: Fact) -> RevisionContent:

@@ -41,6 +41,12 @@ def compute_sum(value: object) -> str:
     return hashlib.sha256(msgspec.json.encode(value)).hexdigest()[:16]
 
 
+def matches_file(fact: Fact) -> bool:
+    """Check whether a revision has the text that its team file last had, even if that file was deleted."""
+    state = _get_state(fact.meta)
+    return bool(state) and _has_text(state, fact.content)
+
+
 def list_caveats(content: str, meta: dict[str, Any] | None) -> list[str]:
     state = _get_state(meta)
     return [DIFFERS_FROM_FILE] if state and not state.get("deleted") and not _has_text(state, content) else []
