@@ -8,6 +8,8 @@ import unicodedata
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+
 Words = tuple[str, ...]
 
 # A shorter phrase is never searched for inside a line.
@@ -17,12 +19,15 @@ PHRASE_WORDS_MAX = 60
 _DISTINCT_CHARS_MIN = 16
 
 _UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
-_UNSPACED_CHARACTER = re.compile(f"[{_UNSPACED}]")
+# These large ranges take milliseconds to compile, so ASCII text avoids them.
+_UNSPACED_CHARACTER = compile_lazily(f"[{_UNSPACED}]")
 _UNSPACED_WORD_CHARS = 1.6
-_WORD = re.compile(rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+")
+_WORD_PATTERN = rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+"
+_WORD = compile_lazily(_WORD_PATTERN)
+_ASCII_WORD = re.compile(r"(?:[^\W_]|(?<=\d)[.,:](?=\d))+")
 # A comparison sign is part of the next word. A plain ">" is left out, because it also marks quotations and ends tags.
 _SIGN = re.compile(r"[<>!]=|[≤≥≠]|<(?=[\s\d$€£]|-\d)")
-_SIGNED_WORD = re.compile(rf"(?:({_SIGN.pattern})\s*[$€£*_`\"'-]{{0,4}})?({_WORD.pattern})")
+_SIGNED_WORD = compile_lazily(rf"(?:({_SIGN.pattern})\s*[$€£*_`\"'-]{{0,4}})?({_WORD_PATTERN})")
 _ASCII_SIGNS = {"≤": "<=", "≥": ">=", "≠": "!="}
 _BULLET = r"(?:[-*+•]|\d{1,3}[.)]|#{1,6})[ \t]"
 _MARKER = re.compile(rf"[\s>]*(?:{_BULLET}\s*(?:\[[ xX]\] )?)?")
@@ -51,8 +56,9 @@ class Line(NamedTuple):
 def split_words(text: str) -> Words:
     folded = unicodedata.normalize("NFKC", text).casefold()
     if not _SIGN.search(folded):
-        return tuple(_WORD.findall(folded))
-    return tuple(_ASCII_SIGNS.get(sign, sign) + word for sign, word in _SIGNED_WORD.findall(folded))
+        pattern = _ASCII_WORD if folded.isascii() else _WORD()
+        return tuple(pattern.findall(folded))
+    return tuple(_ASCII_SIGNS.get(sign, sign) + word for sign, word in _SIGNED_WORD().findall(folded))
 
 
 def is_distinctive(words: Words) -> bool:
@@ -62,7 +68,8 @@ def is_distinctive(words: Words) -> bool:
 
 def count_words(words: Words) -> float:
     """Estimate the number of words. In scripts without spaces, `split_words` returns single characters."""
-    characters = len(_UNSPACED_CHARACTER.findall("".join(words)))
+    joined = "".join(words)
+    characters = 0 if joined.isascii() else len(_UNSPACED_CHARACTER().findall(joined))
     return len(words) - characters + characters / _UNSPACED_WORD_CHARS
 
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import shlex
-from importlib import metadata
 from pathlib import Path
 
 import click
@@ -114,9 +113,7 @@ def _check_client_copies(settings: Settings) -> list[Check]:
 def _check_former_distribution() -> list[Check]:
     """Report a package of the former name that shares Cortex's files. pip leaves it behind in an upgrade."""
     packages = Path(__file__).parents[3]
-    former = metadata.distributions(name=FORMER_DISTRIBUTION, path=[str(packages)])
-    # Only an installed package has a RECORD. A source folder may hold the metadata of an earlier build.
-    if not any(distribution.read_text("RECORD") for distribution in former):
+    if not any(packages.glob(f"{FORMER_DISTRIBUTION.replace('-', '_')}-*.dist-info")):
         return []
     message = f"the package {FORMER_DISTRIBUTION} is also installed, and upgrading it would overwrite Cortex"
     hint = f"run `pip uninstall {FORMER_DISTRIBUTION} {DISTRIBUTION}`, then `pip install .` in Cortex's source folder"
