@@ -38,6 +38,9 @@ SCRIPTS = {
     "a restore keeps a team fact retracted whose file was briefly gone": """
         start(sources=('team',)); back_up(); replace(); edit_entry(); remove_file_briefly(); retract(); restore()
     """,
+    "a private replacement outlasts the loss of the shared database": """
+        start(sources=('notes',)); back_up(); replace(is_private=True); restore_deleted_database()
+    """,
     "a restore keeps new and moved notes retracted": """
         start(sources=('memory',)); back_up(); move_file(); edit_entry(); retract(); add_entry(); retract(); restore()
     """,

@@ -427,9 +427,28 @@ class LaterChanges:
     def list_removals(self, side: Side) -> list[Removal]:
         """List the retractions and endings to repeat in a restored database."""
         if side.current is None:
-            return []
+            return self._list_privately_replaced() if side is self.shared else []
         versions = (read_version(side.backup, one) for one in select_ids(side.backup, _CHANGED))
         return [removal for old in versions if old and (removal := self._decide_removal(side, old))]
+
+    def _list_privately_replaced(self) -> list[Removal]:
+        """List the endings that were lost with the shared database, but that a surviving private fact records."""
+        if self.private.is_restored:
+            return []
+        removals = {}
+        query = f"SELECT DISTINCT fact_id FROM revision WHERE instr(meta, '{replacements.REPLACES_SHARED}')"
+        for fact_id in select_ids(self.private.current, query):
+            new = read_version(self.private.current, fact_id)
+            if new is None or new.retired_at or (new.has_ended() and not self._has_surviving_replacement(new)):
+                continue
+            replaced = new.read_meta(replacements.REPLACES_SHARED)
+            for old_id in replaced if isinstance(replaced, list) else ():
+                old = read_version(self.shared.backup, str(old_id))
+                if old is None or old.retired_at or old.has_ended():
+                    continue
+                if max(old.recorded_at, old.valid_from) < new.valid_from:
+                    removals[old.id] = Removal(old.id, new.valid_from, replacements.PRIVATE)
+        return list(removals.values())
 
     def _decide_removal(self, own: Side, old: Version) -> Removal | None:
         now = read_version(own.current, old.id)
