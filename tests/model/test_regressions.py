@@ -41,6 +41,10 @@ SCRIPTS = {
     "a private replacement outlasts the loss of the shared database": """
         start(sources=('notes',)); back_up(); replace(is_private=True); restore_deleted_database()
     """,
+    "a cut-off row stays retracted after a restore and the hub's rename": """
+        start(sources=('table',), has_hub=True); back_up(); add_entry(); rename_on_hub(); retract(); restore()
+        truncate_table(); edit_entry(); edit_entry(); forget()
+    """,
     "a restore keeps new and moved notes retracted": """
         start(sources=('memory',)); back_up(); move_file(); edit_entry(); retract(); add_entry(); retract(); restore()
     """,

@@ -18,7 +18,7 @@ from cortex.ingest.imports import document_facts, document_matching, statements
 from cortex.ingest.imports.document_matching import IMPORT_COMPARED_MAX, NewEntries
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ingest.imports.statements import StoredStatement
-from cortex.memory import histories, record_values, text_lines
+from cortex.memory import record_values, text_lines
 from cortex.memory.import_marks import FilePart
 from cortex.memory.text_lines import Words
 
@@ -72,7 +72,7 @@ class EntryPairing:
 
     def read_entries(self, fact_ids: Iterable[str]) -> list[OldEntry]:
         """Read the statements that nothing continues yet, latest first."""
-        unfinished = (fact_id for fact_id in fact_ids if not histories.list_later(self._tx, fact_id))
+        unfinished = (fact_id for fact_id in fact_ids if not statements.is_continued(self._tx, fact_id))
         found = [one for fact_id in unfinished if (one := statements.read_statement(self._tx, fact_id, self._now))]
         undone = {fact_id for one in found for fact_id in one.undone}
         latest: dict[str | None, OldEntry] = {}

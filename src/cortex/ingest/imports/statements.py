@@ -47,6 +47,11 @@ _ORIGINAL = (
     " AND r.key IS c.key AND r.source IS c.source AND r.meta IS c.meta"
     " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id) ORDER BY r.retired_at DESC LIMIT 1"
 )
+_RETRACTED_COPY_ELSEWHERE = (
+    "SELECT 1 FROM revision AS r CROSS JOIN revision AS c WHERE r.fact_id = ?1 AND c.fact_id = ?2"
+    " AND c.project_id <> r.project_id AND c.content = r.content AND c.valid_from = r.valid_from"
+    " AND NOT EXISTS (SELECT 1 FROM revision WHERE fact_id IN (?1, ?2) AND retired_at IS NULL)"
+)
 _UNDOS_MAX = 50
 _CLUE_CHARS = 24
 
@@ -104,6 +109,17 @@ def get_statement(fact: Fact) -> tuple[object, ...]:
 
 def is_live(fact: Fact, now: str) -> bool:
     return fact.retired_at is None and (fact.valid_until is None or fact.valid_until > now)
+
+
+def is_continued(tx: Tx, fact_id: str) -> bool:
+    """Check whether a later fact stands for this one's entry.
+
+    A restore copies retracted entries. If a sync then renames the project, the copy stays behind and does not count.
+    """
+    later = histories.list_later(tx, fact_id)
+    return any(
+        not query_value(tx, _RETRACTED_COPY_ELSEWHERE, (fact_id, one)) or histories.list_later(tx, one) for one in later
+    )
 
 
 def is_loose(tx: Tx, statement: StoredStatement) -> bool:
