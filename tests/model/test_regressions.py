@@ -75,6 +75,9 @@ SCRIPTS = {
     "a restore reports private facts that keep the project's new name": """
         start(); store(); back_up(); store(is_private=True); rename_project(); restore()
     """,
+    "an entry that was shared without its forgotten line is not imported again": """
+        start(sources=('ignored',)); forget(); edit_entry(); share_private(); remove_file_briefly()
+    """,
 }
 
 

@@ -92,7 +92,7 @@ class EntryJudge:
     def judge(self, new: RevisionContent, earlier_id: str | None = None) -> Verdict:
         """Decide about an entry. `earlier_id` is the fact of its earlier version, if the file shows which that is."""
         rest = self._remove_forgotten(new, earlier_id)
-        shared = self._forgotten.find_shared(new) if self._ctx.settings.is_private_file else None
+        shared = self._find_shared(new, rest) if self._ctx.settings.is_private_file else None
         is_plain = rest is new and not (earlier_id or shared or self._list_same(new))
         if is_plain:
             return Verdict(new)
@@ -116,6 +116,13 @@ class EntryJudge:
             notice = "still has lines that were forgotten here, which are held back; delete them from the file"
             verdict = verdict._replace(notices=(*verdict.notices, notice))
         return verdict
+
+    def _find_shared(self, new: RevisionContent, rest: RevisionContent | None) -> tuple[str, bool] | None:
+        """Find an entry that was shared, either whole or as the `rest` without its forgotten lines."""
+        whole = self._forgotten.find_shared(new)
+        if rest is None or rest is new or (whole is not None and whole[1]):
+            return whole
+        return self._forgotten.find_shared(rest)
 
     def _note_shared(self, verdict: Verdict, private_id: str) -> Verdict:
         """Say that an edit does not reach the shared fact. The fact says so too, since following shows no report."""
