@@ -171,6 +171,10 @@ class Expected:
         """Return a statement to its state in a backup. What the user removed since then stays removed."""
         now = statement.state
         statement.state = saved
+        stays_adopted = saved.is_adopted and now.is_adopted
+        was_shared_since = statement.origin == "team" and not (saved.imported or stays_adopted or saved.is_private)
+        if was_shared_since and statement.is_current and not statement.in_file and now.status in {"current", "dropped"}:
+            statement.change(status="dropped")  # its team file stays deleted
         if saved.history & self.forgotten or now.status == "forgotten":
             self.forget(statement)
         if now.retracted - saved.retracted:

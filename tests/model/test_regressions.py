@@ -78,6 +78,9 @@ SCRIPTS = {
     "an entry that was shared without its forgotten line is not imported again": """
         start(sources=('ignored',)); forget(); edit_entry(); share_private(); remove_file_briefly()
     """,
+    "a fact that was shared since the backup ends with its team file": """
+        start(sources=('team',)); store(); back_up(); share_with_team(); delete_entry(); restore()
+    """,
 }
 
 
