@@ -170,6 +170,8 @@ class Expected:
     def roll_back(self, statement: Statement, saved: State) -> None:
         """Return a statement to its state in a backup. What the user removed since then stays removed."""
         now = statement.state
+        if statement.origin == "team" and statement.is_current and saved.is_private:
+            return  # git has the text, so it cannot become private again
         statement.state = saved
         stays_adopted = saved.is_adopted and now.is_adopted
         was_shared_since = statement.origin == "team" and not (saved.imported or stays_adopted or saved.is_private)

@@ -4,6 +4,14 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a restore keeps a private fact shared once it is in a team file": """
+        start(sources=('team',)); store(is_private=True); back_up(); share_private(); share_with_team(); restore()
+        restore(); edit_entry(); forget()
+    """,
+    "a private entry stays retracted when only the shared database knew of a rename": """
+        start(sources=('diary',)); store(); back_up(); forget(pick=1); forget(pick=1); rename_project()
+        add_entry(); retract(); restore()
+    """,
     "a restore keeps the episode of a forgotten lesson": """
         start(); end_session(has_lesson=True); back_up(); forget(); restore(); restore()
     """,

@@ -398,7 +398,9 @@ class CarryOver:
         """Prepare a newer fact for the backup. Another node may have it, and one id cannot begin in two logs."""
         if self._settings.hub_file.exists() or self._side.has_peers or self._side.survives(fact.id):
             fact = structs.replace(fact, id=ids.uuid7(times.to_micros(times.now())))
-        return structs.replace(fact, project=self._side.former_projects.get(fact.project, fact.project))
+        # A rename skips the private database while that has no facts, so only the shared one may know of it.
+        former_names = self._later.shared.former_projects | self._side.former_projects
+        return structs.replace(fact, project=former_names.get(fact.project, fact.project))
 
     def _record_change(self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object]) -> None:
         at, actor = times.now(), get_default_actor(self._settings)

@@ -393,7 +393,23 @@ class LaterChanges:
 
     @cached_property
     def _dropped_shares(self) -> dict[str, str]:
-        return {one: shared_id for one, shared_id in self.shares.items() if not self._survives(self.shared, shared_id)}
+        return {
+            one: shared_id
+            for one, shared_id in self.shares.items()
+            if not (self._survives(self.shared, shared_id) or shared_id in self._team_shares)
+        }
+
+    @cached_property
+    def _team_shares(self) -> set[str]:
+        """The shared ids of the backup's private facts that are in a team file now. A restore cannot undo that."""
+        current = self.shared.current
+        if current is None:
+            return set()
+        versions = (
+            read_version(current, shared_id) for one, shared_id in self.shares.items() if self.private.survives(one)
+        )
+        live = (one.id for one in versions if one and not (one.retired_at or one.has_ended()))
+        return {fact_id for fact_id in live if team.is_team_fact(current, fact_id)}
 
     @cached_property
     def dismissed_shares(self) -> set[str]:
@@ -549,7 +565,7 @@ class LaterChanges:
                 if not other.is_restored or any(other.may_have_synced(str(old)) for old in replaced)
             ]
         elif other.is_restored:
-            wanted = []
+            wanted = sorted(self._team_shares)
         else:
             wanted = [shared_id for one, shared_id in self.shares.items() if read_version(other.backup, one)]
             ended = select_ids(other.current, "SELECT fact_id FROM revision WHERE valid_until IS NOT NULL")
