@@ -39,7 +39,8 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         with tracing.start_span(operation.name):
             checked = validate(operation, request, decoded=decoded)
             await consistency.catch_up_if_needed(ctx, operation, checked)
-            if checked.opens(operation.file) not in {"unused", "beside"}:  # these may run without a database
+            # A context from `create_context_without_database` has none.
+            if ctx.database and checked.opens(operation.file) not in {"unused", "beside"}:
                 ctx.database.refuse_replaced()
                 ctx, checked = await spelling.respell_projects(ctx, checked)
             answer = await _follow_and_route(ctx, operation, checked)

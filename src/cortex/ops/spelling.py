@@ -27,8 +27,6 @@ _LABELS_INLINE_MAX = 8
 
 async def respell_projects(ctx: Context, request: Any) -> tuple[Context, Any]:
     """Give the caller's default project and the request's projects the spelling of existing ones."""
-    if not ctx.database:  # a context from `create_context_without_database`
-        return ctx, request
     batch = [fact for fact in getattr(request, "facts", None) or () if getattr(fact, "project", None)]
     named = getattr(request, "project", None)
     changed: dict[str, str] = {}
