@@ -4,6 +4,13 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a restored device syncs before it reads its files again": """
+        start(sources=('notes', 'team'), has_hub=True); back_up(); add_entry(); revise(); add_entry(pick=1); revise()
+        restore(reads_first=True); edit_entry(); forget()
+    """,
+    "a restored device keeps the new name of a project that had only private facts": """
+        start(sources=('ignored',), has_hub=True); back_up(); rename_project(); store(); restore(); restore()
+    """,
     "a restore keeps a private fact shared once it is in a team file": """
         start(sources=('team',)); store(is_private=True); back_up(); share_private(); share_with_team(); restore()
         restore(); edit_entry(); forget()

@@ -96,6 +96,7 @@ class CarryOver:
         self._tx = tx
         self._later = later
         self._side = side
+        self._former_projects = later.former_projects  # read before the backup's copy changes
         self._moved: dict[str, list[Fact]] = {}
         self._erasures: list[str] = []
         self._removals: list[Removal] = []
@@ -143,6 +144,10 @@ class CarryOver:
     def apply(self, *, has_hub: bool, restore_forgotten: bool) -> None:
         """Change the backup's copy. `has_hub` says whether this machine has a hub after the restore."""
         tx = self._tx
+        if self._side is self._later.private:
+            self._repeat_renames(tx)
+        elif has_hub:
+            hub_state.write_value(tx, hub_state.RESTORED, times.now())
         if self._side.current is not None:
             self.changes += self._keep_other_halves(tx)
             self._count_dropped(tx, self._moved)
@@ -162,12 +167,18 @@ class CarryOver:
         if self._side is self._later.shared:
             self._record_undone_shares(tx)
 
+    def _repeat_renames(self, tx: Tx) -> None:
+        """Repeat renames, but not a merge of two projects, which only a restore can undo."""
+        for old, new in self._later.list_kept_private_renames():
+            if projects.find_number(tx, old) is not None and projects.find_number(tx, new) is None:
+                self._record_change(tx, partial(projects.rename, old=old, new=new))
+
     def _warn_of_split_projects(self) -> None:
-        """Report a rename that is undone only for the shared facts. A hub would repeat it at the next sync."""
+        """Report a rename that is undone only for the shared facts."""
         private = self._later.private
-        if private.is_restored or private.current is None or self._settings.hub_file.exists():
+        if private.is_restored or private.current is None:
             return
-        for new, old in self._side.former_projects.items():
+        for new, old in self._former_projects.items():
             if projects.has_facts(private.current, new):
                 command = shlex.join(["cortex", "project", "rename", new, old, "--join"])
                 self.warnings.append(
@@ -398,9 +409,7 @@ class CarryOver:
         """Prepare a newer fact for the backup. Another node may have it, and one id cannot begin in two logs."""
         if self._settings.hub_file.exists() or self._side.has_peers or self._side.survives(fact.id):
             fact = structs.replace(fact, id=ids.uuid7(times.to_micros(times.now())))
-        # A rename skips the private database while that has no facts, so only the shared one may know of it.
-        former_names = self._later.shared.former_projects | self._side.former_projects
-        return structs.replace(fact, project=former_names.get(fact.project, fact.project))
+        return structs.replace(fact, project=self._former_projects.get(fact.project, fact.project))
 
     def _record_change(self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object]) -> None:
         at, actor = times.now(), get_default_actor(self._settings)

@@ -55,6 +55,10 @@ _ERASED_AT = (
     "SELECT erased_at FROM fact WHERE id = ?1"
     " UNION ALL SELECT ts FROM transactions WHERE subject = ?1 AND kind = 'erase'"
 )
+_RENAMES = (
+    "SELECT t.subject, t.project, l.origin, t.idx FROM main.transactions AS t"
+    " LEFT JOIN main.ledger_log AS l ON l.id = t.log WHERE t.kind = 'rename' ORDER BY t.ts, t.log, t.idx"
+)
 _RECORDED = "SELECT 1 FROM fact WHERE id = ?1 UNION ALL SELECT 1 FROM transactions WHERE subject = ?1"
 
 
@@ -138,6 +142,15 @@ class Side:
         names = select_ids(self.backup, "SELECT name FROM project")
         renamed = {projects.follow_renames(self.current, name): name for name in names}
         return {new: old for new, old in renamed.items() if new not in names}
+
+    def list_later_renames(self, *, only_unsent: bool = False) -> list[tuple[str, str]]:
+        """List the old and the new name of each rename since the backup, oldest first."""
+        if not self.is_restored or self.backup is None or self.current is None or self.is_other_memory:
+            return []
+        saved = set(self.backup.execute(_RENAMES))
+        rows: Any = (row for row in self.current.execute(_RENAMES).fetchall() if row not in saved)
+        sent = self.hub_sizes if only_unsent else {}
+        return [(old, new) for old, new, origin, idx in rows if idx >= sent.get(origin, 0)]
 
     @cached_property
     def hub_sizes(self) -> dict[str, int]:
@@ -272,11 +285,13 @@ class Side:
 class LaterChanges:
     """The changes to both databases since the backup. With `is_remote`, the shared facts are on a server."""
 
-    def __init__(self, shared: Side, private: Side, *, is_remote: bool, switches: set[str]) -> None:
+    def __init__(self, shared: Side, private: Side, *, is_remote: bool, has_hub: bool, switches: set[str]) -> None:
         """`switches` are those of `private_record` that may be on."""
         self.shared = shared
         self.private = private
         self._is_remote = is_remote
+        # A hub or server goes on using a project's new name, so the facts on this machine must keep it too.
+        self._keeps_renames = is_remote or has_hub
         # Facts that were either made private or forgotten. Only the lost private database could tell.
         self.doubtful = self._list_doubtful(switches)
 
@@ -284,13 +299,35 @@ class LaterChanges:
     def has_foreign_marks(self) -> bool:
         return self.shared.has_foreign_marks or self.private.has_foreign_marks
 
-    def map_former_projects(self) -> dict[str, str]:
-        """Map the projects whose renaming the restore undoes to their old names. One may have only private facts."""
+    @cached_property
+    def former_projects(self) -> dict[str, str]:
+        """The projects whose renaming the restore undoes, with their old names. One may have only private facts."""
+        if self._keeps_renames:
+            undone: dict[str, str] = {}
+            for old, new in self.shared.list_later_renames(only_unsent=True):
+                if self.shared.backup is not None and not projects.has_facts(self.shared.backup, new):
+                    undone[new] = undone.pop(old, old)
+            return undone
         names = self.private.former_projects
         kept = self.shared.current
         if kept is not None and not self.shared.is_restored:
             names = {new: old for new, old in names.items() if projects.follow_renames(kept, old) == old}
         return names | self.shared.former_projects
+
+    @property
+    def may_lack_renames(self) -> bool:
+        """True if the restore may undo a rename whose record was lost."""
+        return self.shared.is_restored and any(
+            side.is_restored and (side.current is None or "transactions" in side.lost)
+            for side in (self.shared, self.private)
+        )
+
+    def list_kept_private_renames(self) -> list[tuple[str, str]]:
+        """List the renames to repeat in the private database. No sync would, if the project had no shared facts yet."""
+        if not self._keeps_renames:
+            return []
+        undone = self.shared.list_later_renames(only_unsent=True)
+        return [rename for rename in self.private.list_later_renames() if rename not in undone]
 
     def list_moved(self) -> list[str]:
         """List the backup's shared facts that have since moved to the private database."""

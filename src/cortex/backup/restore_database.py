@@ -177,7 +177,9 @@ def stage_restore(
             _read_current(staging, database)
         with ExitStack() as stack:
             sides = [_open_side(staging, stack, database) for database in (shared, private)]
-            later = LaterChanges(*sides, is_remote=settings.url is not None, switches=_guess_switches(settings))
+            later = LaterChanges(
+                *sides, is_remote=settings.url is not None, has_hub=options.has_hub, switches=_guess_switches(settings)
+            )
             notes += _describe_unknown_changes(later)
             warnings = [] if options.restore_forgotten else _warn_of_doubtful_shares(settings, later)
             notes += staged_following.stage_following(staging, settings, state_files, later)

@@ -63,10 +63,10 @@ def _stage_folder(staging: Staging, folder: Path, saved: Mapping[Path, bytes], l
     current = _decode_list(_read_file(folder / _LIST))
     side = later.shared if later.shared.is_restored else later.private
     in_backup = _decode_list(saved.get(folder / _LIST, b"[]"))
-    former_names = later.map_former_projects()
-    if later.shared.is_restored and later.shared.current is None:  # only the two lists still show a later rename
+    former_names = later.former_projects
+    if later.may_lack_renames:  # only the two lists still show them
         projects = {one.id: one.project for one in in_backup or ()}
-        former_names = {one.project: projects[one.id] for one in current or () if one.id in projects}
+        former_names = former_names | {one.project: projects[one.id] for one in current or () if one.id in projects}
     listed = [structs.replace(one, project=former_names.get(one.project, one.project)) for one in current or ()]
     moved = later.map_moved_documents() if listed else {}
     for source in listed:

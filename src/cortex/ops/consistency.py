@@ -11,6 +11,7 @@ from cortex.errors import Unavailable
 from cortex.memory.project_location import may_follow_files
 from cortex.ops import journal
 from cortex.ops.context import Context
+from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Operation
 from cortex.settings import Settings
 
@@ -27,6 +28,7 @@ Consistency = Annotated[
 
 # Votes are validated when they are applied, so they need no extra round trip to the cluster.
 _VOTES = frozenset({"vote.cast", "vote.cast_batch"})
+_IMPORTS = frozenset({"transfer.import", "team.update"})
 
 # The operations that `ingest/following` adds steps to. The first also look at imported files that are not followed.
 _ABOUT_FILES = frozenset({"node.doctor", "memory.audit"})
@@ -55,6 +57,31 @@ async def catch_up_if_needed(ctx: Context, operation: Operation, request: Struct
         await ctx.journal.catch_up()
     elif operation.order == "consensus" and operation.name not in _VOTES:
         await refresh_view(ctx)
+    elif operation.name in _IMPORTS:
+        await sync_after_restore(ctx)
+
+
+async def is_behind_hub(ctx: Context) -> bool:
+    """Check whether this is a device that has not synced since it was restored."""
+    if not ctx.settings.hub_file.exists():
+        return False
+    return await ctx.database.read(lambda tx: hub_state.read_value(tx, hub_state.RESTORED)) is not None
+
+
+async def sync_after_restore(ctx: Context) -> None:
+    """Sync a restored device before it imports files, or raise Unavailable.
+
+    The hub has the entries that were imported since the backup, with their pins and corrections. An import would store
+    them a second time without those.
+    """
+    if not await is_behind_hub(ctx):
+        return
+    await ctx.sync.confirm_changes()
+    if await is_behind_hub(ctx):
+        raise Unavailable(
+            "cannot import files: this device has not synced with its hub since it was restored",
+            "run `cortex hub sync`, or `cortex hub unset` if the hub is gone",
+        )
 
 
 async def refresh_view(ctx: Context) -> bool:

@@ -115,14 +115,16 @@ def _resume_work(world: World, *, may_lack_removals: bool = False) -> None:
         sync_and_check(world)
 
 
-@action(when=lambda world: world.backup)
-def restore(world: World) -> None:
+@action(when=lambda world: world.backup, reads_first=(False, True))
+def restore(world: World, *, reads_first: bool) -> None:
     _stop_work(world)
     code, output = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
     if _splits_project(world):
         assert (1, True) == (code, "project rename" in output), f"STRANDED: {output}"
     else:
         assert code == 0, f"REFUSED: {output}"
+    if reads_first and world.hub is not None:  # before the sync has brought back the newer facts
+        world.memory.list_facts(all_projects=True)
     _resume_work(world)
 
 

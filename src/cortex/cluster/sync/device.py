@@ -35,7 +35,7 @@ from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory import lookup, projects
 from cortex.memory.project_location import may_follow_files
 from cortex.ops.client import vote_signing
-from cortex.ops.consistency import is_linearizable
+from cortex.ops.consistency import is_behind_hub, is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.node_state import hub_state
@@ -134,6 +134,7 @@ class DeviceLoop(SyncLoop):
             from cortex.ingest.following import exposed  # most memories follow no files
 
             await exposed.withhold_unsent(ctx, info.have)
+        is_restored = await is_behind_hub(ctx)
         known_renames = await ctx.database.read(projects.list_renames)
         try:
             await round_.run(self._prepare_message)
@@ -142,6 +143,8 @@ class DeviceLoop(SyncLoop):
             if info != await ctx.database.read(hub_state.read_info):
                 await ctx.database.write(lambda tx: hub_state.write_info(tx, info))
         await renames.follow_local_renames(ctx, known_renames)
+        if is_restored:
+            await ctx.database.write(partial(hub_state.delete_value, name=hub_state.RESTORED))
         while batches := await ballot_queue.load_next_batches(ctx, info.votes_log, last_vote):
             if not await self._send_votes(round_, batches):
                 break
@@ -286,7 +289,7 @@ class DeviceLoop(SyncLoop):
 
 def _record_success(tx: Tx, at: str) -> None:
     hub_state.write_value(tx, "synced_at", at)
-    tx.execute("DELETE FROM hub_state WHERE name = ?", (hub_state.REFUSAL,))
+    hub_state.delete_value(tx, hub_state.REFUSAL)
 
 
 def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:

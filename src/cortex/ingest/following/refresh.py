@@ -22,7 +22,7 @@ from cortex.importers.following.stamps import Stamps
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory.team import TEAM_FOLDER
-from cortex.ops.consistency import suspend_following
+from cortex.ops.consistency import suspend_following, sync_after_restore
 from cortex.ops.context import Context
 from cortex.ops.permissions import EVERYTHING
 from cortex.settings import Settings
@@ -48,6 +48,11 @@ async def refresh_sources(
 ) -> list[FollowedSource]:
     """Import sources again. Return those that stay due, because time ran out or the memory could not be written."""
     deadline = time.monotonic() + seconds
+    if due and access.local is not None:
+        try:
+            await sync_after_restore(access.local)
+        except Unavailable:
+            return list(due)
     left = []
     for source in await _order_sources(access, due):
         try:

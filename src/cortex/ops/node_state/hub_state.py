@@ -14,6 +14,8 @@ from cortex.settings import Settings
 
 # The `hub_state` row that holds the hub's last refusal. The next successful sync deletes it.
 REFUSAL = "refusal"
+# The row that a restore writes on a device. It is deleted once the device has received the hub's newer facts.
+RESTORED = "restored"
 
 
 class HubInfo(Struct, frozen=True, kw_only=True):
@@ -41,6 +43,10 @@ def read_value(tx: Tx, name: str) -> str | None:
 
 def write_value(tx: Tx, name: str, text: str) -> None:
     tx.execute("INSERT OR REPLACE INTO hub_state VALUES (?, ?)", (name, text))
+
+
+def delete_value(tx: Tx, name: str) -> None:
+    tx.execute("DELETE FROM hub_state WHERE name = ?", (name,))
 
 
 def read_info(tx: Tx) -> HubInfo | None:
