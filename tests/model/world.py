@@ -54,7 +54,7 @@ class Backup:
     states: dict[Statement, State]
     project: str
     export: Path | None
-    removals: int
+    decisions: int
     has_private: bool
     is_user_private: bool
 
@@ -79,8 +79,8 @@ class World:
         self.backup: Backup | None = None
         self.export: Path | None = None
         self.is_user_private = False
-        # The number of retractions and erasures so far.
-        self.removals = 0
+        # The number of retractions, erasures and hand-overs to the team. They are lost with a deleted database.
+        self.decisions = 0
         # True once Cortex has reported a loss after which the model cannot predict the facts.
         self.is_over = False
         self._memory: Any = None

@@ -72,7 +72,7 @@ def unpin(world: World, statement: Statement) -> None:
 def retract(world: World, statement: Statement) -> None:
     world.memory.retract(statement.id)
     statement.retract()
-    world.removals += 1
+    world.decisions += 1
 
 
 @action(statements(lambda each: each.state.ids), weight=3, version=("newest", "newest", "oldest"))
@@ -82,7 +82,7 @@ def forget(world: World, statement: Statement, version: str) -> None:
     if receipt.state == "scrubbed":  # not even a `.bak` copy may have the text
         require_absent("ALL-CLEAR", set(statement.state.history), scan_folder(world.state_folder, with_copies=True))
     world.expected.forget(statement)
-    world.removals += 1
+    world.decisions += 1
 
 
 @action(when=current(), method=("forget_many", "retract_many"))
@@ -94,7 +94,7 @@ def remove_several(world: World, method: str) -> None:
             world.expected.forget(statement)
         else:
             statement.retract()
-    world.removals += 1
+    world.decisions += 1
 
 
 @action(current())
@@ -102,7 +102,7 @@ def forget_by_tag(world: World, statement: Statement) -> None:
     world.memory.revise(statement.id, tags=["scratch"])
     world.memory.forget_tagged(["scratch"], all_projects=True, yes=True)
     world.expected.forget(statement)
-    world.removals += 1
+    world.decisions += 1
 
 
 @action(is_private=(False, True))
@@ -144,7 +144,7 @@ def review(world: World, statement: Statement, decision: str, *, undo: bool) -> 
     result = world.memory.review_decide([item.id], decision, text=text)
     assert result.ok, f"REFUSED: {result}"
     if not undo:
-        world.removals += decision == "retract"
+        world.decisions += decision == "retract"
         return
     check_laptop(world)
     result = world.memory.review_undo()

@@ -62,7 +62,7 @@ def edit_published_entry_and_forget(world: World, statement: Statement, version:
     world.memory.forget(edited[0] if version == "private" else statement.id)
     world.expected.follow_file(statement)
     world.expected.forget(statement)
-    world.removals += 1
+    world.decisions += 1
 
 
 def _is_dismissed_note(statement: Statement) -> bool:
@@ -195,6 +195,7 @@ def share_with_team(world: World, statement: Statement) -> None:
     for other in team.list_statements():
         if team.names[other] == path.name:  # a replacement takes over the file of the fact that it replaced
             other.in_file = ()
+    world.decisions += 1
     statement.origin = team.name
     statement.in_file = statement.state.markers
     statement.change(imported=statement.in_file, is_adopted=False)

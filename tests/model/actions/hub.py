@@ -35,7 +35,7 @@ def change_on_hub(world: World, statement: Statement, change: str) -> None:
     else:
         world.colleague.retract(statement.id)
         statement.retract()
-        world.removals += 1
+        world.decisions += 1
     sync_and_check(world)
 
 
@@ -47,7 +47,7 @@ def forget_on_hub(world: World, statement: Statement) -> None:
         sync_hub(world)
     world.colleague.forget(known[0] if known else statement.id)
     world.expected.forget(statement)
-    world.removals += 1
+    world.decisions += 1
     sync_and_check(world)
 
 

@@ -33,7 +33,7 @@ def back_up(world: World, *, is_encrypted: bool) -> None:
         states={statement: statement.state for statement in world.expected.statements},
         project=world.project,
         export=world.export,
-        removals=world.removals,
+        decisions=world.decisions,
         has_private=world.private_db.exists(),
         is_user_private=world.is_user_private,
     )
@@ -93,10 +93,10 @@ def _splits_project(world: World) -> bool:
     return is_renamed and not world.backup.has_private and any(each.state.ids for each in private)
 
 
-def _resume_work(world: World, *, may_lack_removals: bool = False) -> None:
+def _resume_work(world: World, *, may_lack_decisions: bool = False) -> None:
     backup = world.backup
     assert backup is not None
-    if may_lack_removals and backup.removals != world.removals:
+    if may_lack_decisions and backup.decisions != world.decisions:
         unchanged = [each for each in world.expected.list_current() if each.state == backup.states.get(each)]
         require_none("LOST", {each.state.markers for each in unchanged} - list_facts(world.memory).keys())
         world.is_over = True
@@ -146,7 +146,7 @@ def restore_damaged_database(world: World, database: Path, table: int) -> None:
     _stop_work(world)
     _destroy_root_page(database, table)
     code, _ = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
-    _resume_work(world, may_lack_removals=code == 1)
+    _resume_work(world, may_lack_decisions=code == 1)
 
 
 @action(list_saved_databases)
@@ -155,7 +155,7 @@ def restore_deleted_database(world: World, database: Path) -> None:
     for suffix in ("", "-wal", "-shm"):
         Path(f"{database}{suffix}").unlink(missing_ok=True)
     world.run_command("restore", world.backup.path, exit_codes=(0, 1))
-    _resume_work(world, may_lack_removals=True)
+    _resume_work(world, may_lack_decisions=True)
 
 
 @action(when=lambda world: world.backup)
