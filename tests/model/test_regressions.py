@@ -4,6 +4,15 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a private replacement stays if a device cannot tell what its hub has": """
+        start(has_hub=True); store(); back_up(); replace(is_private=True); restore_deleted_database()
+    """,
+    "private files are not imported twice after a rename and the loss of the shared database": """
+        start(sources=('diary',), has_hub=True); back_up(); rename_project(); restore_deleted_database()
+    """,
+    "a restore undoes renames of which each database knows only some": """
+        start(sources=('diary',)); back_up(); rename_project(); store(); rename_project(); restore()
+    """,
     "a restored device syncs before it reads its files again": """
         start(sources=('notes', 'team'), has_hub=True); back_up(); add_entry(); revise(); add_entry(pick=1); revise()
         restore(reads_first=True); edit_entry(); forget()

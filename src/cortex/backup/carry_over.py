@@ -96,7 +96,9 @@ class CarryOver:
         self._tx = tx
         self._later = later
         self._side = side
-        self._former_projects = later.former_projects  # read before the backup's copy changes
+        # These are read before either copy changes.
+        self._former_projects = later.former_projects
+        self._kept_renames = later.kept_private_renames
         self._moved: dict[str, list[Fact]] = {}
         self._erasures: list[str] = []
         self._removals: list[Removal] = []
@@ -169,7 +171,7 @@ class CarryOver:
 
     def _repeat_renames(self, tx: Tx) -> None:
         """Repeat renames, but not a merge of two projects, which only a restore can undo."""
-        for old, new in self._later.list_kept_private_renames():
+        for old, new in self._kept_renames:
             if projects.find_number(tx, old) is not None and projects.find_number(tx, new) is None:
                 self._record_change(tx, partial(projects.rename, old=old, new=new))
 

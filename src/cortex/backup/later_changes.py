@@ -57,7 +57,12 @@ _ERASED_AT = (
 )
 _RENAMES = (
     "SELECT t.subject, t.project, l.origin, t.idx FROM main.transactions AS t"
-    " LEFT JOIN main.ledger_log AS l ON l.id = t.log WHERE t.kind = 'rename' ORDER BY t.ts, t.log, t.idx"
+    " JOIN main.ledger_log AS l ON l.id = t.log WHERE t.kind = 'rename' ORDER BY t.ts, t.log, t.idx"
+)
+_MOVED_PROJECTS = (
+    "SELECT DISTINCT old.name, new.name FROM main.fact AS b JOIN replaced.fact AS c USING (id)"
+    " JOIN main.project AS old ON old.id = b.project_id JOIN replaced.project AS new ON new.id = c.project_id"
+    " WHERE old.name <> new.name"
 )
 _RECORDED = "SELECT 1 FROM fact WHERE id = ?1 UNION ALL SELECT 1 FROM transactions WHERE subject = ?1"
 
@@ -134,19 +139,20 @@ class Side:
         """True if the database that the backup was made from is not on this machine."""
         return self.current is None or self.is_other_memory
 
-    @cached_property
-    def former_projects(self) -> dict[str, str]:
-        """The projects that were renamed since the backup, with the names that the restore gives them back."""
-        if not self.is_restored or self.current is None:
-            return {}
+    def map_former_projects(self, *, only_unsent: bool = False) -> dict[str, str]:
+        """Map the projects that were renamed since the backup to their earlier names. A merged one has none."""
+        former: dict[str, str] = {}
+        for old, new in self.list_later_renames(only_unsent=only_unsent):
+            former[new] = former.pop(old, old)
         names = select_ids(self.backup, "SELECT name FROM project")
-        renamed = {projects.follow_renames(self.current, name): name for name in names}
-        return {new: old for new, old in renamed.items() if new not in names}
+        return {new: old for new, old in former.items() if new not in names}
 
     def list_later_renames(self, *, only_unsent: bool = False) -> list[tuple[str, str]]:
         """List the old and the new name of each rename since the backup, oldest first."""
         if not self.is_restored or self.backup is None or self.current is None or self.is_other_memory:
             return []
+        if self.lost & {"transactions", "ledger_log"}:
+            return [(str(old), str(new)) for old, new in self.backup.execute(_MOVED_PROJECTS)]
         saved = set(self.backup.execute(_RENAMES))
         rows: Any = (row for row in self.current.execute(_RENAMES).fetchall() if row not in saved)
         sent = self.hub_sizes if only_unsent else {}
@@ -291,7 +297,8 @@ class LaterChanges:
         self.private = private
         self._is_remote = is_remote
         # A hub or server goes on using a project's new name, so the facts on this machine must keep it too.
-        self._keeps_renames = is_remote or has_hub
+        self._keeps_renames = (is_remote or has_hub) and not self.may_lack_renames
+        self._has_hub = has_hub
         # Facts that were either made private or forgotten. Only the lost private database could tell.
         self.doubtful = self._list_doubtful(switches)
 
@@ -303,31 +310,39 @@ class LaterChanges:
     def former_projects(self) -> dict[str, str]:
         """The projects whose renaming the restore undoes, with their old names. One may have only private facts."""
         if self._keeps_renames:
-            undone: dict[str, str] = {}
-            for old, new in self.shared.list_later_renames(only_unsent=True):
-                if self.shared.backup is not None and not projects.has_facts(self.shared.backup, new):
-                    undone[new] = undone.pop(old, old)
-            return undone
-        names = self.private.former_projects
+            return self.shared.map_former_projects(only_unsent=True)
+        names = self.private.map_former_projects()
         kept = self.shared.current
         if kept is not None and not self.shared.is_restored:
             names = {new: old for new, old in names.items() if projects.follow_renames(kept, old) == old}
-        return names | self.shared.former_projects
+        # A rename skips a database that has no facts of the project, so each may know only a part of a series.
+        sides = (self.shared, self.private)
+        saved = {name for side in sides for name in select_ids(side.backup, "SELECT name FROM project")}
+        earlier = {new: old for side in sides for old, new in side.list_later_renames()}
+        former = {}
+        for new, old in (names | self.shared.map_former_projects()).items():
+            name = old
+            steps = dict(earlier)
+            while name not in saved and name in steps:
+                name = steps.pop(name)
+            if name in saved:
+                former[new] = name
+        return former
 
     @property
     def may_lack_renames(self) -> bool:
-        """True if the restore may undo a rename whose record was lost."""
-        return self.shared.is_restored and any(
-            side.is_restored and (side.current is None or "transactions" in side.lost)
-            for side in (self.shared, self.private)
-        )
+        """True if the restore may undo a rename that was recorded in a deleted database."""
+        is_deleted = any(side.is_restored and side.current is None for side in (self.shared, self.private))
+        return self.shared.is_restored and is_deleted
 
-    def list_kept_private_renames(self) -> list[tuple[str, str]]:
-        """List the renames to repeat in the private database. No sync would, if the project had no shared facts yet."""
+    @cached_property
+    def kept_private_renames(self) -> list[tuple[str, str]]:
+        """The renames to repeat in the private database. No sync would, if the project had no shared facts yet."""
         if not self._keeps_renames:
             return []
-        undone = self.shared.list_later_renames(only_unsent=True)
-        return [rename for rename in self.private.list_later_renames() if rename not in undone]
+        undone = {old for old, _ in self.shared.list_later_renames(only_unsent=True)}
+        renames = self.private.list_later_renames()
+        return [(old, self.former_projects.get(new, new)) for old, new in renames if old not in undone]
 
     def list_moved(self) -> list[str]:
         """List the backup's shared facts that have since moved to the private database."""
@@ -599,7 +614,7 @@ class LaterChanges:
                 new.id
                 for new in side.list_newer()
                 if isinstance(replaced := new.read_meta(replacements.REPLACES_SHARED), list)
-                if not other.is_restored or any(other.may_have_synced(str(old)) for old in replaced)
+                if not other.is_restored or any(self._may_have_synced(str(old)) for old in replaced)
             ]
         elif other.is_restored:
             wanted = sorted(self._team_shares)
@@ -617,6 +632,11 @@ class LaterChanges:
             halves.append(last.id)
             wanted.append(str(last.read_meta(replacements.REPLACED_BY)))
         return halves
+
+    def _may_have_synced(self, fact_id: str) -> bool:
+        shared = self.shared
+        is_unknown = shared.current is None or bool(shared.lost & {"hub_state", "ledger_log", "revision"})
+        return (self._has_hub and is_unknown) or shared.may_have_synced(fact_id)
 
     def list_stranded(self, side: Side) -> list[str]:
         """List the backup's facts in the database that is not restored, if their other halves were lost with `side`."""

@@ -156,6 +156,9 @@ def review(world: World, statement: Statement, decision: str, *, undo: bool) -> 
 def rename_project(world: World) -> None:
     name = f"shop{world.expected.take_number()}"
     world.memory.rename_project(world.project, name)
+    has_shared = any(not each.state.is_private for each in world.expected.list_current())
+    if world.hub is not None and not has_shared:  # the hub cannot repeat this rename after a restore
+        world.decisions += 1
     world.use_project(name)
 
 

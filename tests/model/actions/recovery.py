@@ -78,6 +78,8 @@ def _expect_backup(world: World, backup: Backup) -> None:
             source = world.sources.get(statement.origin)
             absent = State(is_private=source.is_private if source else is_private)
             world.expected.roll_back(statement, backup.states.get(statement, absent))
+            if source and statement.state.status == "forgotten":  # its sharing is forgotten too
+                statement.change(is_private=source.is_private)
             if statement in still_replaced and statement.is_current:
                 statement.change(status="replaced")
             world.expected.follow_file(statement)
