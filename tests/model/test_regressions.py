@@ -4,6 +4,10 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "an entry stays replaced by a surviving fact although its file was edited": """
+        start(sources=('notes',)); back_up(); replace(is_private=True); edit_entry(); restore()
+        start(sources=('team',)); back_up(); replace(is_private=True); edit_entry(); restore()
+    """,
     "a private replacement stays if a device cannot tell what its hub has": """
         start(has_hub=True); store(); back_up(); replace(is_private=True); restore_deleted_database()
     """,

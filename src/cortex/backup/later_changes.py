@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 import msgspec
@@ -522,6 +523,8 @@ class LaterChanges:
         now = read_version(own.current, old.id)
         if now is not None and now.has_ended() and not now.retired_at and _is_shadowed(own.backup, old):
             return Removal(old.id, now.valid_until)  # Otherwise it would return if its key's newer value is removed.
+        if (replaced := self._find_replaced_version(own, old)) is not None:
+            return Removal(old.id, replaced.valid_until, replaced.read_meta(replacements.REPLACED_BY))
         side, last_id = self._follow_history(own, old.id)
         if side.current is None or (last_id != old.id and old.has_ended()):
             return None
@@ -540,13 +543,27 @@ class LaterChanges:
         is_later_end = last.recorded_at > old.recorded_at and str(last.valid_until) > old.valid_from
         if not (last.has_ended() and is_later_end) or old.has_ended():
             return None
-        link = last.read_meta(replacements.REPLACED_BY)
-        if isinstance(link, str):
-            is_whole = last_id == old.id and self._has_surviving_replacement(last)
-            return Removal(old.id, last.valid_until, link) if is_whole else None
+        if isinstance(last.read_meta(replacements.REPLACED_BY), str):
+            return None  # The restore drops the fact that replaced it.
         if (last.project_id, "key", last.key) in side.newer_labels and last_id == old.id:
             return None
         return Removal(old.id, last.valid_until, is_imported=is_imported)
+
+    def _find_replaced_version(self, side: Side, old: Version) -> Version | None:
+        """Return the revision that ended a fact, if its replacement survives. Its file may have been edited since."""
+        now = read_version(side.current, old.id)
+        if side.current is None or now is None or now.retired_at or old.has_ended():
+            return None
+        candidates = [now]
+        if now.read_meta(team.META_KEY):  # An edited team file brings back the same fact, with only its new text.
+            rows = side.current.execute(f"{_VERSIONS} WHERE r.fact_id = ? ORDER BY r.number", (old.id,))
+            pairs = pairwise(map(Version._make, rows))
+            candidates += [one for one, following in pairs if one.content != following.content]
+        for one in candidates:
+            is_later_end = one.recorded_at > old.recorded_at and str(one.valid_until) > old.valid_from
+            if one.has_ended() and is_later_end and self._has_surviving_replacement(one):
+                return one
+        return None
 
     def _follow_history(self, side: Side, fact_id: str) -> tuple[Side, str]:
         """Follow a statement through the versions that the restore drops, and return the last one."""
