@@ -474,7 +474,8 @@ def test_an_edit_after_a_share_is_marked_until_it_is_shared(memory: Any) -> None
 
 def forget_on_hub(hub: Site) -> None:
     with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["write"])) as client:
-        client.forget(*import_office(client, opens_at(8)))
+        (fact_id,) = import_office(client, opens_at(8))
+    hub.call(ForgetFact(id=fact_id))  # the client would leave marks on this machine
 
 
 @pytest.mark.parametrize("hour", [8, 9])

@@ -353,6 +353,36 @@ def test_discovery_updates_notes_that_hooks_captured(ana: Teammate) -> None:
     assert ana.list_texts() == ["The build needs Node 22.", "The tests need Redis 7."]
 
 
+def save_note(mate: Teammate, text: str) -> None:
+    write_note(mate, "office.md", text)
+    event = json.dumps({"session_id": "1", "cwd": str(mate.clone)}).encode()
+    with mate.at_work():
+        memory_folders.queue_changes(events.read("claude-code", "Stop", event, {}), {}, always=True)
+        assert not save.save_waiting(mate.home / ".cortex")
+
+
+@on_both
+@pytest.mark.parametrize("removal", [("retract",), ("forget", "--yes")])
+def test_note_that_a_colleague_removed_stays_out(
+    ana: Teammate, node: Node, role: str, word: str, removal: tuple[str, ...]
+) -> None:
+    connect(ana, node, role)
+    save_note(ana, f"Orlo has {word}. The office opens at 8.")
+    ana.run("private", "share", find_id(ana, word))
+    sync(ana)
+    ana.run(*removal, find_id(ana, word), "--db", str(node.db))
+    sync(ana)
+    save_note(ana, f"Orlo has {word}. The office opens at 10.")
+    assert word not in str(ana.list_texts())
+    if "retract" in removal:  # a forgotten note stays out as a whole
+        assert find_id(ana, "opens at 10")
+
+
+def test_notes_follow_the_privacy_rule_of_files(ana: Teammate) -> None:
+    save_note(ana, "Sign with Key<Private> only.")
+    assert ana.list_texts() == ["Sign with Key<Private> only."]
+
+
 def test_mcp_server_of_a_client_outlives_a_loss(ana: Teammate, node: Node, word: str) -> None:
     connect(ana, node, "client")
     ana.run("private", "enable")

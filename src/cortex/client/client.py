@@ -214,7 +214,7 @@ class Client:
         if not (self._may_route and (creates or self._settings.private_db.exists())):
             if isinstance(checked, SharePrivate):
                 refuse_unknown(checked.ids[0])
-            return cast("Struct", await self._call_node(checked, progress=progress, emit=emit))
+            return await self._call_without_private(checked, partial(self._call_node, progress=progress, emit=emit))
         face = self._face if private is None else private.caller.face
         if isinstance(checked, StoreFact) and checked.detect_preference is None and face == "mcp":
             # the server sees a REST request, not an MCP call
@@ -229,6 +229,21 @@ class Client:
             operation = BY_REQUEST[type(checked)]
             damage = await missing_private.require_damage(self._settings, error, operation, checked, self._project)
         return cast("Struct", await missing_private.route_around(damage, operation, checked, self._project, on_node))
+
+    async def _call_without_private(self, request: Any, on_node: Callable[[Any], Awaitable[Struct]]) -> Struct:
+        """Run a request on the server. Forgetting a file's entry creates the private database, for its marks."""
+        if not (self._may_route and BY_REQUEST[type(request)].name.startswith("fact.forget")):
+            return await on_node(request)
+        from cortex.ops.private import forgetting  # only an erasure needs it
+
+        private = None
+        # The erasure reports the server's errors. A machine that cannot create the database imports nothing privately.
+        with contextlib.suppress(CortexError):
+            if ids := await forgetting.list_imported(on_node, request):
+                private = await self._open_private()
+        if private is None:
+            return await on_node(request)
+        return cast("Struct", await forgetting.erase_on_server(private, on_node, request, ids))
 
     def _erases_local_text(self, request: Any) -> bool:
         """Check whether a request erases facts whose text may wait in the save queue or return from a followed file."""

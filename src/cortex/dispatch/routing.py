@@ -97,9 +97,9 @@ async def _record_episode(both: BothFiles, request: Any) -> Any:
 async def _import(both: BothFiles, request: Any) -> Any:
     if request.private:
         if both.is_remote and not request.dry_run:
-            from cortex.ops.private.forgetting import note_forgotten_shares  # imported late for fast start-up
+            from cortex.ops.private.forgetting import check_shares  # imported late for fast start-up
 
-            await note_forgotten_shares(both)
+            await check_shares(both.ctx, both.shared)
         return await both.private(request)
     if request.all_projects and both.is_remote and both.keeps_user:
         # The server reads the files, so `user` facts in them could not be kept private.

@@ -78,11 +78,11 @@ def find_ignored(paths: Sequence[Path], home: Path) -> list[Path]:
     return ignored
 
 
-def remove_marked_text(text: str) -> str:
+def remove_marked_text(text: str, gap: str = "") -> str:
     """Return a document without its `<private>` parts. A tag without its partner hides everything on that side."""
     if _TAG.search(text) is None:
         return text
-    return private_text.split_private(_mask_mentions(text), gap="")[0].replace(_MASK, "<")
+    return private_text.split_private(_mask_mentions(text), gap)[0].replace(_MASK, "<")
 
 
 def has_unmatched_tag(text: str) -> bool:

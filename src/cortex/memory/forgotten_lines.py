@@ -9,6 +9,9 @@ line is held back depends on where it turns up:
 - Elsewhere in the project: if it is a whole, distinctive line that no current fact has.
 
 Headings are not lines. These rules keep boilerplate and common cell values in the entries that were not forgotten.
+
+Sharing a private fact erases it too, and leaves the same marks. If a person dismisses the shared fact, they keep its
+lines out of the private database.
 """
 
 import hashlib
@@ -25,7 +28,7 @@ from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory import captured, histories, import_marks, lookup, projects, record_values, slots, team, text_lines
 from cortex.memory.import_marks import FilePart
 from cortex.memory.marks import was_marked
-from cortex.memory.model import RevisionContent
+from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text
@@ -36,8 +39,12 @@ if TYPE_CHECKING:
 # A phrase of this length is held back even inside a longer sentence of another document.
 _QUOTE_WORDS_MIN = 6
 _RARE_VALUE_MAX = 20
+# A client's mark for a private fact whose shared fact was dismissed on the server.
+_DISMISSED = b"dismissed"
 # `meta` keys that say where an entry is, rather than what it states.
 _POSITION_KEYS = ("path", "imported")
+DELETE_MARK = "DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?"
+_INSERT = "INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)"
 _REVISIONS = f"SELECT r.log, r.idx, {import_marks.COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number"
 _BY_PHRASE = "revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid WHERE revision_fts MATCH :wanted"
 # The full-text index splits and folds other scripts differently.
@@ -78,6 +85,19 @@ def mark_shared_entries(tx: Tx, key: "NodeKey", entries: Iterable[tuple[str, Rev
             store_marks(tx, secret, private_id, [FilePart.from_revision(new)])
 
 
+def is_dismissed(fact: Fact, now: str) -> bool:
+    """Check whether a fact's latest revision was retracted, or has ended it."""
+    has_ended = fact.revision > 1 and fact.valid_until is not None and fact.valid_until <= max(now, fact.recorded_at)
+    return has_ended or fact.retired_at is not None
+
+
+def mark_dismissed_shares(tx: Tx, dismissed: dict[str, bool]) -> None:
+    """Record in a client's private database which of these shared facts are dismissed."""
+    for shared_id, is_set in dismissed.items():
+        rows = [(_DISMISSED, private_id) for private_id in histories.list_private_ids(tx, shared_id)]
+        tx.executemany(_INSERT if is_set else DELETE_MARK, rows)
+
+
 def _mark_held_back(tx: Tx, secret: bytes, fact_id: str, parts: list[FilePart]) -> None:
     """Mark only the lines that the hub left out when it stored the rest of a fact under a new id."""
     if lookup.get_current(tx, fact_id).valid_until is not None:  # an ended fact has no copy to compare it with
@@ -90,12 +110,12 @@ def _mark_held_back(tx: Tx, secret: bytes, fact_id: str, parts: list[FilePart]) 
     for part in parts:
         kept += import_marks.compute_marks(secret, part)
         kept.append(_hash_cells(secret, record_values.collect_values(part.content)))
-    tx.executemany("DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?", [(mark, fact_id) for mark in kept])
+    tx.executemany(DELETE_MARK, [(mark, fact_id) for mark in kept])
 
 
 def store_marks(tx: Tx, secret: bytes, fact_id: str, parts: Iterable[FilePart]) -> None:
     marks = {mark for part in set(parts) for mark in _compute_marks(secret, part)}
-    tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", [(mark, fact_id) for mark in marks])
+    tx.executemany(_INSERT, [(mark, fact_id) for mark in marks])
 
 
 def list_phrases(part: FilePart) -> list[Words]:
@@ -166,6 +186,9 @@ class ForgottenLines:
         self._facts: dict[bytes, set[str]] = defaultdict(set)
         self._projects: dict[str, set[str] | None] = {}
         self._shared: dict[str, set[str]] = {}
+        self._dismissed: set[str] = set()
+        # Unsaved marks that `_learn_lines` added, each with its fact and the mark of the whole entry.
+        self.learned: list[tuple[bytes, str, bytes]] = []
         self._by_project: dict[tuple[bytes, str], set[str]] = {}
         self._holders: dict[tuple[Words, str], set[str]] = {}
         self._unindexed: dict[int, dict[str, str]] = {}
@@ -192,6 +215,25 @@ class ForgottenLines:
             elif project is not None:
                 self._projects[fact_id] = names[project]
 
+    def hold_dismissed_shares(self, private: Tx, shared: Tx | None) -> None:
+        """Also hold back the entries that were shared and then dismissed. Call it for a private destination."""
+        for fact_id, names in self._shared.items():
+            shared_id = histories.find_shared_id(private, fact_id)
+            if shared and shared_id and (ids := histories.list_versions(shared, shared_id)):
+                rows: list[Any] = shared.execute(_REVISIONS, (ids[-1],)).fetchall()
+                last = lookup.get_current(shared, ids[-1])
+                has_lapsed = last.retired_at is None and import_marks.is_import_entry(shared, *rows[-1][:2])
+                is_held = is_dismissed(last, self._now) and not has_lapsed
+            else:
+                is_held = fact_id in self._facts.get(_DISMISSED, ())
+            if is_held and names:
+                self._dismissed.add(fact_id)
+                self._projects[fact_id] = names
+
+    def is_only_dismissed(self, new: RevisionContent) -> bool:
+        """Check whether an entry is held back for dismissed shares alone."""
+        return bool(self._dismissed) and self.list_owners(new) <= self._dismissed
+
     def drop_foreign(self) -> None:
         """Ignore the marks of facts that these databases never had. On a client, those are the server's."""
         self._projects = {fact_id: names for fact_id, names in self._projects.items() if names is not None}
@@ -206,7 +248,9 @@ class ForgottenLines:
         if not self._projects:
             return new
         part = FilePart.from_revision(new)
-        if any(self._find(mark, new.project) for mark in import_marks.compute_marks(self._secret, part)):
+        whole = import_marks.compute_marks(self._secret, part)
+        if any(self._find(mark, new.project) for mark in whole):
+            self._learn_lines(part, whole[0], new.project)
             return None
         label, body = part.split_label()
         matches = list(self._match(body, new.project, is_record=part.is_record))
@@ -228,6 +272,19 @@ class ForgottenLines:
         tags = [tag for tag in msgspec.json.decode(new.tags) if f"#{tag}" in rest or f"#{tag}" not in body]
         meta = _remove_from_meta(new.meta, phrases)
         return structs.replace(new, content=label + rest, tags=msgspec.json.encode(tags).decode(), meta=meta)
+
+    def _learn_lines(self, part: FilePart, whole: bytes, project: str) -> None:
+        """Mark the lines of an entry of which an earlier Cortex version marked only the whole text."""
+        owners = self._find(whole, project)
+        for name in _name_entry(part):
+            owners = owners - self._find(_hash(self._secret, b"entry", [name]), project)
+        for words in list_phrases(part) if owners else ():
+            owners = owners - self._find(_hash(self._secret, b"line", words), project)
+        for fact_id in owners:
+            for mark in _compute_marks(self._secret, part):
+                self._facts.setdefault(mark, set()).add(fact_id)
+                self._find(mark, project).add(fact_id)
+                self.learned.append((mark, fact_id, whole))
 
     def has_entry(self, name: str, project: str) -> bool:
         """Check whether a fact of this entry was forgotten."""
@@ -320,12 +377,12 @@ class ForgottenLines:
             return False
         is_distinctive = text_lines.is_distinctive(match.words)
         if is_at(b"nearby", _name_surroundings(part)):
-            files = self._find_holders(tx, match.words, project)
+            files = self.find_holders(tx, match.words, project)
             return files.isdisjoint(part.list_files()) if is_distinctive else not files
         is_same = is_distinctive and (match.is_whole or length >= _QUOTE_WORDS_MIN)
-        return is_same and not self._find_holders(tx, match.words, project)
+        return is_same and not self.find_holders(tx, match.words, project)
 
-    def _find_holders(self, tx: Tx, words: Words, project: str) -> set[str]:
+    def find_holders(self, tx: Tx, words: Words, project: str) -> set[str]:
         """Return the files of the current sections that have a phrase, and "" if another current fact has it."""
         project_id = projects.find_number(tx, project)
         if project_id is None:

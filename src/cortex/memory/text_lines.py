@@ -1,6 +1,6 @@
 """Splitting of a fact's text into lines: sentences, list items, table rows and the cells of a record.
 
-A line is compared by its words alone, so wrapping, list markers, emphasis and letter case make no difference.
+A line is compared by its words and operators, so wrapping, list markers, emphasis and letter case do not count.
 """
 
 import re
@@ -25,9 +25,17 @@ _UNSPACED_WORD_CHARS = 1.6
 _WORD_PATTERN = rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+"
 _WORD = compile_lazily(_WORD_PATTERN)
 _ASCII_WORD = re.compile(r"(?:[^\W_]|(?<=\d)[.,:](?=\d))+")
-# A comparison sign is part of the next word. A plain ">" is left out, because it also marks quotations and ends tags.
-_SIGN = re.compile(r"[<>!]=|[≤≥≠]|<(?=[\s\d$€£]|-\d)")
-_SIGNED_WORD = compile_lazily(rf"(?:({_SIGN.pattern})\s*[$€£*_`\"'-]{{0,4}})?({_WORD_PATTERN})")
+# An operator is a word of its own if an operand follows. "=" and a dash count as punctuation, like a colon.
+_OPERATOR = (
+    r"(?:[<>!+*/%-]=|(?<=\s)==(?=[\s\d])|(?<=\w)==(?=\w)|&&|(?<= )\|\||[≤≥≠]|<(?=[\s\d$€£]|-\d)"
+    # These signs also mark quotations, lists and emphasis, so they need an operand on their left.
+    r"|(?:(?<=[\w)\]%*`:])|(?<=[\w)\]%*`:] ))[>+]|\A>(?= ?\d)|(?<=[\w)\]] )[*/%](?=\s)|(?<=\d)\*(?=\d)"
+    r"|(?<![^\s(=<>])-(?=\d))(?=\s*[$€£*_`\"'(-]{0,4}\w)"
+)
+_MAY_HAVE_OPERATOR = re.compile(r"[<>=+*/%&|≤≥≠]|-\d")
+_TAG = re.compile(r"<(/?[a-z][^<>\s]{0,200}(?: [^<>]{0,200}\")?)>")
+_WORD_OR_OPERATOR = compile_lazily(f"{_WORD_PATTERN}|{_OPERATOR}")
+_ASCII_WORD_OR_OPERATOR = compile_lazily(f"{_ASCII_WORD.pattern}|{_OPERATOR}")
 _ASCII_SIGNS = {"≤": "<=", "≥": ">=", "≠": "!="}
 _BULLET = r"(?:[-*+•]|\d{1,3}[.)]|#{1,6})[ \t]"
 _MARKER = re.compile(rf"[\s>]*(?:{_BULLET}\s*(?:\[[ xX]\] )?)?")
@@ -55,10 +63,11 @@ class Line(NamedTuple):
 
 def split_words(text: str) -> Words:
     folded = unicodedata.normalize("NFKC", text).casefold()
-    if not _SIGN.search(folded):
+    if not _MAY_HAVE_OPERATOR.search(folded):
         pattern = _ASCII_WORD if folded.isascii() else _WORD()
         return tuple(pattern.findall(folded))
-    return tuple(_ASCII_SIGNS.get(sign, sign) + word for sign, word in _SIGNED_WORD().findall(folded))
+    pattern = _ASCII_WORD_OR_OPERATOR() if folded.isascii() else _WORD_OR_OPERATOR()
+    return tuple(_ASCII_SIGNS.get(word, word) for word in pattern.findall(_TAG.sub(r" \1 ", folded)))
 
 
 def is_distinctive(words: Words) -> bool:

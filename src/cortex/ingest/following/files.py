@@ -37,6 +37,7 @@ from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.ingest.imports.import_sources import ImportTarget, sum_reports
 from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
+from cortex.ops.facts import holding_back
 from cortex.settings import document_naming
 from cortex.settings.document_naming import NamingContext, escape_name
 from cortex.settings.project_detection import USER, resolve_path
@@ -160,6 +161,8 @@ class _ChangedFiles:
         # Stamps expire if a file failed, and that file must be tried again.
         if before is None or before.expires_at or self._view.commit or run.is_requested or "name" in run.source.options:
             return []
+        if not before.version:  # see `_must_read_all`
+            return []
         edited, known = run.stamps.list_edited(before) or [], {file.path for file in run.state.files.values()}
         if not 0 < len(edited) <= _STEP_FILES or not all(path in known and stands_alone(Path(path)) for path in edited):
             return []
@@ -182,7 +185,7 @@ class _ChangedFiles:
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
         reports = {file.name: report_unread(file.path, file.format or "") for file in sources}
         self._seen.update(reports)
-        changed = await asyncio.to_thread(self._select_changed, sources)
+        changed = await asyncio.to_thread(self._select_changed, sources, reads_all=await self._must_read_all())
         nested = await asyncio.to_thread(self._find_nested, changed)
         reports |= {file.name: report_skipped(file.path, _NESTED) for file in changed if file.name in nested}
         changed = [file for file in changed if file.name not in nested]
@@ -261,14 +264,24 @@ class _ChangedFiles:
         self._run.stamps.add_file(path)
         return not files.is_missing(path)
 
-    def _select_changed(self, listed: Sequence[SourceFile]) -> list[SourceFile]:
+    async def _must_read_all(self) -> bool:
+        """Check whether unchanged files are read too. After an upgrade, they show the lines of forgotten entries."""
+        run = self._run
+        if run.is_requested or run.access.local is None:
+            return run.is_requested
+        before = sources.read_record(sources.locate_record(run.access.settings, run.source, "stamps"), Stamps)
+        if before is None or before.version or not await holding_back.load(run.access.local):
+            return False
+        return not await self._check_shared()  # another checkout may have imported newer files
+
+    def _select_changed(self, listed: Sequence[SourceFile], *, reads_all: bool) -> list[SourceFile]:
         own = []
         for file in listed:
             if file.name in self._source.excluded or any(map(Path(file.path).is_relative_to, self._others)):
                 self._run.state.files.pop(file.name, None)
             else:
                 own.append(file)
-        changed = {file.name for file in own if self._run.is_requested or self._has_changed(file)}
+        changed = {file.name for file in own if reads_all or self._has_changed(file)}
         if changed or self._run.state.files.keys() - self._seen:
             changed.update(file.name for file in own if folders.is_read_with_siblings(Path(file.path)))
         return [file for file in own if file.name in changed]

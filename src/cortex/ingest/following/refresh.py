@@ -7,9 +7,8 @@ import os
 import pkgutil
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from msgspec import structs
@@ -54,7 +53,7 @@ async def refresh_sources(
         except Unavailable:
             return list(due)
     left = []
-    for source in await _order_sources(access, due):
+    for source in due:
         try:
             is_complete = await _refresh_source(access, source, deadline)
         except (Forbidden, Unauthenticated):
@@ -64,26 +63,6 @@ async def refresh_sources(
         if not is_complete:
             left.append(source)
     return left
-
-
-async def _order_sources(access: MemoryAccess, due: Sequence[FollowedSource]) -> Sequence[FollowedSource]:
-    """Begin with the sources that have retracted sections, as an import does with its files."""
-    with_files = [source for source in due if source.kind != "team"]
-    if access.local is None or len(with_files) <= 1:
-        return due
-    from cortex.ingest.imports.import_files import map_retractions  # a team memory does not need the importers
-
-    retractions: dict[tuple[str, bool], dict[str | None, str]] = {}
-    latest = {source.id: "" for source in due}
-    for source in with_files:
-        with suppress(CortexError):  # the import reports a lost or damaged database
-            for name, file in sources.read_state(access.settings, source).files.items():
-                place = source.project, bool(file.is_private)
-                if place not in retractions:
-                    ctx = await access.local.private.open() if file.is_private else access.local
-                    retractions[place] = await ctx.database.read(partial(map_retractions, project=source.project))
-                latest[source.id] = max(latest[source.id], retractions[place].get(name, ""))
-    return sorted(due, key=lambda source: latest[source.id], reverse=True)
 
 
 async def _refresh_source(access: MemoryAccess, source: FollowedSource, deadline: float) -> bool:

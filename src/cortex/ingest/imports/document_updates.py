@@ -311,6 +311,8 @@ class DocumentUpdate:
                 key = task.ctx.node_key
                 await task.ctx.database.write(lambda tx: forgotten_lines.mark_shared_entries(tx, key, self._published))
             await self._mark_retracted_gone()
+            if not task.request.restore_forgotten:
+                await task.decisions.save_learned(task.ctx)
         if not (self._known.by_id or self._rewritten or self._shared):
             return
         rewrites, revisions = await task.ctx.database.read(self._plan_revisions)

@@ -8,6 +8,7 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.ingest import versions
+from cortex.ingest.imports import dismissed_copies
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTORED
@@ -142,6 +143,8 @@ class EntriesMarked(Command[None], frozen=True, kw_only=True, tag="entries_marke
                 entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
             elif marks.can_mark(tx, log.actor):
                 marks.write_mark(tx, log, ENTRY_GONE, fact_id, project, entry_marks.hash_document(self.document))
+        if self.is_gone and self.document is None:
+            dismissed_copies.join_moved(tx, log, self.facts)
 
 
 class RestoreAnnounced(Command[None], frozen=True, kw_only=True, tag="restore_announced"):

@@ -8,7 +8,8 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
 from cortex.ingest import reconcile, sentences, versions
-from cortex.ingest.imports import statements
+from cortex.ingest.imports import dismissed_copies, statements
+from cortex.ingest.imports.dismissed_copies import DismissedEntries, Original
 from cortex.ingest.imports.statements import HELD_BACK_KEY, PastEntries, StoredStatement, to_part
 from cortex.ingest.reconcile import OVERRULES_KEY, Outcome, Statement
 from cortex.memory import entry_marks, histories, import_marks, lookup, replacements
@@ -21,7 +22,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import holding_back
 
-FORGOTTEN = "it was forgotten here"
+_HELD_BACK = "has sentences that were retracted here, which are held back"
 # An entry without an earlier version in its file is compared with this many facts that once had its text.
 SAME_TEXTS_MAX = 50
 
@@ -58,6 +59,7 @@ class UserDecisions:
 
     def __init__(self) -> None:
         self._past: dict[str, PastEntries] = {}
+        self._dismissed: dict[str, DismissedEntries] = {}
         self._forgotten: ForgottenLines | None = None
         # The facts that an entry of this import continues. No second entry may.
         self.claimed: set[str] = set()
@@ -66,6 +68,15 @@ class UserDecisions:
         if self._forgotten is None:
             self._forgotten = holding_back.read(tx, ctx)
         return self._forgotten
+
+    async def save_learned(self, ctx: Context) -> None:
+        if self._forgotten is not None:
+            await holding_back.save_learned(ctx, self._forgotten)
+
+    def read_dismissed(self, tx: Tx, project: str, now: str) -> DismissedEntries:
+        if project not in self._dismissed:
+            self._dismissed[project] = DismissedEntries(tx, project, now)
+        return self._dismissed[project]
 
     def expire_outlived(self) -> None:
         """Let the next files of this import see the entries that have just left theirs."""
@@ -91,6 +102,40 @@ class EntryJudge:
 
     def judge(self, new: RevisionContent, earlier_id: str | None = None) -> Verdict:
         """Decide about an entry. `earlier_id` is the fact of its earlier version, if the file shows which that is."""
+        verdict = self._judge_entry(new, earlier_id)
+        original = None if verdict.reason or verdict.kept else self._find_original(verdict)
+        return verdict if original is None else self._hold_back_copied(verdict, original)
+
+    def _find_original(self, verdict: Verdict) -> Original | None:
+        """Find a dismissed entry, outside this entry's own history, from which it has taken sentences."""
+        last = (verdict.new, *verdict.revisions)[-1]
+        if isinstance(last, RestoredFact) or not self._read_past(last.project):
+            return None
+        part = to_part(last)
+        if not dismissed_copies.is_prose(part) or self.is_stored(verdict.new):
+            return None
+        dismissed = self._decisions.read_dismissed(self._tx, last.project, self._now)
+        if not dismissed:
+            return None
+
+        def is_current(words: Words) -> bool:
+            return bool(self._forgotten.find_holders(self._tx, words, last.project))
+
+        before = statements.split_label(to_part(verdict.earlier))[1] if verdict.earlier else ""
+        return dismissed.find_original(self._tx, part, before, is_current)
+
+    def _hold_back_copied(self, verdict: Verdict, original: Original) -> Verdict:
+        last = (verdict.new, *verdict.revisions)[-1]
+        label, body = statements.split_label(to_part(last))
+        outcome = reconcile.decide(Statement("", "", retracted=original.dismissed), body)
+        if outcome.action == "hold":
+            return Verdict(verdict.new, original.statement.dismissal or "it was retracted here")
+        rest = structs.replace(last, content=label + outcome.text, salt=self._ctx.new_salt())
+        if last.content == verdict.new.content:  # a corrected text remains the person's
+            rest = _add_to_meta(rest, HELD_BACK_KEY, original.statement.fact.id)
+        return verdict._replace(revisions=(*verdict.revisions[:-1], rest), notices=(*verdict.notices, _HELD_BACK))
+
+    def _judge_entry(self, new: RevisionContent, earlier_id: str | None) -> Verdict:
         rest = self._remove_forgotten(new, earlier_id)
         shared = self._find_shared(new, rest) if self._ctx.settings.is_private_file else None
         is_plain = rest is new and not (earlier_id or shared or self._list_same(new))
@@ -98,8 +143,9 @@ class EntryJudge:
             return Verdict(new)
         if self.is_stored(new):
             return self._keep_stored(new)
+        removal = "retracted" if rest is not new and self._forgotten.is_only_dismissed(new) else "forgotten"
         if rest is None:
-            return Verdict(new, FORGOTTEN)
+            return Verdict(new, f"it was {removal} here")
         if shared is not None and shared[1]:
             return Verdict(new, "it was shared", shared_id=shared[0])
         if isinstance(rest, RestoredFact):
@@ -113,7 +159,7 @@ class EntryJudge:
         if shared is not None and not verdict.reason:
             verdict = self._note_shared(verdict, shared[0])
         if rest is not new:
-            notice = "still has lines that were forgotten here, which are held back; delete them from the file"
+            notice = f"still has lines that were {removal} here, which are held back; delete them from the file"
             verdict = verdict._replace(notices=(*verdict.notices, notice))
         return verdict
 
@@ -157,10 +203,13 @@ class EntryJudge:
         earlier = tuple(filter(None, (self._forgotten.remove_from(self._tx, one) for one in rest.earlier)))
         return rest if earlier == rest.earlier else structs.replace(rest, earlier=earlier)
 
+    def _read_past(self, project: str) -> PastEntries:
+        if project not in self._past:
+            self._past[project] = self._decisions.read_past(self._tx, project)
+        return self._past[project]
+
     def _list_same(self, new: RevisionContent) -> list[str]:
-        if new.project not in self._past:
-            self._past[new.project] = self._decisions.read_past(self._tx, new.project)
-        past = self._past[new.project]
+        past = self._read_past(new.project)
         return past.list_same(to_part(new)) if past else []
 
     def _find_retraction(self, new: RestoredFact) -> str:
@@ -267,7 +316,7 @@ class EntryJudge:
                 notices.append("was revised here, and keeps the revised text")
             else:
                 last = _add_to_meta(last, HELD_BACK_KEY, 1)
-                notices.append("has sentences that were retracted here, which are held back")
+                notices.append(_HELD_BACK)
         if last.key == earlier.fact.key and (holder := statements.find_replacement(self._tx, earlier.fact, self._now)):
             if statements.find_anchor(to_part(new)) is None:
                 notices.append(f"has changed, and replaces fact {holder[-8:]}, which was stored under its key")

@@ -3,14 +3,13 @@
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, cast
+from typing import cast
 
 from msgspec import structs
 
 from cortex.base.system.invocation import get_current_folder
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Invalid
-from cortex.importers import document_names
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports import document_endings, documents
 from cortex.ingest.imports.import_private import FileRouter
@@ -28,10 +27,6 @@ __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_fil
 _IS_KNOWN = (
     "SELECT EXISTS (SELECT 1 FROM revision WHERE project_id = ?1 AND key >= ?2 || '#' AND key < ?2 || '$')"
     " OR EXISTS (SELECT 1 FROM revision WHERE project_id = ?1 AND thread = ?2)"
-)
-_RETRACTED = (
-    "SELECT r.key, r.source, r.retired_at FROM revision AS r WHERE r.project_id = ? AND r.retired_at IS NOT NULL"
-    " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id) ORDER BY r.retired_at"
 )
 
 
@@ -72,12 +67,6 @@ async def embed_imported(ctx: Context) -> int:
     return await ctx.database.read(lambda tx: ctx.semantic_index.count_pending(tx, ctx.reach))
 
 
-def map_retractions(tx: Tx, project: str) -> dict[str | None, str]:
-    """Map each document to the time of the last retraction among its facts."""
-    rows: Any = tx.execute(_RETRACTED, (projects.find_number(tx, project),))
-    return {document_names.find_document(key, source): at for key, source, at in rows}
-
-
 class _LocalTarget:
     def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
         self._ctx, self._project, self._request = ctx, project, request
@@ -86,13 +75,12 @@ class _LocalTarget:
         ctx, show = self._ctx, self._ctx.progress
         if len(sources) > 1:  # Each label gets its own progress bar.
             ctx = replace(ctx, progress=lambda done, total, _: show(done, total, "entries of this file"))
-        by_position = {}
+        reports = []
         router = FileRouter(ctx, self._project, self._request)
-        for position in await self._order_sources(sources):
-            by_position[position] = await router.import_file(sources[position])
+        for source in sources:
+            reports.append(await router.import_file(source))
             if len(sources) > 1:
-                show(len(by_position), len(sources), "files")
-        reports = [by_position[position] for position in range(len(sources))]
+                show(len(reports), len(sources), "files")
         try:
             if not self._request.dry_run:
                 await router.reviews.write(ctx)
@@ -100,16 +88,6 @@ class _LocalTarget:
             failure = f"cannot import the review decisions: {error}"
             reports[-1] = structs.replace(reports[-1], error=reports[-1].error or failure)
         return reports
-
-    async def _order_sources(self, sources: Sequence[SourceFile]) -> list[int]:
-        """Return the files' positions, beginning with those that have retracted sections, the latest first.
-
-        A section that was moved and edited is recognized only once it is known to have left its old file.
-        """
-        if len(sources) == 1:
-            return [0]
-        retracted_at = await self._ctx.database.read(lambda tx: map_retractions(tx, self._project))
-        return sorted(range(len(sources)), key=lambda one: retracted_at.get(sources[one].name, ""), reverse=True)
 
     async def find_names(self, names: Sequence[str]) -> set[str]:
         def read(tx: Tx) -> set[str]:

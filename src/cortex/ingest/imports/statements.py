@@ -24,6 +24,7 @@ from cortex.memory.text_lines import Words
 from cortex.ops import fields
 
 # The `meta` key of a revision that differs from its entry only by the retracted sentences that it leaves out.
+# Its value is 1, or the id of the fact that they were copied from.
 HELD_BACK_KEY = "cortex.held_back"
 # Decisions are looked for in this many earlier versions of a statement.
 VERSIONS_READ_MAX = 200

@@ -14,7 +14,7 @@ from cortex.base.system import files
 from cortex.errors import TooLarge
 from cortex.importers import decoding
 from cortex.importers.notes import front_matter
-from cortex.importers.transcripts.private_text import list_words, split_private
+from cortex.importers.transcripts.private_text import list_words
 
 MEMORY_FILE_BYTES_MAX = 1 << 20
 NOTE_CHARS_MAX = 2_000
@@ -55,7 +55,11 @@ def read_notes(client: str, path: Path) -> list[MemoryNote]:
     if len(content) > MEMORY_FILE_BYTES_MAX:
         raise TooLarge(f"it has more than {MEMORY_FILE_BYTES_MAX} bytes", "split it")
     text = content.decode(decoding.find_encoding(path).codec, "replace").removeprefix("\ufeff")
-    lines = _remove_secrets(split_private(text)[0]).splitlines() or [""]
+    if "<" in text and "private" in text.lower():
+        from cortex.ingest import privacy  # it is slow to import, and few notes have the tag
+
+        text = privacy.remove_marked_text(text, gap=" ")
+    lines = _remove_secrets(text).splitlines() or [""]
     properties = {one.name: one.value for one in front_matter.extract(lines).properties}
     if properties and path.name != "MEMORY.md":
         return _read_whole_file(path, properties, "\n".join(lines).strip())

@@ -1,14 +1,16 @@
 """Saving of captured facts to the private database: lessons, rules, candidates, and the clients' notes."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 
 from cortex.app import open_private_app
 from cortex.base import times
 from cortex.base.request_base import Deadline
+from cortex.client.client import Client
 from cortex.db.connect import Tx
+from cortex.errors import CortexError
 from cortex.importers.transcripts import rules
 from cortex.ingest.notes import folders, saving
 from cortex.ingest.notes.changes import FolderChanges, list_changes
@@ -126,6 +128,8 @@ async def save_folders(config: Settings, queued: QueuedFolders) -> None:
     changes = FolderChanges() if config.private_db.exists() else list_changes(None, config, queued.folders, root)
     if changes.changed or config.private_db.exists():
         async with _open(config) as ctx:
+            if config.url is not None:
+                await _check_shares(config, ctx)
             changes = await ctx.database.read(partial(list_changes, settings=config, listed=queued.folders, root=root))
             await saving.apply_changes(ctx, changes, clients.get_agent_name)
     if not folders.are_saved(config, queued.folders, root):
@@ -133,6 +137,14 @@ async def save_folders(config: Settings, queued: QueuedFolders) -> None:
             error_log.write_line(config.home, f"skipped the memory notes in {path}: {reason}")
         for folder, before in stamps.items():
             folders.mark_saved(config, folder, root, before, changes.unread)
+
+
+async def _check_shares(config: Settings, ctx: Context) -> None:
+    from cortex.ops.private import forgetting  # only a server's client needs it
+
+    with suppress(CortexError):  # Notes are saved even if the server cannot be used.
+        async with Client(config, config.home) as client:
+            await forgetting.check_shares(ctx, partial(client.call, private=ctx))
 
 
 @asynccontextmanager

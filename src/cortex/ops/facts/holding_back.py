@@ -1,7 +1,7 @@
 """Loads and lifts the marks of forgotten lines. Text that was forgotten in one database is held back from both."""
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 
 import apsw
@@ -10,10 +10,13 @@ from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, connect, connect_reader
 from cortex.db.sqlite_errors import translate
 from cortex.memory import import_marks
-from cortex.memory.forgotten_lines import ForgottenLines
+from cortex.memory.forgotten_lines import DELETE_MARK, ForgottenLines
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
 from cortex.settings.state_files import locate_shared_database
+
+# A learned mark belongs in the database that has the mark of the whole entry.
+_ADD_LEARNED = "INSERT OR IGNORE INTO forgotten_part SELECT ?1, ?2 FROM forgotten_part WHERE mark = ?3 AND fact_id = ?2"
 
 
 async def load(ctx: Context) -> ForgottenLines:
@@ -28,25 +31,35 @@ def read(tx: Tx, ctx: Context) -> ForgottenLines:
         forgotten.read(tx, other)
         if other is not None:
             forgotten.read(other, tx)
+        if ctx.settings.is_private_file:
+            forgotten.hold_dismissed_shares(tx, other)
     return forgotten
 
 
 async def lift(ctx: Context, forgotten: ForgottenLines, entries: Iterable[RevisionContent]) -> None:
     """Stop holding back the lines of these entries, which the user is importing again on purpose."""
     rows = [row for new in entries for row in forgotten.list_rows(new)] if forgotten else []
+    await _write_both(ctx, DELETE_MARK, rows)
 
-    def delete(tx: Tx) -> None:
-        tx.executemany("DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?", rows)
 
-    def delete_in_counterpart() -> None:
+async def save_learned(ctx: Context, forgotten: ForgottenLines) -> None:
+    await _write_both(ctx, _ADD_LEARNED, forgotten.learned)
+    forgotten.learned.clear()
+
+
+async def _write_both(ctx: Context, statement: str, rows: Sequence[tuple[bytes | str, ...]]) -> None:
+    def write(tx: Tx) -> None:
+        tx.executemany(statement, rows)
+
+    def write_counterpart() -> None:
         with open_counterpart(ctx, writes=True) as other:
             if other is not None:
                 with other:
-                    delete(other)
+                    write(other)
 
     if rows:
-        await ctx.database.write(delete)
-        await asyncio.to_thread(delete_in_counterpart)
+        await ctx.database.write(write)
+        await asyncio.to_thread(write_counterpart)
 
 
 @contextmanager

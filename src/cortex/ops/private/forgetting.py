@@ -18,6 +18,7 @@ from cortex.memory.erasure_plan import ForgottenText
 from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, ForgetReceipt
 from cortex.ops import fields
+from cortex.ops.context import Context
 from cortex.ops.facts import erase_files, erasure_notes
 from cortex.ops.facts.read import ReadHistory, ShowFact
 from cortex.ops.facts.selection import PREVIEW_FACTS, FactSelector
@@ -58,28 +59,44 @@ async def forget(both: BothFiles, request: ForgetFact) -> Any:
 
 
 async def _erase_shared(both: BothFiles, request: Any, names: list[str]) -> Any:
-    """Run an erasure on the shared database. A server cannot reach this machine's files, so clean those here."""
-    if not both.is_remote:
-        return await both.shared(request)
-    ctx = both.ctx
+    if both.is_remote:
+        return await erase_on_server(both.ctx, both.shared, request, names)
+    return await both.shared(request)
+
+
+async def list_imported(ask: Run, request: Any) -> list[str]:
+    """Return the ids that a request is about to erase on a server, if any of them is from a file."""
+    if isinstance(request, ForgetFact):
+        fact = (await ask(ReadHistory(id=request.id))).revisions[0]
+        return [fact.id] if _to_part(fact).list_files() else []
+    if not request.yes:
+        return []
+    preview = await ask(structs.replace(request, yes=False, if_digest=None))
+    return list(preview.erased) if preview.files else []
+
+
+def _to_part(fact: Fact) -> FilePart:
+    return FilePart(fact.content, fact.key, fact.source, fields.as_stored(fact)["meta"], fact.thread, fact.seq)
+
+
+async def erase_on_server(ctx: Context, ask: Run, request: Any, names: list[str]) -> Any:
+    """Run an erasure on a server. It cannot reach this machine's files or private database, so see to those here."""
     revisions: list[Fact] = []
     for name in names:
         with suppress(NotFound):  # the erasure reports it
-            history = await both.shared(ReadHistory(id=name))
+            history = await ask(ReadHistory(id=name))
             revisions += history.revisions
             for version in history.versions if isinstance(request, ForgetFact) else ():
-                revisions += (await both.shared(ReadHistory(id=version.id))).revisions
-    result = await both.shared(request)
-    parts = [
-        (one.id, FilePart(one.content, one.key, one.source, fields.as_stored(one)["meta"], one.thread, one.seq))
-        for one in revisions
-    ]
+                revisions += (await ask(ReadHistory(id=version.id))).revisions
+    result = await ask(request)
+    parts = [(one.id, _to_part(one)) for one in revisions]
     text = ForgottenText(part for _, part in parts)
 
     def mark(tx: Tx) -> None:
+        ctx.node_key.read_seed("")  # a new private database has not created its key yet
         secret = import_marks.derive_secret(ctx.node_key)
         for fact_id, part in parts:
-            if secret and part.list_files():
+            if secret and (part.source or part.thread or part.list_files()):
                 forgotten_lines.store_marks(tx, secret, fact_id, [part])
 
     await ctx.database.write(mark)
@@ -125,22 +142,28 @@ async def _forget_linked(both: BothFiles, erased: Collection[str]) -> list[Forge
     return receipts
 
 
-async def note_forgotten_shares(both: BothFiles) -> None:
-    """Ask the server which shared entries of private files it has forgotten, so that an edit does not revive them."""
-    ctx = both.ctx
+async def check_shares(ctx: Context, ask: Run) -> None:
+    """Ask a server which shared entries of private files were forgotten or dismissed, so that no edit revives them."""
 
     def read(tx: Tx) -> set[str | None]:
         rows = tx.execute("SELECT DISTINCT fact_id FROM forgotten_part").fetchall()
         return {histories.find_shared_id(tx, str(fact_id)) for (fact_id,) in rows}
 
+    dismissed: dict[str, bool] = {}
     for shared_id in filter(None, await ctx.database.read(read)):
         try:
-            await both.shared(ReadHistory(id=shared_id))
+            history = await ask(ReadHistory(id=shared_id))
+            latest = [history.revisions[-1]]
+            if history.versions:  # a retraction may have been undone
+                latest.append((await ask(ReadHistory(id=history.versions[-1].id))).revisions[-1])
+            dismissed[shared_id] = all(forgotten_lines.is_dismissed(one, ctx.now()) for one in latest)
         except NotFound as error:
             if "was forgotten" in error.message:  # rather than unknown to this server or API key
                 await ctx.journal.commit(ShareForgotten(actor=ctx.caller.actor, at=ctx.now(), shared_id=shared_id))
         except CortexError:  # Private imports work while the server is down.
-            return
+            break
+    if dismissed:
+        await ctx.database.write(partial(forgotten_lines.mark_dismissed_shares, dismissed=dismissed))
 
 
 def _merge_results(main: Any, results: list[Any], linked_ids: list[str]) -> Any:
