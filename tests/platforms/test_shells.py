@@ -1,6 +1,7 @@
 """The hook commands that Cortex writes on Windows, run by the shells that clients use there."""
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -65,3 +66,21 @@ def test_a_borrowed_hook_exits_as_its_client_needs(variable: str, code: int) -> 
     line = list_hook_commands("claude-code", "/deleted/cortex")["PreToolUse"]
 
     assert code == subprocess.run(["/bin/sh", "-c", line], env={variable: "1"}, check=False).returncode
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize(
+    ("own_code", "variable", "code"),
+    [(None, "COPILOT_CLI", 0), (None, "CURSOR_VERSION", 1), (1, "CURSOR_VERSION", 1), (0, "CLAUDECODE", 0)],
+)
+def test_a_borrowed_windows_hook_exits_as_its_client_needs(
+    tmp_path: Path, shell: list[str], own_code: int | None, variable: str, code: int
+) -> None:
+    program = tmp_path / "cortex"
+    if own_code is not None:
+        program.write_text(f"#!/bin/sh\nexit {own_code}\n")
+        program.chmod(0o700)
+    line = list_hook_commands("claude-code", str(program).replace("/", "\\"))["PreToolUse"]
+
+    assert code == subprocess.run([*shell, line], env=os.environ | {variable: "1"}, check=False).returncode
+    assert "--code" == hooks_entry.split_words(line)[-1]

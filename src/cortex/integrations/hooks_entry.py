@@ -26,6 +26,9 @@ _WINDOWS_GUARD = " ; exit 0 # || exit 0"
 # Two other clients run Claude Code's hook before a command. Copilot CLI blocks unless it exits with 0, and Cursor
 # blocks if it does.
 _COPILOT_GUARD = ' || test -n "$COPILOT_CLI"'
+# The same for Git Bash and PowerShell, as a sum with one term for each. In PowerShell, `${?-}` is an unset variable.
+# In Bash, `$BASHPID` makes the second term zero. cmd passes these words to the hook, which ignores them.
+_WINDOWS_COPILOT_GUARD = " ; exit $((1*!!${?-}*!${#COPILOT_CLI} + 1*!$?*!(${env:COPILOT_CLI}+$BASHPID)))"
 
 _LISTED_COMMAND = ("action", "command")
 _HOOK = re.compile(r"\bcortex(?:\.exe)?[\"']? hook ")
@@ -153,7 +156,7 @@ def read_installed_commands(host: ClientProgram, path: Path, text: str) -> dict[
 
 def split_words(line: str) -> list[str]:
     """Return the program and the arguments of a hook's command."""
-    for guard in (_WINDOWS_GUARD, _COPILOT_GUARD, _GUARD):
+    for guard in (_WINDOWS_GUARD, _WINDOWS_COPILOT_GUARD, _COPILOT_GUARD, _GUARD):
         line = line.removesuffix(guard)
     try:
         return shlex.split(line)
@@ -238,8 +241,8 @@ def _choose_guard(host: ClientProgram, event: str, *, is_windows: bool) -> str:
     """Return the end of a hook's command, which keeps the client working if Cortex cannot start."""
     if host.hooks is not None and host.hooks.failure_blocks:
         return _WINDOWS_GUARD if is_windows else _GUARD
-    if host.name == "claude-code" and events.get_action(event) == "shell" and not is_windows:
-        return _COPILOT_GUARD
+    if host.name == "claude-code" and events.get_action(event) == "shell":
+        return _WINDOWS_COPILOT_GUARD if is_windows else _COPILOT_GUARD
     return ""
 
 
