@@ -551,3 +551,21 @@ def test_hooks_keep_episodes_private_on_new_setups(
     sync(ana)
     assert word in ana.run("episode", "list")
     assert has_text(node.db, word) == (role == "earlier client")
+
+
+@pytest.mark.parametrize("is_proven", [True, False])
+def test_upgraded_device_shares_user_only_if_its_set_up_did(
+    ana: Teammate, node: Node, word: str, *, is_proven: bool
+) -> None:
+    ana.store(f"I like {word[::-1]}", "--project", "user" if is_proven else "shop")
+    connect(ana, node, "device", "--share-user")
+    ana.store(f"I dislike {word[::-1]}", "--project", "user")
+    sync(ana)
+    (ana.home / ".cortex/cortex.db.privacy").unlink()
+    if not is_proven:
+        assert "--share-user" in ana.run("store", word, "--project", "user", code=3)
+        sync(ana)
+        connect(ana, node, "device", "--share-user")
+    ana.store(word, "--project", "user")
+    sync(ana)
+    assert has_text(node.db, word)

@@ -12,6 +12,7 @@ import apsw
 import msgspec
 from msgspec import Struct
 
+from cortex.base import times
 from cortex.base.system import files
 from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
@@ -22,9 +23,10 @@ from cortex.settings.project_detection import USER
 _RECORD_BYTES_MAX = 4_096
 # The fields of the record that the private database has too, as rows of `hub_state`, so that backups include them.
 _SWITCHES = ("keeps_user", "keeps_episodes")
-_OWN_USER_FACT = (
+# A database starts a new log when it becomes a device, so its first log has the facts from before that.
+_EARLY_USER_FACT = (
     "SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id JOIN ledger_log AS l ON l.id = r.log"
-    " WHERE p.name = ? AND r.content IS NOT NULL AND (l.active OR l.seen IS NULL) LIMIT 1"
+    " WHERE p.name = ? AND r.content IS NOT NULL AND l.id = 1 AND NOT l.active AND r.recorded_at < ? LIMIT 1"
 )
 
 
@@ -151,12 +153,14 @@ def _had_database_before_records(settings: Settings) -> bool:
         return True
     if settings.hub_url is not None:
         return False
-    # `hub set` created the database unless `user` was to be shared. Only the device's own `user` facts show that.
+    # `hub set` created the database unless `user` was to be shared. Only the `user` facts that it did not move
+    # show that, because later ones may have been stored after a loss.
     with (
-        suppress(CortexError, apsw.Error),
+        suppress(CortexError, apsw.Error, OSError),
         closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx,
     ):
-        if query_value(tx, _OWN_USER_FACT, (USER,)) is not None:
+        set_up_at = times.from_micros(settings.hub_file.stat().st_mtime_ns // 1_000)
+        if query_value(tx, _EARLY_USER_FACT, (USER, set_up_at)) is not None:
             with suppress(Unavailable):  # a reader that cannot write looks again next time
                 update_record(settings)
             return False
