@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import pytest
 from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Team, Teammate
@@ -253,9 +254,44 @@ def test_git_author_is_only_a_label_for_an_agents_key(ana: Teammate, home: Path)
         ana.variables |= {"CORTEX_KEY": ana.ask(*create)["secret"], "CORTEX_URL": node.url}
         ana.run("share", "--follow")
         fact = read_facts(ana)[OLD]
-        assert fact["actor"] == "git:Olga Old"
-        for agent in ("bot", fact["actor"]):
+        assert fact["actor"] == "git:Olga Old via key bot"
+        for agent in ("bot", "git:Olga Old", fact["actor"]):
             assert OLD in ana.run("list", "--agent", agent)
         ana.run("vote", fact["id"], "+1")
         copy = ana.store(OLD, "--project", "other", "--meta", json.dumps(fact["meta"] | {"own": 1}))
         assert ana.ask("show", copy)["meta"] == {"own": 1}
+
+
+@pytest.mark.parametrize("scopes", ["read", "read,write"])
+def test_reported_text_names_its_key_and_is_compared_with_the_clone(
+    team: Team, ana: Teammate, home: Path, scopes: str
+) -> None:
+    mark = "not in your clone"
+    ana.write("node.md", OLD)
+    ana.write("long.md", "Deploys run on Tuesday.\n\n- Ask  Bo first.\n" * 200)
+    publish(ana, "Olga", 2022)
+    with running(home) as node:
+        keys = {
+            name: ana.ask("key", "create", "--name", name, "--scopes", allowed, "--db", str(node.db))["secret"]
+            for name, allowed in {"ana": "read,write", "bot": "read,write", "ben": scopes}.items()
+        }
+        ana.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": keys["ana"]}
+        ben = team.join("ben", **ana.variables)
+        ben.variables["CORTEX_KEY"] = keys["ben"]
+        assert mark not in ben.run("recall") + ben.run("search", "Deploys") + json.dumps(ben.start_session("1"))
+        fact = read_facts(ben)[OLD]
+        state = fact["meta"]["cortex.team"]
+        update = {
+            "project": fact["project"],
+            "repository": state["repository"],
+            "if_commit": ana.git("rev-parse", "HEAD"),
+            "commit": "0" * 40,
+            "seconds": 2**31,
+            "files": [{"id": state["file"], "path": state["path"], "content": NEW}],
+            "origins": {state["path"]: {"micros": 0, "author": "Olga"}},
+        }
+        headers = {"Authorization": f"Bearer {keys['bot']}"}
+        httpx2.post(f"{node.url}/v1/team/update", json=update, headers=headers).raise_for_status()
+        for output in (ben.run("search", "Node"), ben.run("recall"), json.dumps(ben.start_session("2"))):
+            assert "git:Olga via key bot" in output
+            assert mark in output

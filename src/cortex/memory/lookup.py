@@ -56,12 +56,23 @@ _AUTHOR = (
     f"iif(r.number = 1, r.actor, (SELECT same.actor FROM revision AS same WHERE {SAME_STATEMENT}"
     " ORDER BY same.number LIMIT 1))"
 )
+# For a team fact, a line break and the name of the API key that first sent its text. A server cannot check git itself.
+_REPORTER = (
+    f"iif(instr(r.meta, '{TEAM_META_KEY}'), ifnull((SELECT (SELECT iif(a.first <= sent.idx, char(10) || a.key_name, '')"
+    " FROM attribution AS a WHERE a.origin = (SELECT origin FROM ledger_log WHERE id = sent.log) AND a.last >= sent.idx"
+    " ORDER BY a.last LIMIT 1) FROM revision AS sent WHERE sent.fact_id = r.fact_id AND sent.content = r.content"
+    f""" AND sent.meta -> '$."{TEAM_META_KEY}".author' = r.meta -> '$."{TEAM_META_KEY}".author'"""
+    " ORDER BY sent.number LIMIT 1), ''), '')"
+)
+_VIA_KEY = " via key "
 _BY_AGENT = (
     f"(instr(lower({_AUTHOR}) || '@', lower(:only_agent) || '@') = 1 OR :only_agent LIKE 'git:%'"
-    f""" AND lower('git:' || (r.meta ->> '$."{TEAM_META_KEY}".author')) = lower(:only_agent))"""
+    f" AND instr(lower(:only_agent) || '{_VIA_KEY}',"
+    f""" lower('git:' || (r.meta ->> '$."{TEAM_META_KEY}".author')) || '{_VIA_KEY}') = 1)"""
 )
 COLUMNS = (
-    f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {_AUTHOR}, {pins.IS_PINNED}, {_VOTES}"
+    f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {_AUTHOR} || {_REPORTER},"
+    f" {pins.IS_PINNED}, {_VOTES}"
 )
 
 
@@ -71,7 +82,7 @@ def build_columns(chars: int) -> str:
     A team fact is not cut either, because its text is compared with the checksum of its file.
     """
     short = f"octet_length(r.content) <= {chars} OR instr(r.content, char(0)) OR instr(r.meta, '{TEAM_META_KEY}')"
-    return COLUMNS.replace("r.content", f"CASE WHEN {short} THEN r.content ELSE substr(r.content, 1, {chars}) END")
+    return COLUMNS.replace("r.content", f"CASE WHEN {short} THEN r.content ELSE substr(r.content, 1, {chars}) END", 1)
 
 
 FROM = "FROM revision AS r JOIN project AS p ON p.id = r.project_id"
@@ -93,14 +104,15 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
     fields["tags"], fields["pinned"] = _decode_tags(fields["tags"]), bool(fields["pinned"])
     if fields["meta"] is not None:
         fields["meta"] = _decode_meta(fields["meta"])
+        fields["actor"], _, reporter = fields["actor"].partition("\n")
         if SHARED_AS_KEY in fields["meta"] and _HEX.fullmatch(ending := str(fields["meta"][SHARED_AS_KEY])[-8:]):
             fields["caveats"] = [f"unshared edit of the shared fact {ending}"]
         if TEAM_META_KEY in fields["meta"]:
             from cortex.memory import team  # most memories have no team facts
 
             fields["caveats"] = team.list_caveats(fields["content"], fields["meta"])
-            if credits_git:
-                fields["actor"] = team.find_author(fields["content"], fields["meta"]) or fields["actor"]
+            if credits_git and (author := team.find_author(fields["content"], fields["meta"])):
+                fields["actor"] = author + _VIA_KEY + reporter if reporter else author
     if row[-1] is not None:
         sums, _, objection = row[-1].partition("|")
         fields["verdict"], fields["resolved"], fields["consensus_score"] = tally.parse_tally(sums)

@@ -19,6 +19,7 @@ SHARED_AS_KEY = "cortex.shared_as"
 # The `caveats` of a fact. They are determined when it is read, and never stored.
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
+NOT_IN_CLONE = "not in your clone's team files"
 KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "episode", "pattern"})
 
 Confidence = Literal["stated", "inferred"]

@@ -96,7 +96,9 @@ def _format_tail(fact: Fact, screen: Screen) -> str:
         labels += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:
         labels += f", {summarize_anchors(fact.anchors, terse=screen.width is not None)}"
-    author = team.find_author(fact.content, fact.meta) or fact.actor
+    author = fact.actor
+    if (committer := team.find_author(fact.content, fact.meta)) and not author.startswith(committer):
+        author = f"{committer} as read by {author}"
     return f"  ({one_line(author)}, {format_age(fact.valid_from, screen.now)}{labels})"
 
 

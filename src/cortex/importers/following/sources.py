@@ -90,6 +90,8 @@ class SourceState(Struct):
     retired: list[str] = []
     # The inode, size and modification time of a file that is followed on its own. `mv` keeps them.
     file_identity: str = ""
+    # The checksums of the texts of a clone's team files, or None if they were not read.
+    team_sums: list[str] | None = None
 
 
 def locate_folder(settings: Settings) -> Path:

@@ -9,8 +9,8 @@ from cortex.errors import Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.following.stamps import Stamps
-from cortex.memory.model import POSSIBLY_OUTDATED, TEAM_META_KEY, Fact
-from cortex.memory.team import TEAM_FOLDER
+from cortex.memory.model import DIFFERS_FROM_FILE, NOT_IN_CLONE, POSSIBLY_OUTDATED, TEAM_META_KEY, Fact
+from cortex.memory.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.settings import Settings
 
 UNFINISHED_NOTE = "some followed files changed and are not imported yet, so their facts may be outdated"
@@ -22,6 +22,7 @@ class _Failures(Struct):
     """The part of a SourceState that every read needs. Decoding it skips the list of files."""
 
     outdated: list[str] = []
+    team_sums: list[str] | None = None
 
 
 class OutdatedFiles(Struct):
@@ -29,6 +30,8 @@ class OutdatedFiles(Struct):
 
     documents: set[tuple[str, str]] = set()
     notes: list[str] = []
+    # By project, the checksums of the team files in this machine's clones, if other machines report such files too.
+    team_sums: dict[str, set[str]] = {}
 
     def add(self, source: FollowedSource, names: Collection[str], note: str) -> None:
         self.documents.update((source.project, name) for name in names if name not in source.excluded)
@@ -36,15 +39,27 @@ class OutdatedFiles(Struct):
             self.notes.append(note)
 
     def mark_fact(self, fact: Fact) -> Fact:
+        if self._is_missing_from_clone(fact):
+            fact = structs.replace(fact, caveats=[*fact.caveats, NOT_IN_CLONE])
         if not self.documents or POSSIBLY_OUTDATED in fact.caveats:
             return fact
         if self.documents.isdisjoint((fact.project, name) for name in _list_origins(fact)):
             return fact
         return structs.replace(fact, caveats=[*fact.caveats, POSSIBLY_OUTDATED])
 
+    def _is_missing_from_clone(self, fact: Fact) -> bool:
+        """Check whether a fact appears to come from a team file, although no file in the clone has its text."""
+        if fact.project not in self.team_sums or fact.retired_at or {DIFFERS_FROM_FILE, NOT_IN_CLONE} & {*fact.caveats}:
+            return False
+        # A briefing's facts have no `meta`.
+        looks_reviewed = fact.actor.startswith("git:") or (fact.source or "").startswith(f"{TEAM_FOLDER}/")
+        if not (looks_reviewed or TEAM_META_KEY in (fact.meta or {})):
+            return False
+        return compute_sum(normalize_text(fact.content)) not in self.team_sums[fact.project]
+
     def mark_facts(self, value: Any) -> Any:
         """Return a copy of a response in which the outdated facts are marked, wherever they are."""
-        if not self.documents:
+        if not (self.documents or self.team_sums):
             return value
         if isinstance(value, Fact):
             return self.mark_fact(value)
@@ -78,6 +93,8 @@ def find_outdated(
         note = TEAM_NOTE if source.kind == "team" else FAILED_NOTE
         failures = sources.read_record(sources.locate_record(settings, source, "state"), _Failures) or _Failures()
         outdated.add(source, failures.outdated, note)
+        if failures.team_sums is not None and (settings.url or settings.hub_file.exists()):
+            outdated.team_sums.setdefault(source.project, set()).update(failures.team_sums)
         if source.id not in left_ids:
             continue
         if check.explain_pause(source):

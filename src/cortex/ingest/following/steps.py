@@ -105,7 +105,7 @@ async def _read_facts(call: FollowedCall, request: Any) -> Any:
 async def _recall(call: FollowedCall, request: Any) -> Any:
     found = await _refresh(call, call.list_projects(request))
     briefing = await call.proceed(request)
-    if not (found.documents or found.notes):
+    if not (found.documents or found.notes or found.team_sums):
         return briefing
     return found.mark_briefing(briefing, has_query=bool((request.query or "").strip()))
 

@@ -1,10 +1,15 @@
 """Importing the team memory of a followed clone."""
 
+from cortex.errors import Forbidden
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.team import refresh
 
 
 async def import_team_memory(run: SourceRun) -> None:
-    update = await refresh.update_from_clone(run.access.call, run.source, run.state, run.stamps.add_file)
+    try:
+        update = await refresh.update_from_clone(run.access.call, run.source, run.state, run.stamps.add_file)
+    except Forbidden:
+        run.save_state()  # a reader that may not write still compares the server's facts with its clone
+        raise
     run.state.problems |= update.problems
     run.state.outdated = update.outdated

@@ -16,7 +16,7 @@ from cortex.ingest.team import clone, origins
 from cortex.ingest.team.clone import ReviewedBranch, TeamRemote
 from cortex.ingest.team.files import TEAM_FILES_MAX
 from cortex.ingest.team.model import TEAM_REPOSITORIES_MAX, ReadTeamMemory, TeamMemory, TeamUpdate, UpdateTeamMemory
-from cortex.memory.team import TEAM_FOLDER
+from cortex.memory.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.ops.operation import Request
 
 T = TypeVar("T")
@@ -24,7 +24,7 @@ Call = Callable[[Request[Any]], Awaitable[Any]]
 Watch = Callable[[Path], object]
 
 _ATTEMPTS_MAX = 3
-_BEHIND = "the facts were already updated from a newer clone; run `git fetch`"
+_BEHIND = "the facts were already updated from a newer clone, or one that claims to be; run `git fetch`"
 
 
 async def update_from_clone(
@@ -56,7 +56,9 @@ async def _update_once(call: Call, source: FollowedSource, state: SourceState, w
         if clone.is_partial(git):  # it downloads trees and files after it has moved the branch
             watch(common / "objects/pack")
         memory: TeamMemory = await call(ReadTeamMemory(repository=remote.repository, project=source.project))
-        request, problems = await _run_git(_build_request, git, remote, branch, memory, source.project)
+        tree = await _run_git(clone.read_tree, git, branch.commit)
+        state.team_sums = [compute_sum(normalize_text(file.content)) for file in tree.files]
+        request, problems = await _run_git(_build_request, git, remote, branch, tree, memory, source.project)
     if request is None:
         return TeamUpdate(problems=problems)
     update: TeamUpdate = await call(request)
@@ -73,12 +75,11 @@ async def _run_git(work: Callable[..., T], *arguments: object) -> T:
 
 
 def _build_request(
-    git: Git, remote: TeamRemote, branch: ReviewedBranch, memory: TeamMemory, project: str
+    git: Git, remote: TeamRemote, branch: ReviewedBranch, tree: clone.TeamTree, memory: TeamMemory, project: str
 ) -> tuple[UpdateTeamMemory | None, dict[str, str]]:
     version = next((one for one in memory.versions if one.repository == remote.repository), None)
     if version is not None and not clone.is_up_to_date(git, branch, version):
         return None, {TEAM_FOLDER: _BEHIND}
-    tree = clone.read_tree(git, branch.commit)
     # A file may have been added and deleted again since the last update. An unreadable file may be the awaited one.
     absent = set() if tree.unread else set(memory.awaited) - {file.id for file in tree.files}
     deleted = absent and absent & clone.list_deleted_ids(git, branch.commit)

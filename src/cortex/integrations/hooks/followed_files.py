@@ -42,6 +42,11 @@ def find_outdated(config: Settings, project: str) -> outdated.OutdatedFiles:
     return outdated.find_outdated(config, projects, check.list_changed_sources(config, projects))
 
 
+def read_last_results(config: Settings, project: str) -> outdated.OutdatedFiles:
+    """Read what the last imports recorded, without looking at the followed files again."""
+    return outdated.find_outdated(config, (project,), [])
+
+
 def _wait_for_import(
     config: Settings, flags: dict[str, str], due: list[FollowedSource], folder: Path, started: float | None
 ) -> list[str]:

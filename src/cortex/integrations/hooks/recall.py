@@ -73,6 +73,8 @@ def answer_start(
         if doubts := followed_files.refresh_for_briefing(config, flags, location.name, event.folder, started):
             notes = [*notes, *doubts]
             outdated = followed_files.find_outdated(config, location.name)
+        else:
+            outdated = followed_files.read_last_results(config, location.name)
     activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     found = _select_with_unsaved(config, event, query, unsaved) if unsaved else _select(config, event, query)
