@@ -6,6 +6,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from tests.cli.argv import drive
 from tests.cluster.sync.sites import Site
 from tests.promises.restoring import ask, read_files, run_hook, set_up_machine, store, write_note
 
@@ -83,3 +84,22 @@ def test_doctor_names_the_copies_of_forgotten_text(home: Path, options: tuple[st
         assert str(copy) in check["hint"]
         copy.unlink()
     assert "no traces" in check_forgetting(0)["found"]
+
+
+def test_doctor_gives_no_all_clear_while_a_backup_may_have_forgotten_text(monkeypatch: pytest.MonkeyPatch) -> None:
+    def is_all_clear() -> bool:
+        code, output, _ = drive(["doctor"])
+        assert code == 0
+        return b"all checks passed" in output
+
+    fact = store("Orlo is ill")
+    Path("disk").mkdir()
+    backup = Path(ask("backup", "disk/")["path"])
+    assert is_all_clear()
+    ask("forget", fact)
+    assert not is_all_clear()
+    backup.unlink()
+    with monkeypatch.context() as unplugged:
+        unplugged.setattr("os.path.ismount", lambda _: False)
+        assert check_forgetting(0)["warning"]
+    assert is_all_clear()

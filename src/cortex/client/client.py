@@ -279,6 +279,11 @@ class Client:
         if isinstance(checked, EndDocuments) and checked.private is False:
             ending: EndDocuments = checked  # an older server does not know the field `private`
             return cast("R", await self._send_request(structs.replace(ending, private=None), progress=progress))
+        if self._may_route and BY_REQUEST[type(checked)].name.startswith("fact.forget"):
+            from cortex.client import older_servers  # only an erasure needs it
+
+            send = partial(self._send_request, progress=progress)
+            return cast("R", await older_servers.erase_on_server(send, checked))
         if (sign := _SIGNED_LOCALLY.get(type(checked))) is not None:
             local_signer = LocalSigner(self._settings.home, self._settings.agent, self._send_request)
             if (signed := await sign(local_signer, checked)) is not None:

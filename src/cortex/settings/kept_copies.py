@@ -50,10 +50,11 @@ def list_kept_copies(settings: Settings) -> list[KeptCopy]:
         for path in state_files.list_paths(settings, row)
     ]
     backups = dict.fromkeys(_list_numbered_backups(settings)) | _read_backups(settings)
+    unplugged = _list_unplugged_folders(settings)
     for location, made_at in sorted(backups.items()):
         if files.is_url(location):
             copies.append(KeptCopy(location, f"aws s3 rm {shlex.quote(location)}", "backup", made_at))
-        elif os.access(location, os.F_OK):
+        elif os.access(location, os.F_OK) or Path(location).parent in unplugged:
             copies.append(KeptCopy(location, _format_removal(Path(location)), "backup", made_at))
     return copies
 
@@ -101,11 +102,24 @@ def _read_backups(settings: Settings) -> dict[str, str | None]:
         return {}
 
 
+def _read_series(settings: Settings) -> _SeriesRecord:
+    path = Path(f"{state_files.locate_shared_database(settings)}.backup.json")
+    try:
+        return msgspec.json.decode(files.read_start(path, _RECORD_BYTES_MAX), type=_SeriesRecord)
+    except (OSError, ValueError, msgspec.DecodeError):
+        return _SeriesRecord(_LastBackup())
+
+
+def _list_unplugged_folders(settings: Settings) -> set[Path]:
+    """List the folders of numbered backups whose disk is not mounted now."""
+    mount_points = _read_series(settings).mount_points
+    return {Path(folder) for folder, mount_point in mount_points.items() if not os.path.ismount(mount_point)}
+
+
 def _list_numbered_backups(settings: Settings) -> Iterator[str]:
     """Yield this database's backups in the folders that it has used. Earlier versions recorded only the folders."""
-    path = Path(f"{state_files.locate_shared_database(settings)}.backup.json")
-    with suppress(OSError, ValueError, msgspec.DecodeError):
-        record = msgspec.json.decode(files.read_start(path, _RECORD_BYTES_MAX), type=_SeriesRecord)
+    record = _read_series(settings)
+    with suppress(OSError, ValueError):
         if record.status.path is None:
             return
         yield record.status.path

@@ -107,7 +107,9 @@ def _check_client_copies(settings: Settings) -> list[Check]:
     copies = None if settings.url is None else diagnose_copies(settings, is_local=True)
     if copies is None:
         return []
-    return [Check(name="private forgetting", ok=not copies.is_certain, found=copies.finding, hint=copies.hint)]
+    return [
+        Check(name="private forgetting", ok=not copies.is_certain, found=copies.finding, hint=copies.hint, warning=True)
+    ]
 
 
 def _check_former_distribution() -> list[Check]:

@@ -114,11 +114,18 @@ def _describe_run(run: LastRun, screen: Screen, verify_command: str) -> str:
 
 def render_diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
     for check in result.checks:
-        yield f"{'ok   ' if check.ok else 'WRONG'}  {one_line(check.name)}: {one_line(check.found)}"
+        passed = "WARN " if check.warning else "ok   "
+        yield f"{passed if check.ok else 'WRONG'}  {one_line(check.name)}: {one_line(check.found)}"
         if check.hint:
             yield f"         {one_line(check.hint)}"
     failed = sum(not check.ok for check in result.checks)
-    yield f"{failed} of {len(result.checks)} checks failed" if failed else "all checks passed"
+    warnings = [one_line(check.name) for check in result.checks if check.warning]
+    if failed:
+        yield f"{failed} of {len(result.checks)} checks failed"
+    elif warnings:
+        yield f"no check failed, but a problem could not be ruled out: {', '.join(warnings)}"
+    else:
+        yield "all checks passed"
 
 
 def render_health(result: "Health", screen: Screen) -> Iterator[str]:

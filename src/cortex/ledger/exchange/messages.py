@@ -127,3 +127,5 @@ class SyncMessage(Struct, frozen=True, kw_only=True):
     refused: Annotated[dict[Name, Name], Meta(max_length=ORIGINS_MAX)] = {}
     probe: Probe | None = None
     probe_answer: ProbeAnswer | None = None
+    # False for an earlier release, whose `forget` erases only the version that it names.
+    erases_histories: bool = False

@@ -32,7 +32,7 @@ from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
 from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.node_state import code_files
 from cortex.ops.node_state.api_key_expiry import diagnose_expiry
-from cortex.ops.node_state.devices import diagnose_devices
+from cortex.ops.node_state.devices import diagnose_devices, diagnose_unseen_erasures
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
@@ -49,12 +49,16 @@ _NO_TRACES = "no traces of forgotten facts remain in the raw files"
 
 
 class Check(Struct, frozen=True, kw_only=True):
-    """The result of one check. `found` describes the state, and `hint` says how to fix a problem."""
+    """The result of one check. `found` describes the state, and `hint` says how to fix a problem.
+
+    `warning` is true if the check could not rule a problem out. A warning alone does not fail the check.
+    """
 
     name: str
     ok: bool
     found: str
     hint: str
+    warning: bool = False
 
 
 class Diagnosis(Struct, frozen=True, kw_only=True):
@@ -108,6 +112,8 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
         checks.append(Check(name="hub", ok=not hint, found=finding, hint=hint))
     if devices := await ctx.database.read(lambda tx: diagnose_devices(tx, ctx.now())):
         checks.append(Check(name="devices", ok=not devices[1], found=devices[0], hint=devices[1]))
+    if unseen := await ctx.database.read(lambda tx: diagnose_unseen_erasures(tx, ctx.now())):
+        checks.append(Check(name="forgetting on devices", ok=True, found=unseen[0], hint=unseen[1], warning=True))
     if (backup := read_backup_status(ctx.settings)) is not None:
         hint = advise_on_backups(ctx.settings, backup)
         checks.append(Check(name="backup", ok=not hint, found=backup.describe(), hint=hint))
@@ -385,7 +391,7 @@ async def _check_forgetting(ctx: Context, name: str) -> Check:
         return live
     finding = copies.finding if live.found == _NO_TRACES else f"{live.found}; {copies.finding}"
     hint = "; ".join(filter(None, [live.hint, copies.hint]))
-    return Check(name=name, ok=live.ok and not copies.is_certain, found=finding, hint=hint)
+    return Check(name=name, ok=live.ok and not copies.is_certain, found=finding, hint=hint, warning=True)
 
 
 async def _check_scrubbed(ctx: Context, name: str) -> Check:

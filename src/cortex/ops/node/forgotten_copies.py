@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import apsw
 import msgspec
 
+from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.db.connect import connect_reader, query_value
 from cortex.errors import CortexError
@@ -14,7 +15,8 @@ from cortex.memory import histories
 from cortex.settings import Settings, kept_copies
 from cortex.settings.kept_copies import KeptCopy
 
-_ERASED = "SELECT id, erased_at FROM fact WHERE erased_at IS NOT NULL"
+# An erasure from another machine has that machine's time. The text was here until it was scrubbed.
+_ERASED = f"SELECT id, max(erased_at, ifnull(scrubbed_at, '{times.LAST}')) FROM fact WHERE erased_at IS NOT NULL"
 
 
 class CopiesFound(NamedTuple):

@@ -6,10 +6,13 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange
 from cortex.ops.node_state import hub_state
+
+UNSEEN_ERASURE_DAYS = 30
 
 
 class SkippableEntry(Struct, frozen=True, array_like=True):
@@ -39,6 +42,8 @@ class DeviceRecord(Struct, frozen=True):
     refusals: dict[str, Refusal] = {}
     admitted: list[str] = []
     skipped: list[SkippableEntry] = []
+    # By project, when an earlier release last reported that it forgot an imported text that the hub never had.
+    unseen_erasures: dict[str, str] = {}
 
 
 class DeviceState(Struct, frozen=True, kw_only=True):
@@ -101,6 +106,21 @@ def diagnose_devices(tx: Tx, now: str) -> tuple[str, str] | None:
     if held_back := [state for state in states if state.refusals and state.key_valid]:
         return ". ".join(map(describe_device, held_back)), "`cortex hub status` lists all devices"
     return (f"{len(states)} known, none held back", "") if states else None
+
+
+def diagnose_unseen_erasures(tx: Tx, now: str) -> tuple[str, str] | None:
+    """Return a finding and a hint if the hub could not complete a recent `forget` of an older device."""
+    since = times.add_seconds(now, seconds=-UNSEEN_ERASURE_DAYS * 86_400)
+    places = [
+        f"{state.name} in {project!r} on {at[:10]}"
+        for state in list_states(tx, now)
+        for project, at in read_record(tx, state.name).unseen_erasures.items()
+        if at > since
+    ]
+    if not places:
+        return None
+    finding = f"an older Cortex forgot imported text, and its earlier versions may remain: {', '.join(places)}"
+    return finding, "upgrade the device; its owner should then search for the text, and forget what is left"
 
 
 def explain_unconfirmed(tx: Tx, peers: list[str], now: str) -> list[str]:

@@ -9,10 +9,13 @@ from cortex.base import times
 from cortex.base.system import machine
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
+from cortex.ledger import chain
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import SyncMessage
+from cortex.memory import import_marks
 from cortex.memory.replication import digests
 from cortex.ops.context import Context
+from cortex.ops.facts.erase import is_forgotten
 from cortex.ops.node_state import devices
 from cortex.ops.sync import key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
@@ -67,6 +70,24 @@ def _read_names(tx: Tx, ctx: Context) -> tuple[str, str]:
     return str(query_value(tx, "SELECT node FROM member") or machine.get_machine_name()), str(key_name or "owner")
 
 
+def _find_unseen_erasures(tx: Tx, message: SyncMessage) -> set[str]:
+    """Return the projects in which an older device forgot an imported fact before sending it.
+
+    Without the fact's text or key, the hub cannot find its earlier versions.
+    """
+    projects: set[str] = set()
+    if message.erases_histories:
+        return projects
+    for part in message.logs:
+        log = chain.find_log(tx, part.origin)
+        for place, leaf in enumerate(part.leaves):
+            if log is None or place not in part.gone or leaf.kind != "fact" or leaf.project in projects:
+                continue
+            if is_forgotten(tx, str(leaf.subject)) and import_marks.is_bulk_entry(tx, log.id, part.start + place):
+                projects.add(str(leaf.project))
+    return projects
+
+
 async def _record_sync(
     ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, devices.Refusal]
 ) -> None:
@@ -83,7 +104,8 @@ async def _record_sync(
             for origin, refusal in old.refusals.items()
             if origin not in offered and sizes.get(origin, 0) > hub_sizes.get(origin, 0)
         }
-        new = structs.replace(old, sizes=sizes, refusals=waiting | refusals)
+        unseen = old.unseen_erasures | dict.fromkeys(_find_unseen_erasures(tx, message), now)
+        new = structs.replace(old, sizes=sizes, refusals=waiting | refusals, unseen_erasures=unseen)
         is_recent = times.add_seconds(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now
         return None if new == old and is_recent else structs.replace(new, node=message.node, synced_at=now)
 

@@ -137,6 +137,7 @@ class ExchangeSide:
                 reason_texts=reasons.read_reasons(tx, theirs.reasons) if self._missing and theirs else {},
                 forks=self.result.forked,
                 refused=self.refused,
+                erases_histories=True,
             )
 
         return await ctx.database.read(read)
