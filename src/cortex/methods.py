@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from msgspec import Struct
 
 from cortex.dispatch.catalog import BY_NAME
+from cortex.ingest.following.import_counts import CountImports, ImportCounts
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, ListDocuments
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.team.files import TeamFile
@@ -298,6 +299,10 @@ class Methods:
         Includes all unretracted facts, past and future ones too. `import` can read the result.
         """
         return await self.call(ExportFacts(**_drop_unset(locals())))
+
+    async def count_imports(self, *, names: list[str], project: str | None = None) -> ImportCounts:
+        """Count the revisions that imports wrote to documents. Cortex calls this for followed files."""
+        return await self.call(CountImports(**_drop_unset(locals())))
 
     async def team_memory(self, *, repository: str | None = None, project: str | None = None) -> TeamMemory:
         """Show which facts were shared through git, and which commits were read."""

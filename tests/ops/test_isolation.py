@@ -23,6 +23,7 @@ from hypothesis import strategies as st
 from cortex.base import limits, times
 from cortex.dispatch.catalog import MEMORY_OPERATIONS
 from cortex.errors import CortexError
+from cortex.ingest.following.import_counts import CountImports
 from cortex.ingest.imports.documents import EndDocuments, ListDocuments
 from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ingest.team.files import TeamFile
@@ -254,6 +255,7 @@ ASKED: dict[str, list[Request[Any]]] = {
     "transfer.import": [
         ImportFiles(paths=["FOLDER/facts.jsonl"], project=project) for project in (None, "billing-eu", "secret", "user")
     ],
+    "transfer.count_imports": [CountImports(names=["notes.md"], project=project) for project in PROJECTS],
     "transfer.documents": [ListDocuments(project=project) for project in PROJECTS],
     "transfer.end_documents": [EndDocuments(names=["day", "notes.md"], project=project) for project in PROJECTS],
     "team.read": [ReadTeamMemory(repository="acme/shop", project=project) for project in PROJECTS],

@@ -19,7 +19,7 @@ IN_REACH: dict[Scope, str] = {
         flush.preview command.list command.results lock.list activity.list activity.facts review.list
         code.status workspace.list workspace.show workspace.verify
         vfs.read vfs.list vfs.history vfs.diff vfs.status
-        code.facts episode.list pattern.list team.read
+        code.facts episode.list pattern.list team.read transfer.count_imports
         session.list session.show session.status session.diff session.preview
     """,
     "write": """

@@ -296,3 +296,33 @@ def test_a_file_is_followed_under_its_new_name(ana: Teammate, in_clone: bool, re
     assert list_texts(ana) == ["Lunch: At noon", NEW]
     assert [fact["content"] for fact in ana.ask("list")["facts"] if fact.get("pinned")] == [NEW]
     assert "unknown place" not in ana.run("document", "list")
+
+
+@pytest.mark.parametrize("decision", ["revise", "retract", "forget"])
+def test_own_decision_on_a_server_does_not_stop_following(ana: Teammate, home: Path, decision: str) -> None:
+    with running(home) as node:
+        key = ana.ask("key", "create", "--name", "ana", "--scopes", "read,write", "--db", str(node.db))["secret"]
+        ana.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
+        write(ana, RULES, "# Keys\n\nOrlo has the keys.")
+        ana.run(*FOLDER)
+        (fact,) = ana.ask("list")["facts"]
+        corrected = ["Keys: Mia has the keys."] if decision == "revise" else []
+        ana.run(decision, fact["id"], *corrected)
+        write(ana, RULES, f"# Keys\n\nOrlo has the keys.\n\n# Build\n\n{NEW}")
+        assert list_texts(ana) == [f"Build: {NEW}", *corrected]
+        assert MARK not in ana.run("list")
+
+
+def test_decisions_return_after_a_cut_at_a_line_end(ana: Teammate) -> None:
+    rows = ["id,text", "1,Refunds need a receipt", "2,Deploys run on Tuesday", "3,The captain is Bo", "4,Orlo is ill"]
+    write(ana, "rules.csv", "\n".join(rows))
+    ana.run("import", "rules.csv", "--follow")
+    ids = {fact["content"].split()[-1]: fact["id"] for fact in ana.ask("list")["facts"]}
+    ana.run("pin", ids["Tuesday"])
+    ana.run("revise", ids["Bo"], "The captain is Cy")
+    ana.run("retract", ids["ill"])
+    before = {fact["content"]: fact["pinned"] for fact in ana.ask("list")["facts"]}
+    write(ana, "rules.csv", "\n".join(rows[:2]))
+    assert len(list_texts(ana)) == 2
+    write(ana, "rules.csv", "\n".join(rows))
+    assert {fact["content"]: fact["pinned"] for fact in ana.ask("list")["facts"]} == before

@@ -1,5 +1,6 @@
 """All operations except those of code memory, in the order used for help, tools and routes."""
 
+from cortex.ingest.following import import_counts
 from cortex.ingest.imports import documents, import_files
 from cortex.ingest.team import operations as team
 from cortex.ops.activity import operations as activity
@@ -26,6 +27,7 @@ OPERATIONS: tuple[Operation, ...] = (
     documents.list_documents,
     documents.end_documents,
     export.export_facts,
+    import_counts.count_imports,
     *team.OPERATIONS,
     search.find,
     recall.brief,

@@ -221,6 +221,7 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
     ),
+    "transfer.count_imports": _route_by_project,
     "transfer.documents": _defer("private_documents", "list_documents", "ingest.imports"),
     "transfer.end_documents": _defer("private_documents", "end_documents", "ingest.imports"),
     **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),

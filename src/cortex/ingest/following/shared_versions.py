@@ -6,21 +6,20 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
-from msgspec import json, structs
+from msgspec import structs
 
 from cortex.base import times
-from cortex.db.connect import Tx, query_value
+from cortex.db.connect import query_value
+from cortex.errors import NotFound, Unavailable
 from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource
 from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.following.import_counts import CountImports
 from cortex.ingest.imports import documents
-from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.documents import ImportedDocument
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
-from cortex.memory import import_marks
 from cortex.settings import project_detection
 
 # The number of a file's earlier versions in git that are compared with the memory.
@@ -28,10 +27,6 @@ VERSIONS_COMPARED_MAX = 20
 
 OUTDATED = "the memory has a version from another checkout: pull, or run `cortex import FILE` to replace it"
 
-_IMPORTS = (
-    "SELECT count(*), ifnull(max(r.recorded_at), '') FROM json_each(?) AS j CROSS JOIN revision AS r"
-    f" ON r.fact_id = j.value WHERE ({import_marks.build_is_import_sql('r.log', 'r.idx')})"
-)
 _HAS_KEY_USERS = "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL AND scope != 'read'"
 
 
@@ -57,15 +52,12 @@ def format_version(document: ImportedDocument | None) -> str:
 
 
 async def count_imports(access: MemoryAccess, project: str, files: Sequence[SourceFile]) -> dict[str, tuple[int, str]]:
-    """Return `FollowedFile.imports` by document name. A server does not report it."""
-
-    def count(tx: Tx) -> dict[str, tuple[int, str]]:
-        index = DocumentIndex(project)
-        ids = {file.name: json.encode(index.list_ids(tx, file.name)).decode() for file in files}
-        rows: dict[str, Any] = {name: tx.execute(_IMPORTS, (own,)).fetchall()[0] for name, own in ids.items()}
-        return rows
-
-    return {} if access.local is None else await access.local.database.read(count)
+    """Return `FollowedFile.imports` by document name. An older server does not report it."""
+    try:
+        counts = await access.call(CountImports(names=[file.name for file in files], project=project))
+    except (NotFound, Unavailable):  # git then decides alone, and the next request reports any other fault
+        return {}
+    return {one.name: (one.revisions, one.last_at) for one in counts.documents}
 
 
 def is_last_importer(file: FollowedFile | None, imports: tuple[int, str] | None) -> bool:
