@@ -2,7 +2,7 @@
 
 - A file that Cortex finds by itself is shared only if the project's repository tracks it. Any other is private.
 - A file that the user names goes where the user says, with a warning if it is shared although git ignores it.
-- Text between `<private>` and `</private>` is not imported.
+- In documents and plain text, the text between `<private>` and `</private>` is not imported.
 """
 
 import os
