@@ -185,6 +185,8 @@ class LogAppender:
         self._micros = ""
         self.entries: list[_Entry] = []
         # The leaves and the roots of complete subtrees that `flush` will write.
+        # The subjects of all entries that were added, so that most lookups need not scan them.
+        self._subjects: set[str | None] = set()
         self._rows: list[tuple[object, ...]] = []
         self._nodes: list[tuple[int, int, int, bytes]] = []
 
@@ -221,9 +223,12 @@ class LogAppender:
             rev = f"{self._micros}-{self._next + len(self.entries):06x}-{self._incarnation}"
         placed = EntryPosition(self._state.id, self._size + len(self.entries), self.ts, rev)
         self.entries.append(_Entry(kind, subject, project, digest, parent, placed))
+        self._subjects.add(subject)
         return placed
 
     def list_unwritten_digests(self, subject: str) -> list[bytes]:
+        if subject not in self._subjects:
+            return []
         digests = [row[8] for row in self._rows if row[4] == subject]
         digests += [entry.digest for entry in self.entries if entry.subject == subject]
         return [digest for digest in digests if isinstance(digest, bytes)]

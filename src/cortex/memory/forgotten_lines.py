@@ -253,21 +253,23 @@ class ForgottenLines:
             self._learn_lines(part, whole[0], new.project)
             return None
         label, body = part.split_label()
-        matches = list(self._match(body, new.project, is_record=part.is_record))
-        if part.is_record and self._find_cells(body, new.project):
+        is_record = part.is_record
+        if is_record and self._find_cells(body, new.project):
             return None
+        matches = self._match(body, new.project, is_record=is_record)
         held = [match for match in matches if self._is_held(tx, match, part, new.project)]
         if held and (current_id := slots.find_current_id(tx, new.project, new.key, self._now)):
             current = lookup.get_current(tx, current_id)
             if current.source == new.source and current_id not in self._arrived:
                 earlier += f"\n{current.content}"
-        held = [match for match in held if not _contains(earlier, [match.words])]
+        if earlier:
+            held = [match for match in held if not _contains(earlier, [match.words])]
         if not held:
             return new
         rest = text_lines.remove_lines(body, {line for match in held for line in match.lines})
         phrases = {match.words for match in held}
         is_in_title = _contains(f"{label} {new.key or ''}", filter(text_lines.is_distinctive, phrases))
-        if is_in_title or not text_lines.list_phrases(rest):
+        if is_in_title or not any(text_lines.split_sentences(rest)):
             return None
         tags = [tag for tag in msgspec.json.decode(new.tags) if f"#{tag}" in rest or f"#{tag}" not in body]
         meta = _remove_from_meta(new.meta, phrases)
@@ -350,6 +352,8 @@ class ForgottenLines:
             if _hash(self._secret, b"opening", words[start : start + PHRASE_WORDS_MIN]) not in self._facts:
                 continue
             for end in range(start + PHRASE_WORDS_MIN, min(start + PHRASE_WORDS_MAX, len(words)) + 1):
+                if len(sentence) == 1 and end - start == len(words):  # `_match` has found the whole line
+                    continue
                 if self._find(mark := _hash(self._secret, b"line", words[start:end]), project):
                     lines = sentence[numbers[start] : numbers[end - 1] + 1]
                     yield _Match(words[start:end], mark, lines, sum(len(one.words) for one in lines) == end - start)

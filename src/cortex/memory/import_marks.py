@@ -49,7 +49,9 @@ class FilePart(NamedTuple):
     @property
     def is_record(self) -> bool:
         """Whether the part is a row of a table, or a similar record with columns."""
-        return self.identify_record() is not None
+        if not list_files(self.meta):
+            return False
+        return self.key is not None or self.identify_record() is not None
 
     @property
     def is_section(self) -> bool:

@@ -41,7 +41,9 @@ _BULLET = r"(?:[-*+•]|\d{1,3}[.)]|#{1,6})[ \t]"
 _MARKER = re.compile(rf"[\s>]*(?:{_BULLET}\s*(?:\[[ xX]\] )?)?")
 _BLOCK_END = re.compile(rf"\n(?=[ \t>\r]*(?:\n|\||```|{_BULLET}))|(?<=\|)\n")
 _NO_ABBREVIATION = r"(?<!\b(?:Dr|Mr|Ms|St|vs))(?<!\b(?:Mrs|e\.g|i\.e))"
-_SENTENCE_END = re.compile(rf"{_NO_ABBREVIATION}[.!?…\u0964][\"'”)\]*_`]{{0,4}}(?=\s|$)|[\u3002\uff01\uff1f]")
+_SENTENCE_END = re.compile(
+    rf"(?=[.!?…\u0964]){_NO_ABBREVIATION}[.!?…\u0964][\"'”)\]*_`]{{0,4}}(?=\s|$)|[\u3002\uff01\uff1f]"
+)
 _LINE_END = re.compile(r"(?<!,)\n|;(?=\s)")
 _CELL_END = re.compile(r"(?<!,)\n|;(?=\s)| (?=\([^():]{1,60}: )|\):(?=\s)")
 # Layout that states nothing: the header of a table, and the fence of a code block.
@@ -154,5 +156,5 @@ def _read_line(text: str, start: int, end: int) -> Line:
     start += len(padded) - len(padded.lstrip())
     words = split_words(line)
     cells = re.split(r"\||[.!?] ", line) if line.startswith("|") else []
-    value = split_words(line.partition(": ")[2]) or words
+    value = (": " in line and split_words(line.partition(": ")[2])) or words
     return Line(start, start + len(line), words, value, tuple(filter(None, map(split_words, cells))))

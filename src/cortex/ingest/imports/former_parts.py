@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from msgspec import structs
 
-from cortex.db.connect import Tx, query_value
+from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.importers import file_kinds, readers
 from cortex.importers.items import Entry, Item, Skip
@@ -21,17 +21,12 @@ from cortex.importers.notes.markdown import FormerPart
 from cortex.ingest.imports.import_decisions import EntryJudge
 from cortex.ingest.imports.import_task import ImportTask
 
-_HAS_DECISIONS = (
-    "SELECT EXISTS (SELECT 1 FROM forgotten_part) OR EXISTS (SELECT 1 FROM revision"
-    " WHERE project_id = (SELECT id FROM project WHERE name = ?) AND retired_at IS NOT NULL)"
-)
-
 
 async def read_remaining(task: ImportTask) -> Iterator[Entry] | None:
     """Return a document's entries without the text that the user removed or revised, or None if there is none."""
     if task.format not in markdown.FORMATS or task.request.restore_forgotten:
         return None
-    if not await task.ctx.database.read(lambda tx: query_value(tx, _HAS_DECISIONS, (task.project,))):
+    if not await task.ctx.database.read(lambda tx: task.decisions.may_exist(tx, task.project)):
         return None
     parts = await asyncio.to_thread(_list_regrouped, task)
     decided = await task.ctx.database.read(lambda tx: list(_find_decided(tx, task, parts))) if parts else []

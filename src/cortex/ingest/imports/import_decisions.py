@@ -31,6 +31,14 @@ _RETRACTED_AS_MISSING = (
     " WHERE r.fact_id = ? AND r.number = ? AND i.format = 'ended'"
     " AND r.retired_idx BETWEEN i.idx - i.position AND i.idx - 1"
 )
+# Something was forgotten, or a revision was retired for another reason than that an import ended it later.
+_HAS_DECISIONS = (
+    "SELECT EXISTS (SELECT 1 FROM forgotten_part) OR EXISTS (SELECT 1 FROM revision AS r"
+    " WHERE r.project_id = (SELECT id FROM project WHERE name = ?) AND r.retired_at IS NOT NULL AND NOT EXISTS"
+    " (SELECT 1 FROM revision AS n WHERE n.fact_id = r.fact_id AND n.number = r.number + 1 AND n.content = r.content"
+    " AND n.recorded_at > r.recorded_at AND n.valid_until <= n.recorded_at"
+    f" AND ({import_marks.build_is_import_sql('n.log', 'n.idx')})))"
+)
 _OWN_META = (import_marks.META_KEY, OVERRULES_KEY, HELD_BACK_KEY, replacements.REPLACED_BY)
 # The end of the key of an entry whose own key a person has taken for another fact.
 _SECOND_KEY = "~file"
@@ -59,10 +67,16 @@ class UserDecisions:
 
     def __init__(self) -> None:
         self._past: dict[str, PastEntries] = {}
+        self._may_exist: dict[str, bool] = {}
         self._dismissed: dict[str, DismissedEntries] = {}
         self._forgotten: ForgottenLines | None = None
         # The facts that an entry of this import continues. No second entry may.
         self.claimed: set[str] = set()
+
+    def may_exist(self, tx: Tx, project: str) -> bool:
+        if project not in self._may_exist:
+            self._may_exist[project] = bool(query_value(tx, _HAS_DECISIONS, (project,)))
+        return self._may_exist[project]
 
     def read_forgotten(self, tx: Tx, ctx: Context) -> ForgottenLines:
         if self._forgotten is None:
@@ -112,7 +126,7 @@ class EntryJudge:
         if isinstance(last, RestoredFact) or not self._read_past(last.project):
             return None
         part = to_part(last)
-        if not dismissed_copies.is_prose(part) or self.is_stored(verdict.new):
+        if not dismissed_copies.is_prose(part):
             return None
         dismissed = self._decisions.read_dismissed(self._tx, last.project, self._now)
         if not dismissed:
@@ -122,7 +136,8 @@ class EntryJudge:
             return bool(self._forgotten.find_holders(self._tx, words, last.project))
 
         before = statements.split_label(to_part(verdict.earlier))[1] if verdict.earlier else ""
-        return dismissed.find_original(self._tx, part, before, is_current)
+        original = dismissed.find_original(self._tx, part, before, is_current)
+        return None if original is None or self.is_stored(verdict.new) else original
 
     def _hold_back_copied(self, verdict: Verdict, original: Original) -> Verdict:
         last = (verdict.new, *verdict.revisions)[-1]

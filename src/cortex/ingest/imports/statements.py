@@ -9,6 +9,8 @@ from collections.abc import Hashable, Iterator
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
+import msgspec
+
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.importers import document_names
@@ -52,6 +54,9 @@ _RETRACTED_COPY_ELSEWHERE = (
     "SELECT 1 FROM revision AS r CROSS JOIN revision AS c WHERE r.fact_id = ?1 AND c.fact_id = ?2"
     " AND c.project_id <> r.project_id AND c.content = r.content AND c.valid_from = r.valid_from"
     " AND NOT EXISTS (SELECT 1 FROM revision WHERE fact_id IN (?1, ?2) AND retired_at IS NULL)"
+)
+_HAS_RIVAL = (
+    "SELECT 1 FROM revision WHERE project_id = (SELECT id FROM project WHERE name = ?) AND key = ? AND fact_id <> ?"
 )
 _UNDOS_MAX = 50
 _CLUE_CHARS = 24
@@ -129,7 +134,10 @@ def is_loose(tx: Tx, statement: StoredStatement) -> bool:
 
 
 def to_part(entry: Fact | Item | RevisionContent) -> FilePart:
-    meta = entry.meta if isinstance(entry, RevisionContent) else fields.encode_meta(entry.meta)
+    if isinstance(entry, Fact):  # it was checked when it was stored
+        meta = None if entry.meta is None else msgspec.json.encode(entry.meta).decode()
+    else:
+        meta = entry.meta if isinstance(entry, RevisionContent) else fields.encode_meta(entry.meta)
     return FilePart(entry.content, entry.key, entry.source, meta, entry.thread, entry.seq)
 
 
@@ -271,6 +279,8 @@ def _explain_dismissal(tx: Tx, last: Fact, entry: Fact, now: str) -> str:
 
 def find_replacement(tx: Tx, fact: Fact, now: str) -> str | None:
     """Return the fact that a person stored under an imported fact's key."""
+    if fact.key is None or not query_value(tx, _HAS_RIVAL, (fact.project, fact.key, fact.id)):
+        return None
     holder_id = slots.find_current_id(tx, fact.project, fact.key, now)
     if holder_id is None or holder_id == fact.id:
         return None

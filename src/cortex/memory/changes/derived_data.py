@@ -8,7 +8,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from cortex.db.connect import Tx, query_integer, query_value
+from cortex.memory import captured
 from cortex.memory.graph import tables
+from cortex.memory.model import RevisionContent
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.memory.updates import tables as updates
 from cortex.retrieval.index import full_text, vector_store
@@ -63,14 +65,38 @@ def queue_outdated_graph(tx: Tx) -> None:
         vector_store.renew_epoch(tx)  # tell the in-memory indexes about this change, which has no ledger entry
 
 
-def retire_revision(tx: Tx, row_id: int) -> None:
-    """Update the indexes for a revision that is no longer current. Text and vectors stay, for history queries."""
+def retire_revision(tx: Tx, row_id: int, *, keeps_entities: bool = False) -> None:
+    """Update the indexes for a revision that is no longer current. Text and vectors stay, for history queries.
+
+    If it `keeps_entities`, the caller must `pass_on` these to the next revision.
+    """
     dialogue_windows.remove_turn(tx, row_id)
     near_duplicates.remove(tx, row_id)
-    tables.remove(tx, row_id)
+    if not keeps_entities:
+        tables.remove(tx, row_id)
     vector_store.retire(tx, row_id)
     updates.retire_revision(tx, row_id)
     tx.execute("DELETE FROM pending WHERE task = ? AND revision_id = ?", (EXTRACT, row_id))
+
+
+def can_pass_on(tx: Tx, row_id: int, new: RevisionContent) -> bool:
+    """Check whether `new` only ends a revision whose entities are extracted. A candidate's depend on its dates."""
+    if new.valid_until is None or captured.CANDIDATE_TAG in new.tags:
+        return False
+    query = (
+        "SELECT 1 FROM revision WHERE id = ?1 AND (content, tags, meta) IS (?2, ?3, ?4)"
+        f" AND NOT EXISTS (SELECT 1 FROM pending WHERE task = {EXTRACT} AND revision_id = ?1)"
+    )
+    return query_value(tx, query, (row_id, new.content, new.tags, new.meta)) is not None
+
+
+def pass_on(tx: Tx, retired_id: int, row_id: int) -> None:
+    """Give a revision the entities and vectors of the one before, instead of computing them again."""
+    tables.move(tx, retired_id, row_id)
+    done = [(EXTRACT, row_id)]
+    if vector_store.copy_passages(tx, retired_id, row_id):
+        done.append((EMBED_PASSAGES, row_id))
+    tx.executemany("DELETE FROM pending WHERE task = ? AND revision_id = ?", done)
 
 
 def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> None:

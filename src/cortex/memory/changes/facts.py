@@ -26,6 +26,7 @@ TAIL_GROUP_ROWS = 8_000
 
 # An SQL condition on `revision` that covers both parts of the fingerprint index: recent rows and older rows.
 FINGERPRINTED = "(is_recent = 1) IN (0, 1) AND retired_at IS NULL"
+_IS_TAKEN = f"SELECT 1 FROM revision WHERE {FINGERPRINTED} AND fingerprint = ?"
 
 
 class Inserted(NamedTuple):
@@ -74,7 +75,9 @@ def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | 
     if project_id is None:
         return None
     mark = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    existing = find_duplicate_row(tx, project_id, mark, new, compute_effective_now(tx, now), actor)
+    if query_value(tx, _IS_TAKEN, (mark,)) is None:
+        return None
+    existing = _select_duplicate_row(tx, project_id, mark, new, compute_effective_now(tx, now), actor)
     if existing is None:
         return None
     fact_id = query_value(tx, "SELECT fact_id FROM revision WHERE id = ?", (existing,))
@@ -95,19 +98,13 @@ def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | No
         parent=rev,
         versioned=True,
     )
-    _retire(tx, row_id, position)
+    fingerprint = near_duplicates.compute_fingerprint(new.content)
+    passes_on = derived_data.can_pass_on(tx, row_id, new)
+    _retire(tx, row_id, position, keeps_entities=passes_on)
     mark = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    _write_revision(
-        tx,
-        new,
-        project_id,
-        number + 1,
-        rev,
-        position,
-        log.actor,
-        mark,
-        near_duplicates.compute_fingerprint(new.content),
-    )
+    next_id = _write_revision(tx, new, project_id, number + 1, rev, position, log.actor, mark, fingerprint)
+    if passes_on:
+        derived_data.pass_on(tx, row_id, next_id)
     return _make_fact(new, number + 1, position, log.actor)
 
 
@@ -165,12 +162,12 @@ def _read_current(tx: Tx, fact_id: str, if_revision: int | None) -> tuple[int, i
     return row_id, number, rev, project_id
 
 
-def _retire(tx: Tx, row_id: int, position: EntryPosition) -> None:
+def _retire(tx: Tx, row_id: int, position: EntryPosition, *, keeps_entities: bool = False) -> None:
     tx.execute(
         "UPDATE revision SET retired_at = ?, retired_log = ?, retired_idx = ? WHERE id = ?",
         (position.ts, position.log, position.idx, row_id),
     )
-    derived_data.retire_revision(tx, row_id)
+    derived_data.retire_revision(tx, row_id, keeps_entities=keeps_entities)
 
 
 def _write_revision(
@@ -268,8 +265,12 @@ def compute_grams(content: str, key: str | None, tags: str) -> str | None:
 
 def find_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent, now: str, actor: str) -> int | None:
     """Return the row of the revision that `new` duplicates. `mark` is the duplicate key of `new`."""
-    if query_value(tx, f"SELECT 1 FROM revision WHERE {FINGERPRINTED} AND fingerprint = ?", (mark,)) is None:
+    if query_value(tx, _IS_TAKEN, (mark,)) is None:
         return None
+    return _select_duplicate_row(tx, project_id, mark, new, now, actor)
+
+
+def _select_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent, now: str, actor: str) -> int | None:
     visible, bindings = TimeView(as_of=None if new.dated else now).to_sql()
     dated = "AND r.valid_from = :valid_from" if new.dated else ""
     row_id = query_value(

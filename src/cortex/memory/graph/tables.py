@@ -104,6 +104,15 @@ def _encode_ids(numbers: Sequence[int]) -> str:
     return _encode(list(numbers)).decode()
 
 
+def move(tx: Tx, earlier_id: int, revision_id: int) -> None:
+    """Give a revision the mentions and relations of an earlier one with the same text, tags and `meta`."""
+    # An UPDATE of several rows would open a savepoint, which makes FTS5 flush its buffer.
+    for table in ("mention", "relation"):
+        if rows := tx.execute(f"SELECT * FROM {table} WHERE revision_id = ?", (earlier_id,)).fetchall():
+            tx.execute(f"DELETE FROM {table} WHERE revision_id = ?", (earlier_id,))
+            tx.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", [(revision_id, *row[1:]) for row in rows])
+
+
 def remove(tx: Tx, revision_id: int) -> None:
     mentions: list[tuple[int, int, int]] = tx.execute(
         "SELECT entity_id, place, form_id FROM mention WHERE revision_id = ?", (revision_id,)

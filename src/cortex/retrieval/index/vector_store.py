@@ -85,6 +85,15 @@ def insert(tx: Tx, embedder: int, kind: int, parts: Mapping[int, Iterable[tuple[
     )
 
 
+def copy_passages(tx: Tx, earlier_id: int, revision_id: int) -> bool:
+    """Give a revision the vectors of an earlier one with the same text. Return whether there were any."""
+    columns = "embedder_id, kind, project_id, part_start, part_end, scale, codes"
+    query = f"SELECT ?, 0, {columns} FROM vector WHERE revision_id = ? AND kind = {PASSAGE} ORDER BY id"
+    rows = tx.execute(query, (revision_id, earlier_id)).fetchall()
+    tx.executemany(f"INSERT INTO vector (revision_id, retired, {columns}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+    return bool(rows)
+
+
 def retire(tx: Tx, revision_id: int) -> None:
     rows = tx.execute("SELECT id FROM vector WHERE revision_id = ?", (revision_id,)).fetchall()
     if rows:
