@@ -4,6 +4,9 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a fact stays replaced if the last of several replacements survives": """
+        start(); store(); back_up(); replace(); replace(is_private=True); restore(); restore()
+    """,
     "an entry stays replaced by a surviving fact although its file was edited": """
         start(sources=('notes',)); back_up(); replace(is_private=True); edit_entry(); restore()
         start(sources=('team',)); back_up(); replace(is_private=True); edit_entry(); restore()

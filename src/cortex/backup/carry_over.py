@@ -131,7 +131,7 @@ class CarryOver:
         self._erasures = self._later.list_erasures(self._side)
         erased = set(self._erasures)
         self._removals = [one for one in self._later.list_removals(self._side) if one.fact_id not in erased]
-        self._halves = self._later.list_other_halves(self._side)
+        self._halves = self._later.list_other_halves(self._side, self._removals)
         self._dismissed = self._side.list_dismissed_entries()
         if self._side is self._later.shared:
             self._dismissed += sorted(self._later.dismissed_shares.difference(self._dismissed))

@@ -595,7 +595,8 @@ class LaterChanges:
             # A sync repeats a shared fact's end together with its replacement, but never a private fact's.
             if side.is_restored and not (self.private.survives(old.id) and side.is_on_hub(link)):
                 restored = read_version(side.backup, link)
-                return restored is not None and restored.content == new.content
+                if restored is not None or not new.has_ended() or side.is_on_hub(link):
+                    return restored is not None and restored.content == new.content
             if not new.has_ended():
                 return True
             old = new
@@ -623,7 +624,7 @@ class LaterChanges:
                     kept[item].add(step.fact_id)
         return {fact_id: kept[item] - {fact_id} for fact_id, item in retracted.items()}
 
-    def list_other_halves(self, side: Side) -> list[str]:
+    def list_other_halves(self, side: Side, removals: list[Removal]) -> list[str]:
         """List the newer facts that must stay, because a fact made way for them where the restore cannot undo it."""
         other = self.private if side is self.shared else self.shared
         if side is self.private:
@@ -641,6 +642,7 @@ class LaterChanges:
             versions = [read_version(other.current, one) for one in ended if read_version(other.backup, one)]
             wanted += [str(one.read_meta(replacements.REPLACED_BY)) for one in versions if one]
         wanted += side.list_rewritten_episodes()
+        wanted += [one.link for one in removals if one.link]  # these lead to a replacement that survives
         halves = []
         for fact_id in wanted:  # The list grows while a chain of replacements is followed.
             last = read_version(*self._find_current(side, fact_id))
