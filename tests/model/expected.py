@@ -172,6 +172,9 @@ class Expected:
         now = statement.state
         if statement.origin == "team" and statement.is_current and saved.is_private:
             return  # git has the text, so it cannot become private again
+        if statement.is_current and saved.is_private and not now.is_private and now.retracted - saved.retracted:
+            statement.change(ids=())
+            return  # only the share keeps its retracted sentences out
         statement.state = saved
         stays_adopted = saved.is_adopted and now.is_adopted
         was_shared_since = statement.origin == "team" and not (saved.imported or stays_adopted or saved.is_private)

@@ -4,6 +4,18 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a restore keeps an edited, shared and moved note retracted": """
+        start(sources=('memory',)); back_up(); edit_entry(); share_private(); move_file(); retract(); restore()
+    """,
+    "a restore keeps a retraction whose entry was edited and shared": """
+        start(sources=('ignored',)); back_up(); retract(); edit_entry(); share_private(); restore(); restore()
+    """,
+    "a private fact stays replaced if its replacement was shared with the hub": """
+        start(has_hub=True); store(is_private=True); back_up(); replace(); share_private(); restore(); restore()
+    """,
+    "a corrected and retracted note stays out after a restore and a move": """
+        start(sources=('memory',)); back_up(); add_entry(); revise(); retract(); restore(); move_file()
+    """,
     "a fact stays replaced if the last of several replacements survives": """
         start(); store(); back_up(); replace(); replace(is_private=True); restore(); restore()
     """,

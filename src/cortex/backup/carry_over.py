@@ -20,6 +20,7 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import CortexError
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.import_changes import FileChangesImported, ImportedChange
+from cortex.ingest.notes.changes import find_note_text
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import (
@@ -398,13 +399,15 @@ class CarryOver:
             return None
         entry: Fact | None = statement.entry
         meta = statement.fact.meta or {}
-        if captured.ORIGIN_KEY in meta:  # A note is recognized by its origin, whatever its text.
-            entry = statement.fact
+        versions = histories.list_versions(current, fact_id)
+        own = versions[: versions.index(fact_id) + 1]
+        revisions = [revision for one in own for revision in lookup.read_history(current, one)]
+        if captured.ORIGIN_KEY in meta:
+            entry = structs.replace(statement.fact, content=find_note_text(statement.fact, revisions))
         elif team.META_KEY in meta:
-            versions = histories.list_versions(current, fact_id)
-            own = versions[: versions.index(fact_id) + 1]
-            revisions = [revision for one in own for revision in lookup.read_history(current, one)]
             entry = next(filter(team.matches_file, reversed(revisions)), None)
+        elif entry is None and fact_id in self._later.dismissed_shares:
+            entry = revisions[0]
         return None if entry is None else structs.replace(entry, id=fact_id)
 
     def _adapt_copy(self, tx: Tx, fact: Fact) -> Fact:

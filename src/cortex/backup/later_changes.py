@@ -65,6 +65,10 @@ _MOVED_PROJECTS = (
     " JOIN main.project AS old ON old.id = b.project_id JOIN replaced.project AS new ON new.id = c.project_id"
     " WHERE old.name <> new.name"
 )
+_RETRACTED_BY_PERSON = (
+    "SELECT 1 FROM transactions AS r WHERE r.subject = ? AND r.kind = 'retract'"
+    f" AND NOT coalesce(({import_marks.build_is_import_sql('r.log', 'r.idx')}), 0)"
+)
 _RECORDED = "SELECT 1 FROM fact WHERE id = ?1 UNION ALL SELECT 1 FROM transactions WHERE subject = ?1"
 
 
@@ -449,26 +453,49 @@ class LaterChanges:
         return {
             one: shared_id
             for one, shared_id in self.shares.items()
-            if not (self._survives(self.shared, shared_id) or shared_id in self._team_shares)
+            if not (self._survives(self.shared, shared_id) or shared_id in self._kept_shares)
         }
 
     @cached_property
-    def _team_shares(self) -> set[str]:
-        """The shared ids of the backup's private facts that are in a team file now. A restore cannot undo that."""
+    def _kept_shares(self) -> set[str]:
+        """The newer shared facts that cannot become private again.
+
+        Either a team file has the text, or the share erased a retracted version, whose sentences would come back.
+        """
         current = self.shared.current
         if current is None:
             return set()
-        versions = (
-            read_version(current, shared_id) for one, shared_id in self.shares.items() if self.private.survives(one)
-        )
-        live = (one.id for one in versions if one and not (one.retired_at or one.has_ended()))
-        return {fact_id for fact_id in live if team.is_team_fact(current, fact_id)}
+        kept = set()
+        for private_id, shared_id in self.shares.items():
+            last = read_version(*self._find_current(self.shared, shared_id))
+            if last is None or last.retired_at or last.has_ended():
+                continue
+            is_in_git = self.private.survives(private_id) and team.is_team_fact(current, last.id)
+            if is_in_git or self._was_retracted_since(private_id):
+                kept.add(shared_id)
+        return kept
+
+    def _was_retracted_since(self, private_id: str) -> bool:
+        """Check whether a person retracted a private fact after the backup. It may have been erased since."""
+        private = self.private
+        if private.backup is None or private.current is None or private_id not in private.retracted_in_ledger:
+            return False
+        before = query_value(private.backup, _RETRACTED_BY_PERSON, (private_id,))
+        return not before and bool(query_value(private.current, _RETRACTED_BY_PERSON, (private_id,)))
 
     @cached_property
     def dismissed_shares(self) -> set[str]:
         """The retracted shared facts whose private version the backup lacks. Only the share keeps its entry out."""
-        newer = {shared_id for one, shared_id in self._dropped_shares.items() if not self.private.survives(one)}
+        newer = {shared_id for one, shared_id in self._dropped_shares.items() if self._is_newer_text(one, shared_id)}
         return {one for one in newer if self.shared.is_dismissed(self._find_current(self.shared, one)[1])}
+
+    def _is_newer_text(self, private_id: str, shared_id: str) -> bool:
+        if not self.private.survives(private_id):
+            return True
+        saved = read_version(self.private.backup, private_id)
+        shared = read_version(self.shared.current, shared_id)
+        # A note keeps its id when it is edited.
+        return bool(saved and shared and saved.read_meta(captured.ORIGIN_KEY) and saved.content != shared.content)
 
     @cached_property
     def _forgotten(self) -> set[str]:
@@ -525,6 +552,12 @@ class LaterChanges:
             return Removal(old.id, now.valid_until)  # Otherwise it would return if its key's newer value is removed.
         if (replaced := self._find_replaced_version(own, old)) is not None:
             return Removal(old.id, replaced.valid_until, replaced.read_meta(replacements.REPLACED_BY))
+        if old.id in self.unshared and self._was_retracted_since(old.id):
+            return Removal(old.id)
+        return self._repeat_last_removal(own, old)
+
+    def _repeat_last_removal(self, own: Side, old: Version) -> Removal | None:
+        """Apply to a fact of the backup whatever removed the last version of its statement."""
         side, last_id = self._follow_history(own, old.id)
         if side.current is None or (last_id != old.id and old.has_ended()):
             return None
@@ -586,6 +619,8 @@ class LaterChanges:
                 link = replacements.find_private_successor(self.private.current, old.id)
             if not isinstance(link, str):
                 return False
+            if link not in self.unshared:
+                link = self.shares.get(link, link)
             side = self.private if _is_recorded(self.private.current, link) else self.shared
             if side is self.shared and self._is_remote:
                 return True
@@ -635,7 +670,7 @@ class LaterChanges:
                 if not other.is_restored or any(self._may_have_synced(str(old)) for old in replaced)
             ]
         elif other.is_restored:
-            wanted = sorted(self._team_shares)
+            wanted = sorted(self._kept_shares)
         else:
             wanted = [shared_id for one, shared_id in self.shares.items() if read_version(other.backup, one)]
             ended = select_ids(other.current, "SELECT fact_id FROM revision WHERE valid_until IS NOT NULL")

@@ -72,6 +72,10 @@ def _expect_backup(world: World, backup: Backup) -> None:
             continue  # It replaced a later version. The backup's own version was never replaced, so it returns.
         if new in still_replaced or (new in survivors and new.is_current):
             still_replaced.add(new.replaces)
+    for new in replacements:  # so do the replacements between a restored fact and a surviving one
+        is_after_saved = new.replaces in backup.states or new.replaces in survivors
+        if is_after_saved and {new, new.replaces} <= still_replaced:
+            survivors.add(new)
     for statement in world.expected.statements:
         is_private = statement.state.is_private
         if statement not in survivors:

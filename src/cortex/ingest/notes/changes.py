@@ -216,13 +216,7 @@ class _NoteMatcher:
         revisions = [
             one for fact_id in histories.list_versions(tx, fact.id) for one in lookup.read_history(tx, fact_id)
         ]
-        last_read = fact.content
-        # The first revision with the present checksum has the file's text.
-        for revision in reversed(revisions):
-            origin = _read_origin(revision)
-            if origin is None or origin.checksum != stored.origin.checksum:
-                break
-            last_read = revision.content
+        last_read = find_note_text(fact, revisions)
         decision: reconcile.Decision = "none"
         if _was_dismissed(stored):
             decision = "dismissed"
@@ -250,6 +244,18 @@ class _NoteMatcher:
         from cortex.memory import histories  # most hooks find no erased note
 
         return histories.find_shared_id(self._tx, fact_id) is not None
+
+
+def find_note_text(fact: Fact, revisions: list[Fact]) -> str:
+    """Return a note's text as its file last had it, which is that of the first revision with the present checksum."""
+    present = _read_origin(fact)
+    text = fact.content
+    for revision in reversed(revisions):
+        origin = _read_origin(revision)
+        if origin is None or present is None or origin.checksum != present.checksum:
+            break
+        text = revision.content
+    return text
 
 
 def _build_revision(entry: NoteEntry, project: str) -> RevisionContent:
