@@ -12,7 +12,8 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct, structs
 
 from cortex.app import get_default_actor
-from cortex.backup.later_changes import LaterChanges, Removal, Side, select_ids
+from cortex.backup.later_changes import LaterChanges, Removal
+from cortex.backup.sides import RETRACTED_PREFIX, Side, select_ids
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
@@ -334,6 +335,8 @@ class CarryOver:
             if shared_id := self._later.shares.get(fact_id):
                 link = partial(histories.record_share, private_id=fact_id, shared_id=shared_id, project=project)
                 self._record_change(tx, link)
+                if self._side.was_retracted_since(fact_id):
+                    hub_state.write_value(tx, RETRACTED_PREFIX + fact_id, times.now())
                 what = f"fact {fact_id} stays shared as {shared_id}"
                 if self._later.shared.is_on_hub(shared_id):
                     what += ", which the hub has; run `cortex hub sync`"

@@ -6,26 +6,18 @@ removal therefore applies only if it stands alone, or if its other half survives
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-import msgspec
-
+from cortex.backup.sides import Side, Version, list_revisions, read_version, select_ids
 from cortex.base import times
-from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, query_value
-from cortex.ledger.exchange.heads import parse_size
-from cortex.ledger.mark_entries import CONTINUED_BY, UNDO_STEP, is_of_kind_sql
+from cortex.ledger.mark_entries import CONTINUED_BY
 from cortex.memory import (
     captured,
-    change_order,
     histories,
     import_marks,
-    kept_sessions,
-    marks,
     private_record,
     projects,
     replacements,
@@ -37,10 +29,6 @@ from cortex.memory.review import undo_log
 from cortex.settings.project_detection import USER
 
 _SHARE_SECONDS_MAX = 60
-_VERSIONS = (
-    "SELECT r.fact_id, r.project_id, r.content, r.key, r.source, r.meta, r.valid_from, r.valid_until, r.recorded_at,"
-    " r.retired_at, coalesce(r.retired_log, r.log), coalesce(r.retired_idx, r.idx) FROM revision AS r"
-)
 # The backup's facts that were revised, retracted, erased or continued since.
 _CHANGED = (
     "SELECT n.fact_id FROM main.revision AS n WHERE n.retired_at IS NULL AND ("
@@ -56,48 +44,7 @@ _ERASED_AT = (
     "SELECT erased_at FROM fact WHERE id = ?1"
     " UNION ALL SELECT ts FROM transactions WHERE subject = ?1 AND kind = 'erase'"
 )
-_RENAMES = (
-    "SELECT t.subject, t.project, l.origin, t.idx FROM main.transactions AS t"
-    " JOIN main.ledger_log AS l ON l.id = t.log WHERE t.kind = 'rename' ORDER BY t.ts, t.log, t.idx"
-)
-_MOVED_PROJECTS = (
-    "SELECT DISTINCT old.name, new.name FROM main.fact AS b JOIN replaced.fact AS c USING (id)"
-    " JOIN main.project AS old ON old.id = b.project_id JOIN replaced.project AS new ON new.id = c.project_id"
-    " WHERE old.name <> new.name"
-)
-_RETRACTED_BY_PERSON = (
-    "SELECT 1 FROM transactions AS r WHERE r.subject = ? AND r.kind = 'retract'"
-    f" AND NOT coalesce(({import_marks.build_is_import_sql('r.log', 'r.idx')}), 0)"
-)
 _RECORDED = "SELECT 1 FROM fact WHERE id = ?1 UNION ALL SELECT 1 FROM transactions WHERE subject = ?1"
-
-
-class Version(NamedTuple):
-    """A revision of a fact. `log` and `idx` locate the ledger entry that last changed it."""
-
-    id: str
-    project_id: int
-    content: str
-    key: str | None
-    source: str | None
-    meta: str | None
-    valid_from: str
-    valid_until: str | None
-    recorded_at: str
-    retired_at: str | None
-    log: int
-    idx: int
-
-    def has_ended(self) -> bool:
-        return self.valid_until is not None and self.valid_until <= times.now()
-
-    def read_meta(self, name: str) -> Any:
-        return msgspec.json.decode(self.meta or "{}").get(name)
-
-    def list_documents(self) -> list[str]:
-        if import_marks.FilePart(self.content, self.key, self.source, self.meta, None, None).is_section:
-            return [str(self.source).rpartition("#")[0]]
-        return import_marks.list_files(self.meta)
 
 
 class Removal(NamedTuple):
@@ -107,190 +54,6 @@ class Removal(NamedTuple):
     until: str | None = None
     link: str | None = None
     is_imported: bool = False
-
-
-@dataclass(eq=False)
-class Side:
-    """The shared or the private database, in the backup and as it is now. Either may be missing.
-
-    `current` is also attached to `backup` as `replaced`. `lost` names its tables that could not be read in full.
-    """
-
-    backup: Tx | None
-    current: Tx | None
-    is_restored: bool
-    lost: frozenset[str] = frozenset()
-    starts: frozenset[str] = frozenset()  # see `Salvaged`
-    # True if the backup's marks of forgotten lines need a signing key that this machine does not have.
-    has_foreign_marks: bool = False
-
-    def survives(self, fact_id: str) -> bool:
-        return read_version(self.backup if self.is_restored else self.current, fact_id) is not None
-
-    @property
-    def is_unreadable(self) -> bool:
-        """True if both records of the erasures are lost."""
-        return {"fact", "transactions"} <= self.lost
-
-    @cached_property
-    def is_other_memory(self) -> bool:
-        """True if the current database does not descend from the same one as the backup."""
-        if self.backup is None or self.current is None or "answer_lock" in self.lost:
-            return False
-        return read_memory_id(self.backup) != read_memory_id(self.current)
-
-    @property
-    def is_gone(self) -> bool:
-        """True if the database that the backup was made from is not on this machine."""
-        return self.current is None or self.is_other_memory
-
-    def map_former_projects(self, *, only_unsent: bool = False) -> dict[str, str]:
-        """Map the projects that were renamed since the backup to their earlier names. A merged one has none."""
-        former: dict[str, str] = {}
-        for old, new in self.list_later_renames(only_unsent=only_unsent):
-            former[new] = former.pop(old, old)
-        names = select_ids(self.backup, "SELECT name FROM project")
-        return {new: old for new, old in former.items() if new not in names}
-
-    def list_later_renames(self, *, only_unsent: bool = False) -> list[tuple[str, str]]:
-        """List the old and the new name of each rename since the backup, oldest first."""
-        if not self.is_restored or self.backup is None or self.current is None or self.is_other_memory:
-            return []
-        if self.lost & {"transactions", "ledger_log"}:
-            return [(str(old), str(new)) for old, new in self.backup.execute(_MOVED_PROJECTS)]
-        saved = set(self.backup.execute(_RENAMES))
-        rows: Any = (row for row in self.current.execute(_RENAMES).fetchall() if row not in saved)
-        sent = self.hub_sizes if only_unsent else {}
-        return [(old, new) for old, new, origin, idx in rows if idx >= sent.get(origin, 0)]
-
-    @cached_property
-    def hub_sizes(self) -> dict[str, int]:
-        """The number of each log's entries that this device's hub has."""
-        query = "SELECT j.key, j.value FROM hub_state AS s, json_each(s.value, '$.have') AS j WHERE s.name = 'info'"
-        heads: Any = () if self.current is None else self.current.execute(query)
-        return {origin: parse_size(head) for origin, head in heads}
-
-    @cached_property
-    def has_peers(self) -> bool:
-        """True if other nodes have synced with this database. A device that has only read has merged nothing."""
-        devices = "SELECT 1 FROM hub_state WHERE name GLOB 'device *'"
-        databases = filter(None, (self.backup, self.current))
-        return any(change_order.is_merged(tx) or query_value(tx, devices) for tx in databases)
-
-    def is_on_hub(self, fact_id: str) -> bool:
-        """Check whether the next sync brings a fact back."""
-        query = "SELECT l.origin, r.idx FROM revision AS r JOIN ledger_log AS l ON l.id = r.log WHERE r.fact_id = ?"
-        rows: Any = () if self.current is None else self.current.execute(query, (fact_id,)).fetchall()
-        return any(idx < self.hub_sizes.get(origin, 0) for origin, idx in rows)
-
-    def may_have_synced(self, fact_id: str) -> bool:
-        """Check whether another node may have a fact's last change, so that a restore cannot undo it."""
-        version = read_version(self.current, fact_id)
-        if self.current is None or version is None:
-            return False
-        if not self.hub_sizes:
-            return self.has_peers
-        origin = query_value(self.current, "SELECT origin FROM ledger_log WHERE id = ?", (version.log,))
-        return version.idx < self.hub_sizes.get(str(origin), 0)
-
-    def is_dismissed(self, fact_id: str) -> bool:
-        """Check whether a person retracted a fact and did not undo that. A file's next edit does not undo it."""
-        version = read_version(self.current, fact_id)
-        if self.current is None or version is None or version.retired_at is None:
-            return False
-        if import_marks.is_import_entry(self.current, version.log, version.idx):
-            return False
-        later = self.find_later(fact_id)
-        if later is None or self.list_imported_numbers(later):
-            return True
-        first_text = "SELECT content FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
-        return query_value(self.current, first_text, (later,)) not in (version.content, None)
-
-    def list_imported_numbers(self, fact_id: str) -> list[int]:
-        """List the numbers of a fact's revisions that an import wrote."""
-        is_imported = import_marks.build_is_import_sql("r.log", "r.idx")
-        query = f"SELECT r.number FROM revision AS r WHERE r.fact_id = ? AND ({is_imported}) ORDER BY 1"
-        rows: Any = () if self.current is None else self.current.execute(query, (fact_id,))
-        return [number for (number,) in rows]
-
-    def list_dismissed_entries(self) -> list[str]:
-        """List the newer entries of files that a person retracted. Without them, the next import would revive them."""
-        if self.is_other_memory:
-            return []
-        newer = dict.fromkeys(
-            one.id for one in self.list_newer() if one.list_documents() or one.read_meta(team.META_KEY)
-        )
-        return [fact_id for fact_id in (*newer, *self._list_changed_notes()) if self.is_dismissed(fact_id)]
-
-    def list_rewritten_episodes(self) -> list[str]:
-        """List the newer episodes that took the place of erased ones, which quoted a forgotten lesson."""
-        erased = filter(None, (read_version(self.backup, one) for one in self.erased))
-        sessions = {(one.key, one.valid_from) for one in erased if str(one.key).startswith(kept_sessions.KEY_PREFIX)}
-        if not sessions:
-            return []
-        return [one.id for one in self.list_newer() if (one.key, one.valid_from) in sessions]
-
-    def _list_changed_notes(self) -> Iterator[str]:
-        """Yield the memory notes that are new, or were edited or moved. A note keeps its fact's id through both."""
-        if self.backup is None:
-            return
-        query = f"SELECT DISTINCT fact_id FROM revision WHERE instr(meta, '{captured.ORIGIN_KEY}')"
-        for fact_id in select_ids(self.current, query):
-            versions = (read_version(tx, fact_id) for tx in (self.backup, self.current))
-            before, now = (version and version.read_meta(captured.ORIGIN_KEY) for version in versions)
-            if now and now != before:
-                yield fact_id
-
-    @cached_property
-    def erased(self) -> set[str]:
-        erased = select_ids(self.current, "SELECT id FROM fact WHERE erased_at IS NOT NULL")
-        if "fact" in self.lost:
-            erased += select_ids(self.current, "SELECT subject FROM transactions WHERE kind = 'erase'")
-        return set(erased)
-
-    @cached_property
-    def retracted_in_ledger(self) -> set[str]:
-        """The facts with a retraction that no review has undone."""
-        if self.current is None:
-            return set()
-        rows: Any = self.current.execute("SELECT subject, ts FROM transactions WHERE kind = 'retract'")
-        retracted = dict(rows)
-        rows = self.current.execute(
-            f"SELECT digest, ts FROM transactions AS m WHERE {is_of_kind_sql(UNDO_STEP)}"
-            " AND substr(digest, 25) = zeroblob(8)"
-        )
-        undone = [(marks.read_fact_id(digest), at) for digest, at in rows]
-        return set(retracted).difference(one for one, at in undone if at >= retracted.get(one, at))
-
-    def list_newer(self) -> Iterator[Version]:
-        """Yield every revision of the facts that the backup lacks."""
-        if self.backup is None or self.current is None:
-            return
-        query = "SELECT fact_id FROM replaced.revision EXCEPT SELECT id FROM main.fact"
-        for fact_id in select_ids(self.backup, query):
-            yield from map(Version._make, self.current.execute(f"{_VERSIONS} WHERE r.fact_id = ?", (fact_id,)))
-
-    @cached_property
-    def newer_labels(self) -> dict[tuple[int, str, str], str]:
-        """The newer facts by their project and their text, key or document."""
-        labels = {}
-        for version in self.list_newer():
-            labels[version.project_id, "text", import_marks.hash_text(version.content)] = version.id
-            if version.key is not None and version.retired_at is None:
-                labels[version.project_id, "key", version.key] = version.id
-            for name in version.list_documents():
-                labels[version.project_id, "document", name] = version.id
-        return labels
-
-    def find_later(self, fact_id: str) -> str | None:
-        """Return the fact that continues this one. Earlier versions recorded no link, so a copy of its text counts."""
-        if self.current is not None and (later := histories.list_later(self.current, fact_id)):
-            return later[-1]
-        version = read_version(self.current, fact_id)
-        if version is None or not (version.retired_at or version.has_ended()):
-            return None
-        copy_id = self.newer_labels.get((version.project_id, "text", import_marks.hash_text(version.content)))
-        return None if copy_id == fact_id else copy_id
 
 
 class LaterChanges:
@@ -471,17 +234,9 @@ class LaterChanges:
             if last is None or last.retired_at or last.has_ended():
                 continue
             is_in_git = self.private.survives(private_id) and team.is_team_fact(current, last.id)
-            if is_in_git or self._was_retracted_since(private_id):
+            if is_in_git or self.private.was_retracted_since(private_id):
                 kept.add(shared_id)
         return kept
-
-    def _was_retracted_since(self, private_id: str) -> bool:
-        """Check whether a person retracted a private fact after the backup. It may have been erased since."""
-        private = self.private
-        if private.backup is None or private.current is None or private_id not in private.retracted_in_ledger:
-            return False
-        before = query_value(private.backup, _RETRACTED_BY_PERSON, (private_id,))
-        return not before and bool(query_value(private.current, _RETRACTED_BY_PERSON, (private_id,)))
 
     @cached_property
     def dismissed_shares(self) -> set[str]:
@@ -552,7 +307,7 @@ class LaterChanges:
             return Removal(old.id, now.valid_until)  # Otherwise it would return if its key's newer value is removed.
         if (replaced := self._find_replaced_version(own, old)) is not None:
             return Removal(old.id, replaced.valid_until, replaced.read_meta(replacements.REPLACED_BY))
-        if old.id in self.unshared and self._was_retracted_since(old.id):
+        if old.id in self.unshared and self.private.was_retracted_since(old.id):
             return Removal(old.id)
         return self._repeat_last_removal(own, old)
 
@@ -589,8 +344,7 @@ class LaterChanges:
             return None
         candidates = [now]
         if now.read_meta(team.META_KEY):  # An edited team file brings back the same fact, with only its new text.
-            rows = side.current.execute(f"{_VERSIONS} WHERE r.fact_id = ? ORDER BY r.number", (old.id,))
-            pairs = pairwise(map(Version._make, rows))
+            pairs = pairwise(list_revisions(side.current, old.id))
             candidates += [one for one, following in pairs if one.content != following.content]
         for one in candidates:
             is_later_end = one.recorded_at > old.recorded_at and str(one.valid_until) > old.valid_from
@@ -724,18 +478,6 @@ class LaterChanges:
 
     def _survives(self, side: Side, fact_id: str) -> bool:
         return (side is self.shared and self._is_remote) or side.survives(fact_id) or side.is_on_hub(fact_id)
-
-
-def read_version(tx: Tx | None, fact_id: str) -> Version | None:
-    """Return a fact's last revision, or None if the database does not have it."""
-    if tx is None:
-        return None
-    row = tx.execute(f"{_VERSIONS} WHERE r.fact_id = ? ORDER BY r.number DESC LIMIT 1", (fact_id,)).fetchone()
-    return None if row is None else Version._make(row)
-
-
-def select_ids(tx: Tx | None, query: str) -> list[str]:
-    return [] if tx is None else [str(fact_id) for (fact_id,) in tx.execute(query)]
 
 
 def _is_recorded(tx: Tx | None, fact_id: str) -> bool:

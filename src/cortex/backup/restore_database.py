@@ -13,8 +13,9 @@ from msgspec import Meta, Struct, structs
 from cortex.app import get_default_actor
 from cortex.backup import staged_following
 from cortex.backup.carry_over import CarriedChange, CarryOver, Dropped
-from cortex.backup.later_changes import LaterChanges, Side
+from cortex.backup.later_changes import LaterChanges
 from cortex.backup.salvage import Salvaged, salvage_database
+from cortex.backup.sides import Side
 from cortex.backup.staged_workspaces import stage_workspaces, unpack_workspaces
 from cortex.backup.staging import LockedDatabase, Staging, open_staging
 from cortex.base import times
