@@ -4,6 +4,12 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a private fact stays replaced through several facts that the hub has": """
+        start(has_hub=True); store(is_private=True); back_up(); replace(); share_private(); replace(); restore()
+    """,
+    "a fact that was also stored by hand outlives its file after an undo": """
+        start(sources=('memory',)); restate_and_delete_entry(); review(); add_entry()
+    """,
     "a restore keeps an edited, shared and moved note retracted": """
         start(sources=('memory',)); back_up(); edit_entry(); share_private(); move_file(); retract(); restore()
     """,

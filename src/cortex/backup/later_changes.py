@@ -367,6 +367,7 @@ class LaterChanges:
 
     def _has_surviving_replacement(self, old: Version) -> bool:
         """Check whether a fact that replaced `old`, directly or not, still says the same after the restore."""
+        is_private = self.private.survives(old.id)
         for _ in range(replacements.CHAIN_MAX):
             link = old.read_meta(replacements.REPLACED_BY)
             if link == replacements.PRIVATE and self.private.current is not None:
@@ -382,7 +383,7 @@ class LaterChanges:
             if new is None or new.retired_at is not None:
                 return False
             # A sync repeats a shared fact's end together with its replacement, but never a private fact's.
-            if side.is_restored and not (self.private.survives(old.id) and side.is_on_hub(link)):
+            if side.is_restored and not (is_private and side.is_on_hub(link)):
                 restored = read_version(side.backup, link)
                 if restored is not None or not new.has_ended() or side.is_on_hub(link):
                     return restored is not None and restored.content == new.content

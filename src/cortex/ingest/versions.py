@@ -4,7 +4,7 @@ from typing import Any
 
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, OVERRULES_KEY, RESTATED, is_of_kind_sql
+from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, OVERRULES_KEY, is_of_kind_sql
 from cortex.memory import entry_marks, histories, lookup, marks, pins
 from cortex.memory.review import decisions
 
@@ -19,8 +19,7 @@ def continue_statement(tx: Tx, log: LogAppender, earlier_id: str, later_id: str,
     """Record that a stored fact continues an earlier one. Call it in the transaction that ends the earlier one."""
     histories.join(tx, log, earlier_id, later_id, project)
     pins.pass_pin(tx, log, earlier_id, later_id, project)
-    if marks.read_mark(tx, log, RESTATED, earlier_id):
-        entry_marks.set_mark(tx, log, RESTATED, later_id, project)
+    entry_marks.pass_restated(tx, log, earlier_id, later_id, project)
     if marks.can_mark(tx, log.actor):
         _pass_review_decisions(tx, log, earlier_id, later_id, project)
 

@@ -47,6 +47,11 @@ def note_restated(tx: Tx, log: "LogAppender", fact: "Fact") -> None:
         set_mark(tx, log, RESTATED, fact.id, fact.project)
 
 
+def pass_restated(tx: Tx, log: "LogAppender", earlier_id: str, later_id: str, project: str) -> None:
+    if marks.read_mark(tx, log, RESTATED, earlier_id):
+        set_mark(tx, log, RESTATED, later_id, project)
+
+
 def find_overruled(tx: Tx, fact_id: str) -> "Fact | None":
     """Return the revision with a person's correction, if the fact's latest text came from a file that overruled it."""
     history = lookup.read_history(tx, fact_id)

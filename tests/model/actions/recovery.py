@@ -57,13 +57,13 @@ def _list_replacements(world: World, backup: Backup) -> list[Statement]:
     return sorted((each for each in stored if each not in backup.states), key=lambda each: each.number)
 
 
-def _expect_backup(world: World, backup: Backup) -> None:
+def _expect_backup(world: World, backup: Backup, *, is_private_lost: bool) -> None:
     """Roll the expectations back. The hub returns what it has, and files are read again."""
     survivors = _list_survivors(world, backup)
     # A replacement is never undone by half: if one of its two sides survives, so does the other.
     replacements = _list_replacements(world, backup)
     for new in replacements:
-        if new.replaces in survivors and new.state.is_private:
+        if new.replaces in survivors and new.state.is_private and not is_private_lost:
             survivors.add(new)
     still_replaced: set[Statement] = set()
     for new in reversed(replacements):
@@ -99,7 +99,7 @@ def _splits_project(world: World) -> bool:
     return is_renamed and not world.backup.has_private and any(each.state.ids for each in private)
 
 
-def _resume_work(world: World, *, may_lack_decisions: bool = False) -> None:
+def _resume_work(world: World, *, may_lack_decisions: bool = False, is_private_lost: bool = False) -> None:
     backup = world.backup
     assert backup is not None
     if may_lack_decisions and backup.decisions != world.decisions:
@@ -109,7 +109,7 @@ def _resume_work(world: World, *, may_lack_decisions: bool = False) -> None:
         return
     if _splits_project(world):
         world.run_command("project", "rename", world.project, backup.project, "--join")
-    _expect_backup(world, backup)
+    _expect_backup(world, backup, is_private_lost=is_private_lost)
     if world.hub is None:
         world.use_project(backup.project)
     else:
@@ -161,7 +161,7 @@ def restore_deleted_database(world: World, database: Path) -> None:
     for suffix in ("", "-wal", "-shm"):
         Path(f"{database}{suffix}").unlink(missing_ok=True)
     world.run_command("restore", world.backup.path, exit_codes=(0, 1))
-    _resume_work(world, may_lack_decisions=True)
+    _resume_work(world, may_lack_decisions=True, is_private_lost=database == world.private_db)
 
 
 @action(when=lambda world: world.backup)

@@ -7,7 +7,7 @@ from msgspec import structs
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
-from cortex.memory import change_versions, histories, lookup, marks
+from cortex.memory import change_versions, entry_marks, histories, lookup, marks
 from cortex.memory.changes import facts
 from cortex.memory.model import TEAM_META_KEY, Fact, RevisionContent, StoredFact
 from cortex.memory.project_access import EVERYWHERE
@@ -79,6 +79,7 @@ class RetractionUndone(FactsStored, frozen=True, kw_only=True, tag="retraction_u
         lookup.resolve(tx, self.retracted_id, EVERYWHERE)  # another process may have forgotten it
         stored = FactsStored.apply(self, tx, log)
         histories.join(tx, log, self.retracted_id, stored[0].id, stored[0].project)
+        entry_marks.pass_restated(tx, log, self.retracted_id, stored[0].id, stored[0].project)
         return stored
 
 
