@@ -4,6 +4,12 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a lesson that is forgotten on the hub leaves its private episode": """
+        start(has_hub=True); end_session(has_lesson=True); share_private(); forget_on_hub()
+    """,
+    "a shared entry stays retracted when a restore undoes a rename": """
+        start(sources=('ignored',)); back_up(); add_entry(); share_private(); retract(); rename_project(); restore()
+    """,
     "a private fact stays replaced through several facts that the hub has": """
         start(has_hub=True); store(is_private=True); back_up(); replace(); share_private(); replace(); restore()
     """,

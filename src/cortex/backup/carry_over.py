@@ -329,7 +329,7 @@ class CarryOver:
             forgotten_lines.mark_forgotten(tx, NodeKey(self._settings.node_key_path), erased)
         bulk_erase.drop_segments(tx, erased)
         for fact_id in erased:
-            project = _ensure_fact_row(tx, fact_id)
+            project = _ensure_fact_row(tx, fact_id, self._former_projects)
             self._record_change(tx, partial(facts.erase, fact_id=fact_id))
             what = f"fact {fact_id} stays forgotten"
             if shared_id := self._later.shares.get(fact_id):
@@ -346,7 +346,7 @@ class CarryOver:
         if self._side is self._later.private:
             for fact_id in self._side.erased.difference(self._later.shares):
                 if histories.find_shared_id(tx, fact_id) is not None:
-                    project = _ensure_fact_row(tx, fact_id)
+                    project = _ensure_fact_row(tx, fact_id, self._former_projects)
                     self._record_change(
                         tx, partial(histories.record_share_forgotten, private_id=fact_id, project=project)
                     )
@@ -455,7 +455,7 @@ def _apply_as_import(tx: Tx, log: chain.LogAppender, change: ImportedChange) -> 
     FileChangesImported(actor=log.actor, at=log.ts, run=run, changes=(change,)).apply(tx, log)
 
 
-def _ensure_fact_row(tx: Tx, fact_id: str) -> str:
+def _ensure_fact_row(tx: Tx, fact_id: str, former_projects: dict[str, str]) -> str:
     """Add the id of a forgotten fact if the backup lacks it, and return its project.
 
     Once the id is marked as erased, neither a newer backup nor a peer can bring the fact back.
@@ -464,6 +464,7 @@ def _ensure_fact_row(tx: Tx, fact_id: str) -> str:
     if (project := query_value(tx, query.format("main"), (fact_id,))) is None:
         in_ledger = "SELECT project FROM replaced.transactions WHERE subject = ?1 AND kind = 'erase'"
         project = query_value(tx, f"{query.format('replaced')} UNION ALL {in_ledger}", (fact_id,)) or USER
+        project = former_projects.get(str(project), project)
         tx.execute(facts.INSERT_FACT, (fact_id, projects.find_or_create(tx, str(project))))
     return str(project)
 

@@ -65,6 +65,7 @@ def _expect_backup(world: World, backup: Backup, *, is_private_lost: bool) -> No
     for new in replacements:
         if new.replaces in survivors and new.state.is_private and not is_private_lost:
             survivors.add(new)
+            new.change(ids=new.state.ids[-1:])  # only its last version is copied
     still_replaced: set[Statement] = set()
     for new in reversed(replacements):
         saved = backup.states.get(new.replaces)
@@ -76,6 +77,7 @@ def _expect_backup(world: World, backup: Backup, *, is_private_lost: bool) -> No
         is_after_saved = new.replaces in backup.states or new.replaces in survivors
         if is_after_saved and {new, new.replaces} <= still_replaced:
             survivors.add(new)
+            new.change(ids=new.state.ids[-1:])  # only its last version is copied
     for statement in world.expected.statements:
         is_private = statement.state.is_private
         if statement not in survivors:
