@@ -8,17 +8,22 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
+from cortex.db.connect import query_value
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.importers.transcripts.outcomes import find_lessons
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import captured, kept_sessions
 from cortex.memory.captured import CapturedLesson, SharedLesson
 from cortex.memory.model import Fact
+from cortex.ops.context import Context
 from cortex.ops.facts import erasure_notes
 from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory, ShowFact
+from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory
 from cortex.ops.facts.write import ForgetFact, StoreFact
 from cortex.ops.private.files import BothFiles, Run
+
+_IS_ERASED = "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NOT NULL"
+_PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 
 
 async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]], both: BothFiles, request: Any) -> Any:
@@ -50,6 +55,18 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
     return structs.replace(result, note=" ".join([*notes.values(), result.note]).strip()) if notes else result
 
 
+async def remove_synced_erasures(ctx: Context) -> None:
+    """Remove from the private episodes the shared lessons that were forgotten on another node."""
+    private = await ctx.private.open()
+    for link in await private.database.read(captured.list_shared_lessons):
+        if not await ctx.database.read(partial(query_value, sql=_IS_ERASED, bindings=(link.shared_id,))):
+            continue
+        project = str(await private.database.read(partial(query_value, sql=_PROJECT, bindings=(link.private_id,))))
+        if text := await _find_first_wording(private, [private.call], link, project, ""):
+            await _rewrite_episodes(private.call, project, link.session_key, [text])
+        await private.database.write(partial(captured.remove_shared_lesson, lesson=link))
+
+
 async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLesson, CapturedLesson]:
     """Read the shared lessons that a request may erase, before their text is gone."""
     links = await both.ctx.database.read(captured.list_shared_lessons)
@@ -60,7 +77,8 @@ async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLess
         ids = set()
         for name in [name for name in names if await both.find_private(name) is None]:
             with suppress(NotFound):  # `forget` reports the missing fact
-                ids.add((await both.shared(ShowFact(id=name))).id)
+                history = await both.shared(ReadHistory(id=name))
+                ids.update(one.id for one in (*history.revisions, *history.versions))
         links = [link for link in links if link.shared_id in ids]
     elif both.is_only_private(request):
         return {}
@@ -68,7 +86,7 @@ async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLess
     for link in links:
         if (revisions := await _read_revisions(both.shared, link.shared_id)) is not None:
             project = revisions[-1].project
-            text = await _find_first_wording(both, link, project, revisions[0].content)
+            text = await _find_first_wording(both.ctx, [both.private, both.shared], link, project, revisions[0].content)
             lessons[link] = CapturedLesson(link.shared_id, project, link.session_key, text)
     return lessons
 
@@ -82,7 +100,9 @@ async def _read_revisions(run: Run, fact_id: str) -> list[Fact] | None:
     return revisions
 
 
-async def _find_first_wording(both: BothFiles, link: SharedLesson, project: str, shared_text: str) -> str:
+async def _find_first_wording(
+    private: Context, runs: list[Run], link: SharedLesson, project: str, shared_text: str
+) -> str:
     """Find a lesson's original wording, which its episode quotes.
 
     A lesson may have been edited before it was shared. The original is then identified by the private id, which derives
@@ -91,11 +111,11 @@ async def _find_first_wording(both: BothFiles, link: SharedLesson, project: str,
 
     async def is_original(text: str) -> bool:
         choose_id = partial(captured.choose_lesson_id, project=project, text=text)
-        return await both.ctx.database.read(choose_id) == link.private_id
+        return await private.database.read(choose_id) == link.private_id
 
     if await is_original(shared_text):
         return shared_text
-    for run in (both.private, both.shared):
+    for run in runs:
         for episode in await _list_episodes(run, project, link.session_key):
             texts = (one.content for one in await _read_revisions(run, episode.id) or ())
             unquoted = (text.replace("“", "\n").replace("”", "\n") for text in texts)

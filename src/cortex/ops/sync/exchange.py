@@ -12,7 +12,7 @@ from cortex.base import metrics
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.ledger.exchange import heads, messages
 from cortex.ledger.exchange.foreign_log import CheckedRange
 from cortex.ledger.exchange.heads import Comparison
@@ -183,6 +183,7 @@ class ExchangeSide:
         ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx, samples)
+            await _remove_private_quotes(ctx)
         await undone_shares.complete_shares(ctx)
         return forks
 
@@ -224,6 +225,17 @@ async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
             return
         if cleanup.residue:
             await asyncio.to_thread(ctx.database.rewrite)
+
+
+async def _remove_private_quotes(ctx: Context) -> None:
+    if not ctx.private.exists():
+        return
+    from cortex.ops.private import lesson_quotes  # few syncs bring an erasure
+
+    try:
+        await lesson_quotes.remove_synced_erasures(ctx)
+    except CortexError as error:  # A damaged private database must not stop the sync. The next erasure tries again.
+        logger.warning("cannot remove forgotten lessons from the private episodes: %s", error.message)
 
 
 async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:
