@@ -4,8 +4,8 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
-    "a shared lesson leaves its episode after an undo": """
-        start(); end_session(has_lesson=True); share_private(); revise(); review(); forget()
+    "a shared lesson leaves its episode after a restore": """
+        start(has_hub=True); end_session(has_lesson=True); back_up(); share_private(); restore(); forget()
     """,
     "a lesson that is forgotten on the hub leaves its private episode": """
         start(has_hub=True); end_session(has_lesson=True); share_private(); forget_on_hub()

@@ -325,6 +325,9 @@ class CarryOver:
             marks: Any = self._side.current.execute("SELECT mark, fact_id FROM forgotten_part")
             kept = (row for row in marks if row[1] not in self._later.unshared)
             tx.executemany("INSERT OR IGNORE INTO main.forgotten_part VALUES (?, ?)", kept)
+            for lesson in captured.list_shared_lessons(self._side.current):
+                if lesson.private_id not in self._later.unshared:
+                    captured.add_shared_lesson(tx, lesson)
         if "forgotten_part" in self._side.lost:
             forgotten_lines.mark_forgotten(tx, NodeKey(self._settings.node_key_path), erased)
         bulk_erase.drop_segments(tx, erased)

@@ -74,7 +74,7 @@ async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLess
         return {}
     if names := [request.id] if hasattr(request, "id") else getattr(request, "ids", []):
         # Do not ask the server about private facts, so that they can be erased while it is down.
-        ids = set()
+        ids: set[str] = set()
         for name in [name for name in names if await both.find_private(name) is None]:
             with suppress(NotFound):  # `forget` reports the missing fact
                 history = await both.shared(ReadHistory(id=name))

@@ -1,6 +1,7 @@
 """One side of a sync exchange: it receives the peer's message and composes the next. Both sides run this code."""
 
 import asyncio
+import logging
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -35,6 +36,8 @@ _CAUSE_CHARS_MAX = 256
 INLINE_BYTES = 16 << 10
 
 _DECODER = msgspec.json.Decoder(SyncMessage)
+
+_log = logging.getLogger(__name__)
 
 
 async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessage:
@@ -235,7 +238,7 @@ async def _remove_private_quotes(ctx: Context) -> None:
     try:
         await lesson_quotes.remove_synced_erasures(ctx)
     except CortexError as error:  # A damaged private database must not stop the sync. The next erasure tries again.
-        logger.warning("cannot remove forgotten lessons from the private episodes: %s", error.message)
+        _log.warning("cannot remove forgotten lessons from the private episodes: %s", error.message)
 
 
 async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:
