@@ -79,7 +79,7 @@ class World:
         self.backup: Backup | None = None
         self.export: Path | None = None
         self.is_user_private = False
-        # The number of retractions, erasures and hand-overs to the team. They are lost with a deleted database.
+        # The number of decisions, such as retractions and erasures, whose only record a deleted database would lose.
         self.decisions = 0
         # True once Cortex has reported a loss after which the model cannot predict the facts.
         self.is_over = False

@@ -396,3 +396,34 @@ def test_backup_without_the_private_file_fails_and_prunes_nothing(home: Path) ->
     ask("restore", first, "--only", "private")
 
     assert [MINE] == list_texts()
+
+
+def test_shared_entry_is_not_doubled_if_the_private_database_was_lost(home: Path) -> None:
+    Path("mine.md").write_text(f"{MINE}\n")
+    ask("import", "mine.md", "--private", "--follow")
+    before = list_texts()
+    ask("backup", "b")
+    ask("private", "share", ask("list")["facts"][0]["id"])
+    (home / "cortex.db.private").unlink()
+
+    ask("restore", "b", "--only", "private")
+
+    assert before == list_texts()
+
+
+def test_restored_device_imports_nothing_while_its_hub_is_down(tmp_path: Path) -> None:
+    Path("office.md").write_text(f"{GRAZ}\n")
+    with closing(Site(tmp_path / "hub").serve()) as hub:
+        ask("hub", "set", hub.url, "--key", hub.make_key())
+        ask("import", "office.md", "--follow")
+        before = list_texts()
+        ask("backup", "b")
+    Path("office.md").write_text(f"{LINZ}\n")
+    ask("restore", "b")
+
+    assert before == list_texts()
+    assert "may be outdated" in str(ask("search", "office")["notes"])
+    with cortex.open() as memory, pytest.raises(cortex.Unavailable, match="has not synced"):
+        memory.import_files(["office.md"])
+    ask("hub", "unset")
+    assert LINZ in list_texts()[0]

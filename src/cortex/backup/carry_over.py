@@ -321,15 +321,7 @@ class CarryOver:
 
     def _erase_facts(self, tx: Tx) -> Iterator[CarriedChange]:
         erased = self._erasures
-        if self._side.current is not None:
-            marks: Any = self._side.current.execute("SELECT mark, fact_id FROM forgotten_part")
-            kept = (row for row in marks if row[1] not in self._later.unshared)
-            tx.executemany("INSERT OR IGNORE INTO main.forgotten_part VALUES (?, ?)", kept)
-            for lesson in captured.list_shared_lessons(self._side.current):
-                if lesson.private_id not in self._later.unshared:
-                    captured.add_shared_lesson(tx, lesson)
-        if "forgotten_part" in self._side.lost:
-            forgotten_lines.mark_forgotten(tx, NodeKey(self._settings.node_key_path), erased)
+        self._keep_records_of_erasures(tx)
         bulk_erase.drop_segments(tx, erased)
         for fact_id in erased:
             project = _ensure_fact_row(tx, fact_id, self._former_projects)
@@ -357,6 +349,18 @@ class CarryOver:
             hub_state.drop_forgotten(tx)
             full_text.sweep_leftovers(tx)
             erasure.mark_scrubbed(tx, erased, times.now())
+
+    def _keep_records_of_erasures(self, tx: Tx) -> None:
+        """Copy the marks of forgotten and shared entries, and the links from shared lessons to their episodes."""
+        if self._side.current is not None:
+            marks: Any = self._side.current.execute("SELECT mark, fact_id FROM forgotten_part")
+            kept = (row for row in marks if row[1] not in self._later.unshared)
+            tx.executemany("INSERT OR IGNORE INTO main.forgotten_part VALUES (?, ?)", kept)
+            for lesson in captured.list_shared_lessons(self._side.current):
+                if lesson.private_id not in self._later.unshared:
+                    captured.add_shared_lesson(tx, lesson)
+        if self._side.is_gone or "forgotten_part" in self._side.lost:
+            forgotten_lines.mark_forgotten(tx, NodeKey(self._settings.node_key_path), self._erasures)
 
     def _remove_fact(self, tx: Tx, removal: Removal) -> CarriedChange:
         """Retract or end a fact. An import's change is recorded as such, or it would count as a user's decision."""

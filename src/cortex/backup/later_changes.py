@@ -175,7 +175,7 @@ class LaterChanges:
             return {}
         rows: Any = self.private.backup.execute(
             "SELECT fact_id, valid_from, content FROM revision AS r WHERE retired_at IS NULL"
-            " AND valid_from IN (SELECT recorded_at FROM revision WHERE fact_id = r.fact_id)"
+            " AND valid_from NOT GLOB '*.000000Z'"  # two facts can have the same given date
         )
         stored = {one: self._newer_shared.get((start, import_marks.hash_text(text))) for one, start, text in rows}
         return {one: shared[0] for one, shared in stored.items() if shared is not None}

@@ -116,6 +116,9 @@ def delete_other_project(world: World, *, is_private: bool) -> None:
 @action(current(lambda each: each.state.is_private and not each.is_personal and each.origin != "episode"), weight=2)
 def share_private(world: World, statement: Statement) -> None:
     world.memory.share_private([statement.id])
+    saved = world.backup and world.backup.states.get(statement)
+    if not saved or saved.markers != statement.state.markers or saved.ids != statement.state.ids:
+        world.decisions += 1  # without the private database, only a version that the backup has can be recognized
     statement.change(is_private=False, is_adopted=True, ids=())
     world.expected.private -= set(statement.state.markers)  # its earlier versions stay private
 
