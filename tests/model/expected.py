@@ -76,6 +76,8 @@ class Statement:
     key: str | None = None
     replaces: "Statement | None" = None
     quoted_by: "Statement | None" = None
+    # The replacement that was written to this statement's team file.
+    file_heir: "Statement | None" = None
     replaced_id: str | None = None
     # Other acceptable results of the last action. The next check adopts the one that it finds.
     alternatives: list[State] = field(default_factory=list)
@@ -178,13 +180,14 @@ class Expected:
         statement.state = saved
         stays_adopted = saved.is_adopted and now.is_adopted
         was_shared_since = statement.origin == "team" and not (saved.imported or stays_adopted or saved.is_private)
-        if was_shared_since and statement.is_current and not statement.in_file and now.status in {"current", "dropped"}:
-            statement.change(status="dropped")  # its team file stays deleted
+        if was_shared_since and statement.is_current and not statement.in_file:
+            statement.change(status="dropped")  # its team file stays deleted, or has another text
         if saved.history & self.forgotten or now.status == "forgotten":
             self.forget(statement)
         if now.retracted - saved.retracted:
             statement.change(status="retracted", retracted=now.retracted)
             # The restore keeps the retracted entry as a version, so a later `forget` covers its text too.
-            statement.change(history=statement.state.history | now.retracted.intersection(now.imported))
+            kept = now.retracted.intersection(now.imported) - self.forgotten
+            statement.change(history=statement.state.history | kept)
             if saved.is_private and not now.is_private:  # it may stay shared, so its private ids may be gone
                 statement.change(is_private=False, ids=())

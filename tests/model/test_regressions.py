@@ -4,6 +4,12 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "an export does not bring back a part of a retracted episode": """
+        start(); end_session(has_lesson=True); forget(); export(); retract(); import_own_export()
+    """,
+    "a restored fact follows the team file that its replacement took over": """
+        start(sources=('team',)); store(); pin(); back_up(); share_with_team(); replace(); share_with_team(); restore()
+    """,
     "a shared lesson leaves its episode after a restore": """
         start(has_hub=True); end_session(has_lesson=True); back_up(); share_private(); restore(); forget()
     """,

@@ -195,6 +195,7 @@ def share_with_team(world: World, statement: Statement) -> None:
     for other in team.list_statements():
         if team.names[other] == path.name:  # a replacement takes over the file of the fact that it replaced
             other.in_file = ()
+            other.file_heir = statement
     world.decisions += 1
     statement.origin = team.name
     statement.in_file = statement.state.markers

@@ -89,9 +89,19 @@ def _expect_backup(world: World, backup: Backup, *, is_private_lost: bool) -> No
             if statement in still_replaced and statement.is_current:
                 statement.change(status="replaced")
             world.expected.follow_file(statement)
+    _expect_edited_team_files(backup, survivors)
     world.export = backup.export
     if backup.has_private:
         world.is_user_private = backup.is_user_private
+
+
+def _expect_edited_team_files(backup: Backup, survivors: set[Statement]) -> None:
+    """Once a replacement is dropped, the team file that it took over is an edit of the fact that it had replaced."""
+    for old, saved in backup.states.items():
+        heir = old.file_heir
+        if heir and heir.in_file and heir not in survivors and saved.status == "current":
+            heir.change(is_pinned=saved.is_pinned)
+            old.change(ids=())
 
 
 def _splits_project(world: World) -> bool:

@@ -163,8 +163,8 @@ class EntryJudge:
             return Verdict(new, f"it was {removal} here")
         if shared is not None and shared[1]:
             return Verdict(new, "it was shared", shared_id=shared[0])
-        if isinstance(rest, RestoredFact):
-            verdict = Verdict(rest, self._find_retraction(rest))
+        if isinstance(new, RestoredFact) and isinstance(rest, RestoredFact):
+            verdict = Verdict(rest, self._find_retraction(new) or self._find_retraction(rest))
         elif rest is not new and self.is_stored(rest):
             verdict = self._keep_stored(rest)
         else:
