@@ -4,6 +4,9 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "an undone retraction is not repeated although the file moved": """
+        start(sources=('notes',)); back_up(); revise(); review(); move_file(); restore()
+    """,
     "an export does not bring back a part of a retracted episode": """
         start(); end_session(has_lesson=True); forget(); export(); retract(); import_own_export()
     """,

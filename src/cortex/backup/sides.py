@@ -165,7 +165,7 @@ class Side:
         if import_marks.is_import_entry(self.current, version.log, version.idx):
             return False
         later = self.find_later(fact_id)
-        if later is None or self.list_imported_numbers(later):
+        if later is None or 1 in self.list_imported_numbers(later):  # an import may also have ended the undo's copy
             return True
         first_text = "SELECT content FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
         return query_value(self.current, first_text, (later,)) not in (version.content, None)
