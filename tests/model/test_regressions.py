@@ -4,6 +4,10 @@ import pytest
 from tests.model.sequences import replay
 
 SCRIPTS = {
+    "a rewritten episode is current again if a restore drops its replacement": """
+        start(); end_session(has_lesson=True); back_up(); replace(pick=1); forget(pick=2); restore()
+        start(); end_session(has_lesson=True); back_up(); replace(pick=1, is_private=True); forget(pick=2); restore()
+    """,
     "an undone retraction is not repeated although the file moved": """
         start(sources=('notes',)); back_up(); revise(); review(); move_file(); restore()
     """,

@@ -260,6 +260,8 @@ class CarryOver:
             except CortexError:
                 self.warnings.append(f"cannot read fact {fact_id}, which replaced a fact of the other database")
                 continue
+            if self._later.is_current_again(self._side, fact_id):
+                fact = structs.replace(fact, valid_until=None, meta=replacements.strip_links(fact.meta))
             fact = self._adapt_copy(tx, fact)
             self._record_change(tx, partial(_copy_fact, fact=fact, earlier_id=fact_id))
             what = f"fact {fact.id} is kept, because it took the place of a fact that the restore cannot bring back"

@@ -431,7 +431,7 @@ class LaterChanges:
             ended = select_ids(other.current, "SELECT fact_id FROM revision WHERE valid_until IS NOT NULL")
             versions = [read_version(other.current, one) for one in ended if read_version(other.backup, one)]
             wanted += [str(one.read_meta(replacements.REPLACED_BY)) for one in versions if one]
-        wanted += side.list_rewritten_episodes()
+        wanted += side.rewritten_episodes
         wanted += [one.link for one in removals if one.link]  # these lead to a replacement that survives
         halves = []
         for fact_id in wanted:  # The list grows while a chain of replacements is followed.
@@ -439,8 +439,17 @@ class LaterChanges:
             if last is None or last.retired_at or self._survives(side, last.id) or last.id in halves:
                 continue
             halves.append(last.id)
-            wanted.append(str(last.read_meta(replacements.REPLACED_BY)))
+            if not self.is_current_again(side, last.id):
+                wanted.append(str(last.read_meta(replacements.REPLACED_BY)))
         return halves
+
+    def is_current_again(self, side: Side, fact_id: str) -> bool:
+        """Check whether a rewritten episode was replaced by a fact that the restore drops."""
+        saved = side.rewritten_episodes.get(fact_id)
+        now = read_version(side.current, fact_id)
+        if saved is None or now is None or saved.has_ended() or not now.read_meta(replacements.REPLACED_BY):
+            return False
+        return not self._has_surviving_replacement(now._replace(id=saved.id))
 
     def _may_have_synced(self, fact_id: str) -> bool:
         shared = self.shared

@@ -186,13 +186,14 @@ class Side:
         )
         return [fact_id for fact_id in (*newer, *self._list_changed_notes()) if self.is_dismissed(fact_id)]
 
-    def list_rewritten_episodes(self) -> list[str]:
-        """List the newer episodes that took the place of erased ones, which quoted a forgotten lesson."""
+    @cached_property
+    def rewritten_episodes(self) -> dict[str, Version]:
+        """The backup's episodes that quoted a forgotten lesson, by the ids of the copies that took their place."""
         erased = filter(None, (read_version(self.backup, one) for one in self.erased))
-        sessions = {(one.key, one.valid_from) for one in erased if str(one.key).startswith(kept_sessions.KEY_PREFIX)}
-        if not sessions:
-            return []
-        return [one.id for one in self.list_newer() if (one.key, one.valid_from) in sessions]
+        saved = {(one.key, one.valid_from): one for one in erased if str(one.key).startswith(kept_sessions.KEY_PREFIX)}
+        if not saved:
+            return {}
+        return {one.id: old for one in self.list_newer() if (old := saved.get((one.key, one.valid_from)))}
 
     def _list_changed_notes(self) -> Iterator[str]:
         """Yield the memory notes that are new, or were edited or moved. A note keeps its fact's id through both."""
