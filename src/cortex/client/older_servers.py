@@ -11,12 +11,11 @@ from msgspec import structs
 
 from cortex.errors import CortexError, NotFound
 from cortex.memory.erasure_plan import ForgottenText
-from cortex.memory.import_marks import FilePart
-from cortex.memory.model import Fact, ForgetReceipt
-from cortex.ops import fields
+from cortex.memory.model import ForgetReceipt
 from cortex.ops.facts.erasure_notes import add_copies, format_ids
 from cortex.ops.facts.read import FactHistory, ReadHistory
 from cortex.ops.facts.write import ForgetFact
+from cortex.ops.private.forgetting import describe_part
 
 Ask = Callable[[Any], Awaitable[Any]]
 
@@ -41,7 +40,7 @@ async def erase_on_server(ask: Ask, request: Any) -> Any:
 
 async def _erase_versions(ask: Ask, receipt: ForgetReceipt, history: FactHistory) -> ForgetReceipt:
     """Erase the other values of a fact's key that came from the same file and contain a forgotten line."""
-    parts = [_describe_part(fact) for fact in history.revisions]
+    parts = [describe_part(fact) for fact in history.revisions]
     text = ForgottenText(parts)
     files = set(parts[0].list_files())
     # A key that the file's author chose can have several values, which are separate statements.
@@ -51,14 +50,10 @@ async def _erase_versions(ask: Ask, receipt: ForgetReceipt, history: FactHistory
     for fact_id in copies:
         with suppress(CortexError):  # the receipt names the facts that remain
             first = (await ask(ReadHistory(id=fact_id))).revisions[0]
-            if is_entry and files.intersection(_describe_part(first).list_files()):
+            if is_entry and files.intersection(describe_part(first).list_files()):
                 await ask(ForgetFact(id=fact_id))
                 erased.append(fact_id)
     note = f"Other versions erased: {format_ids(erased)}. {receipt.note}" if erased else receipt.note
     receipt = structs.replace(receipt, erased=[*erased, receipt.id], note=note)
     result: ForgetReceipt = add_copies(receipt, [one for one in copies if one not in erased], [])
     return result
-
-
-def _describe_part(fact: Fact) -> FilePart:
-    return FilePart(fact.content, fact.key, fact.source, fields.as_stored(fact)["meta"], fact.thread, fact.seq)

@@ -68,14 +68,14 @@ async def list_imported(ask: Run, request: Any) -> list[str]:
     """Return the ids that a request is about to erase on a server, if any of them is from a file."""
     if isinstance(request, ForgetFact):
         fact = (await ask(ReadHistory(id=request.id))).revisions[0]
-        return [fact.id] if _to_part(fact).list_files() else []
+        return [fact.id] if describe_part(fact).list_files() else []
     if not request.yes:
         return []
     preview = await ask(structs.replace(request, yes=False, if_digest=None))
     return list(preview.erased) if preview.files else []
 
 
-def _to_part(fact: Fact) -> FilePart:
+def describe_part(fact: Fact) -> FilePart:
     return FilePart(fact.content, fact.key, fact.source, fields.as_stored(fact)["meta"], fact.thread, fact.seq)
 
 
@@ -89,7 +89,7 @@ async def erase_on_server(ctx: Context, ask: Run, request: Any, names: list[str]
             for version in history.versions if isinstance(request, ForgetFact) else ():
                 revisions += (await ask(ReadHistory(id=version.id))).revisions
     result = await ask(request)
-    parts = [(one.id, _to_part(one)) for one in revisions]
+    parts = [(one.id, describe_part(one)) for one in revisions]
     text = ForgottenText(part for _, part in parts)
 
     def mark(tx: Tx) -> None:

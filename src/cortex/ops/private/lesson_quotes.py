@@ -17,12 +17,12 @@ from cortex.memory.captured import CapturedLesson, SharedLesson
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import erasure_notes
+from cortex.ops.facts.erase import is_forgotten
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory
 from cortex.ops.facts.write import ForgetFact, StoreFact
 from cortex.ops.private.files import BothFiles, Run
 
-_IS_ERASED = "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NOT NULL"
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 
 
@@ -59,7 +59,7 @@ async def remove_synced_erasures(ctx: Context) -> None:
     """Remove from the private episodes the shared lessons that were forgotten on another node."""
     private = await ctx.private.open()
     for link in await private.database.read(captured.list_shared_lessons):
-        if not await ctx.database.read(partial(query_value, sql=_IS_ERASED, bindings=(link.shared_id,))):
+        if not await ctx.database.read(partial(is_forgotten, fact_id=link.shared_id)):
             continue
         project = str(await private.database.read(partial(query_value, sql=_PROJECT, bindings=(link.private_id,))))
         if text := await _find_first_wording(private, [private.call], link, project, ""):

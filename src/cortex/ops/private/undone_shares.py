@@ -48,15 +48,11 @@ async def complete_shares(ctx: Context) -> None:
         except CortexError as error:  # A lost or damaged private database must not stop the sync.
             logger.warning("cannot remove the private copy of fact %s: %s", shared_id, error.message)
             return
-        await ctx.database.write(partial(_delete_record, name=name))
+        await ctx.database.write(partial(hub_state.delete_value, name=name))
 
 
 def _list_arrived(tx: Tx) -> list[Any]:
     return tx.execute(f"{_RECORDS} AND EXISTS (SELECT 1 FROM fact WHERE id = substr(name, -36))").fetchall()
-
-
-def _delete_record(tx: Tx, name: str) -> None:
-    tx.execute("DELETE FROM hub_state WHERE name = ?", (name,))
 
 
 async def _complete_share(ctx: Context, private_id: str, shared_id: str, at: str) -> None:
