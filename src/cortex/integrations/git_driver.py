@@ -101,27 +101,23 @@ def is_base_shown() -> bool:
     return _run_git("config", "--get", "merge.conflictStyle") in {"diff3", "zdiff3"}
 
 
-def can_git_merge(files: tuple[str, str, str]) -> bool:
-    """Check whether git merges the files CURRENT, BASE and OTHER cleanly, without changing them."""
-    command = ["git", "merge-file", "-p", "--", *files]
-    try:
-        return not subprocess.run(command, capture_output=True, check=False, timeout=_GIT_SECONDS_MAX).returncode  # noqa: S603
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise Unavailable(f"cannot run git ({error})", "install git, or put it on PATH") from None
-
-
 def _build_git_first_script() -> str:
     """Return shell code that skips starting Python if git can merge a file that Cortex would leave to git anyway.
 
     A file in a known language always goes to Cortex, which rejects some merges that git considers clean. So does every
     conflict, because Cortex may support more languages than when this script was written.
+
+    `git merge-file` gives the result of `git merge` only if their diff algorithms agree on both sides' edits.
     """
     lock_files = "|".join(pattern for pattern in list_lock_file_patterns() if detect_language(pattern))
     return (
+        "edits() { for side in %A %B; do git diff --no-index --no-ext-diff --no-textconv --no-indent-heuristic -U1 "
+        '--diff-algorithm=$1 -- %O "$side"; done; }; '
         'name=%P; case $(printf %%s "${name##*/}" | tr A-Z a-z) in '
         f"{lock_files}) true;; ''|{'|'.join(list_name_patterns())}) false;; *.*) true;; "
         "*) head -c 2 %A | grep -q '#!'; test $? = 1;; esac "
-        "&& git merge-file -p %A %O %B >/dev/null 2>&1 && exec git merge-file %A %O %B"
+        "&& git merge-file -p %A %O %B >/dev/null 2>&1 "
+        '&& test "$(edits myers)" = "$(edits histogram)" && exec git merge-file %A %O %B'
     )
 
 

@@ -11,8 +11,14 @@ from cortex.base.system.files import replace_file
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.code.merge.lock_files import advise_on_lock_file
-from cortex.code.merge.resolution import MarkerStyle, render_markers, resolve_all
-from cortex.code.merge.results import FileMerge, MergeConflict, MergeMethod, MergeWarning, Side
+from cortex.code.merge.resolution import (
+    MarkerStyle,
+    format_auto_resolved,
+    list_auto_resolved,
+    render_markers,
+    resolve_all,
+)
+from cortex.code.merge.results import AutoResolution, FileMerge, MergeConflict, MergeMethod, MergeWarning, Side
 from cortex.code.syntax.decoding import detect_encoding, is_binary
 from cortex.code.syntax.detection import detect_language
 from cortex.errors import Invalid, NotFound, TooLarge, Unavailable
@@ -34,6 +40,7 @@ class MergeFileReport(msgspec.Struct, frozen=True, kw_only=True):
     method: MergeMethod
     conflicts: list[MergeConflict]
     warnings: tuple[MergeWarning, ...]
+    auto_resolved: list[AutoResolution]
     text: str | None
 
 
@@ -50,7 +57,7 @@ class MergeFileReport(msgspec.Struct, frozen=True, kw_only=True):
 @click.option("--diff3", "--zdiff3", is_flag=True, help="Also show the base version in each conflict.")
 @click.option("--ours", is_flag=True, help="Resolve conflicts with CURRENT's lines.")
 @click.option("--theirs", is_flag=True, help="Resolve conflicts with OTHER's lines.")
-@click.option("-q", "--quiet", is_flag=True, help="Do not describe conflicts and warnings.")
+@click.option("-q", "--quiet", is_flag=True, help="Do not describe conflicts, resolutions and warnings.")
 @click.option("--driver", is_flag=True, hidden=True)
 @click.pass_context
 def merge_files(
@@ -75,11 +82,9 @@ def merge_files(
     side, labels = _choose_side(ours=ours, theirs=theirs), _complete_labels(labels, files)
     current, base, other = map(_read_file, files)
     path = path or next((name for name in files if advise_on_lock_file(name) or _is_known_format(name)), files[0])
-    would_git_stop = driver and not git_driver.can_git_merge(files)
-    if driver and (advice := advise_on_lock_file(path)):
-        terminal.note([terminal.one_line(f"{path}: {advice}")] if would_git_stop else [])
-        return git_driver.EXIT_LEFT_TO_GIT
-    if driver and not _is_known_format(path, current):
+    advice = advise_on_lock_file(path)
+    if driver and (advice or not _is_known_format(path, current)) and not _can_git_merge(base, current, other):
+        terminal.note([terminal.one_line(f"{path}: {advice}")] if advice else [])
         return git_driver.EXIT_LEFT_TO_GIT
     merge = _run_merge(base, current, other, path)
     if driver and any(conflict.kind == "binary" for conflict in merge.conflicts):
@@ -87,16 +92,17 @@ def merge_files(
         return git_driver.EXIT_LEFT_TO_GIT
     merge = resolve_all(merge, side) if side else merge
     shows_base = diff3 or (driver and bool(merge.conflicts) and git_driver.is_base_shown())
-    content = render_markers(merge, MarkerStyle(*labels, size=marker_size, shows_base=shows_base))
+    style = MarkerStyle(*labels, size=marker_size, shows_base=shows_base)
+    content = render_markers(merge, style)
     if not prints:
         _write_file(files[0], content)
     if read_globals(ctx).json:
-        _print_json(merge, path, content if prints else None)
+        _print_json(merge, path, style, content if prints else None)
     else:
-        terminal.note([] if quiet else _describe_merge(merge, path))
+        if not quiet:
+            terminal.note(_describe_merge(merge, path))
+            terminal.note(format_auto_resolved(list_auto_resolved(merge, path, style)))
         terminal.emit(content if prints else b"")
-    if would_git_stop and not merge.conflicts:
-        terminal.note([terminal.one_line(f"{path}: Cortex resolved a conflict that git could not; review the result")])
     if driver and merge.conflicts:
         return git_driver.EXIT_CONFLICTS
     return min(len(merge.conflicts), _CONFLICTS_IN_EXIT_CODE_MAX)
@@ -107,6 +113,18 @@ def _is_known_format(path: str, content: bytes = b"") -> bool:
     from cortex.code.merge.line_formats import find_line_format
 
     return bool(detect_language(path, content) or find_line_format(path))
+
+
+def _can_git_merge(base: bytes, ours: bytes, theirs: bytes) -> bool:
+    # Imported here to keep `cortex --help` fast.
+    from cortex.code.merge.git_merge import merge_with_git
+    from cortex.code.merge.versions import Three
+
+    try:
+        merge = merge_with_git(Three(base, ours, theirs))
+    except OSError as error:
+        raise Unavailable(f"cannot merge with git ({error})") from None
+    return bool(merge and merge.results)
 
 
 def _choose_side(*, ours: bool, theirs: bool) -> Side | None:
@@ -160,9 +178,10 @@ def _write_file(name: str, content: bytes) -> None:
         raise Unavailable(f"cannot write {name}: {error.strerror}") from None
 
 
-def _print_json(merge: FileMerge, path: str, content: bytes | None) -> None:
+def _print_json(merge: FileMerge, path: str, style: MarkerStyle, content: bytes | None) -> None:
+    path = path.encode(errors="backslashreplace").decode()
     report = MergeFileReport(
-        path=path.encode(errors="backslashreplace").decode(),
+        path=path,
         clean=not merge.conflicts,
         method=merge.method,
         conflicts=[
@@ -170,6 +189,7 @@ def _print_json(merge: FileMerge, path: str, content: bytes | None) -> None:
             for conflict in merge.conflicts
         ],
         warnings=merge.warnings,
+        auto_resolved=list_auto_resolved(merge, path, style),
         text=None if content is None or is_binary(content) else content.decode(detect_encoding(content), "replace"),
     )
     terminal.say_json(terminal.printable_json(msgspec.json.encode(report).decode()))

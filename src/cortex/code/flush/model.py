@@ -5,6 +5,7 @@ from typing import Literal, TypeAlias
 from msgspec import Struct
 
 from cortex.code.commands.model import CommandRun
+from cortex.code.merge.results import AutoResolution
 
 FileAction: TypeAlias = Literal["added", "changed", "deleted"]
 
@@ -67,3 +68,5 @@ class ResolvedFlush(Struct, frozen=True):
 
     resolved: list[str]
     conflicts: list[FlushConflict]
+    # The lines that Cortex merged where git would have stopped.
+    auto_resolved: list[AutoResolution] = []

@@ -7,6 +7,8 @@ from cortex.code.context import JobContext
 from cortex.code.flush.jobs import ResolveFlush
 from cortex.code.flush.model import ResolvedFlush
 from cortex.code.flush.plans import FlushPlan, open_plan
+from cortex.code.merge.resolution import list_auto_resolved
+from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.merge_orders import MergeOrder
 from cortex.code.sessions.flush_marks import FlushMark
@@ -36,15 +38,18 @@ def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
         def record(tx: Tx) -> None:
             plan.target.marks.save(tx, marks)
 
+        auto_resolved: list[AutoResolution] = []
         if job.use == "tree":
             with transaction(plan.workspace.work_db) as tx:
                 record(tx)
         else:
-            with closing(FileMerger(plan.workspace, ctx.check_cancelled)) as merger:
-                files = [_merge(plan, merger, each) if job.use == "merge" else _copy(plan, each) for each in chosen]
+            if job.use == "merge":
+                files, auto_resolved = _merge_files(ctx, plan, chosen)
+            else:
+                files = [_copy(plan, change) for change in chosen]
             batch = WriteBatch(files, ctx.caller.actor, "resolve", revision, job.lock_tokens, record=record)
             write_files(plan.workspace, plan.source.tree, batch)
-        return ResolvedFlush(list(marks), FlushPlan(plan.target).conflicts)
+        return ResolvedFlush(list(marks), FlushPlan(plan.target).conflicts, auto_resolved)
 
 
 def _refuse_hidden(plan: FlushPlan, change: PathChange) -> None:
@@ -66,7 +71,15 @@ def _copy(plan: FlushPlan, change: PathChange) -> FileWrite:
     return FileWrite(change.path, plan.target.read(change.path), change.old.mode)
 
 
-def _merge(plan: FlushPlan, merger: FileMerger, change: PathChange) -> FileWrite:
+def _merge_files(
+    ctx: JobContext, plan: FlushPlan, changes: list[PathChange]
+) -> tuple[list[FileWrite], list[AutoResolution]]:
+    with closing(FileMerger(plan.workspace, ctx.check_cancelled)) as merger:
+        merged = [_merge(plan, merger, change) for change in changes]
+    return [file for file, _ in merged], [each for _, resolutions in merged for each in resolutions]
+
+
+def _merge(plan: FlushPlan, merger: FileMerger, change: PathChange) -> tuple[FileWrite, list[AutoResolution]]:
     path, ancestor, tree = change.path, plan.find_ancestor(change.path), plan.source.tree
     if change.old is None or change.new is None or LINK in {change.old.mode, change.new.mode}:
         raise MergeFailed(f"cannot merge {path}: one side deleted it or has a link there", _CHOOSE_HINT)
@@ -81,4 +94,5 @@ def _merge(plan: FlushPlan, merger: FileMerger, change: PathChange) -> FileWrite
         is_secret = _is_secret(plan, path) or is_secret_file(path, tree.read(path))
         reason = "both sides changed this secrets file" if is_secret else first.reason
         raise MergeFailed(f"{path}:{first.theirs_lines.start} cannot be merged: {reason}", _CHOOSE_HINT)
-    return FileWrite(path, merge.content, change.old.mode if ancestor and ancestor.mode == change.new.mode else None)
+    mode = change.old.mode if ancestor and ancestor.mode == change.new.mode else None
+    return FileWrite(path, merge.content, mode), list_auto_resolved(merge, path)

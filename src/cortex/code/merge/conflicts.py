@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from cortex.code.merge.clean import merge_cleanly
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.diff import diff_three, match_items
+from cortex.code.merge.diff import diff_lines, match_items
 from cortex.code.merge.gates.references import find_broken_references
 from cortex.code.merge.results import LineSpan, MergeConflict
 from cortex.code.merge.tokens import compile_word, measure_indentation
@@ -71,7 +71,7 @@ def describe_conflicts(variants: MergeVariants, texts: Three[bytes], roots: Thre
     locators = Three(*map(_Locator, lines, texts, roots or (None, None, None)))
     parts: list[str | MergeConflict] = []
     number = 0
-    for chunk in diff_three(lines):
+    for chunk in diff_lines(lines):
         check_deadline()
         contents = chunk.cut(lines).map(b"".join)
         if contents.ours == contents.theirs:

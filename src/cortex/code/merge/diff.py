@@ -28,6 +28,14 @@ class DiffChunk(NamedTuple):
         return Three(*(items[span] for items, span in zip(sequences, self.spans, strict=True)))
 
 
+class _Reach(NamedTuple):
+    """The rows of the base that an edit covers in any of its possible positions."""
+
+    start: int
+    stop: int
+    is_insertion: bool
+
+
 def split_lines(text: bytes) -> list[bytes]:
     return text.split(b"\n")
 
@@ -61,18 +69,76 @@ def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
 
 
 def find_edits(old: Sequence[H], new: Sequence[H]) -> Iterator[tuple[slice, slice]]:
-    old_start = new_start = 0
-    for i, j in [*match_items(old, new), (len(old), len(new))]:
-        if i > old_start or j > new_start:
-            yield slice(old_start, i), slice(new_start, j)
-        old_start, new_start = i + 1, j + 1
+    return _find_gaps(match_items(old, new), len(old), len(new))
 
 
 def diff_three(sequences: Three[list[H]]) -> Iterator[DiffChunk]:
     """Split the sequences at the items that both sides kept. Adjacent changes form one chunk."""
     base, ours, theirs = sequences
-    in_theirs = dict(match_items(base, theirs))
-    stable = [(i, j, in_theirs[i]) for i, j in match_items(base, ours) if i in in_theirs]
+    return _split_chunks(sequences, match_items(base, ours), match_items(base, theirs))
+
+
+def diff_lines(lines: Three[list[bytes]]) -> Iterator[DiffChunk]:
+    """Split like `diff_three`, but put two edits into one chunk if it is ambiguous which comes first.
+
+    A new function that ends like the one above it could have been inserted before or after that ending. If the other
+    side edited the ending, the choice would decide which function gets the edit.
+    """
+    base, ours, theirs = lines
+    in_ours = match_items(base, ours)
+    in_theirs = match_items(base, theirs)
+    doubtful = _find_contested_rows(_list_reaches(base, ours, in_ours), _list_reaches(base, theirs, in_theirs))
+    return _split_chunks(lines, [pair for pair in in_ours if pair[0] not in doubtful], in_theirs)
+
+
+def merge_sequences(sequences: Three[list[H]]) -> list[H] | None:
+    """Return the sequence with both sides' changes, or None if the changes overlap or are adjacent."""
+    chunks = list(diff_three(sequences))
+    return None if any(chunk.kind == "conflict" for chunk in chunks) else _apply_chunks(chunks, sequences, "ours")
+
+
+def merge_lines(texts: Three[bytes]) -> bytes | None:
+    """Return the text with both sides' changes, or None if they overlap, are adjacent or have no certain order."""
+    base, ours, theirs = lines = texts.map(split_lines)
+    chunks = list(diff_lines(lines))
+    has_conflict = any(chunk.kind == "conflict" for chunk in chunks)
+    # With repeated lines, the two diffs can place the same edit differently. diff3 would then apply it twice.
+    for side, other in ((ours, theirs), (theirs, ours)):
+        if _repeats_edits(base, side, other) and (not has_conflict or merge_sequences(lines) is not None):
+            return b"\n".join(side)
+    return None if has_conflict else b"\n".join(_apply_chunks(chunks, lines, "ours"))
+
+
+def is_ambiguous(texts: Three[bytes]) -> bool:
+    """Check whether the lines would merge only by a guess at the position of an insertion or deletion."""
+    return merge_lines(texts) is None and merge_sequences(texts.map(split_lines)) is not None
+
+
+def merge_lines_preferring(texts: Three[bytes], winner: VersionName) -> bytes:
+    lines = texts.map(split_lines)
+    return b"\n".join(_apply_chunks(list(diff_lines(lines)), lines, winner))
+
+
+def includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
+    """Check whether `other` is on a shortest edit path from `base` to `side`."""
+    start, middle, end = Counter(base), Counter(other), Counter(side)
+    if start == middle or not start & end <= middle <= start | end:
+        return False
+    return _count_edits(base, other) + _count_edits(other, side) == _count_edits(base, side)
+
+
+def _find_gaps(pairs: Pairs, old_length: int, new_length: int) -> Iterator[tuple[slice, slice]]:
+    old_start = new_start = 0
+    for i, j in [*pairs, (old_length, new_length)]:
+        if i > old_start or j > new_start:
+            yield slice(old_start, i), slice(new_start, j)
+        old_start, new_start = i + 1, j + 1
+
+
+def _split_chunks(sequences: Three[list[H]], ours_pairs: Pairs, theirs_pairs: Pairs) -> Iterator[DiffChunk]:
+    base, ours, theirs = sequences
+    in_theirs = dict(theirs_pairs)
+    stable = [(i, j, in_theirs[i]) for i, j in ours_pairs if i in in_theirs]
     end = (len(base), len(ours), len(theirs))
     run_start = run_end = (0, 0, 0)
     for place in [*stable, end]:
@@ -85,34 +151,45 @@ def diff_three(sequences: Three[list[H]]) -> Iterator[DiffChunk]:
         run_end = (place[0] + 1, place[1] + 1, place[2] + 1)
 
 
-def merge_sequences(sequences: Three[list[H]]) -> list[H] | None:
-    """Return the sequence with both sides' changes, or None if the changes overlap or are adjacent."""
-    chunks = list(diff_three(sequences))
-    return None if any(chunk.kind == "conflict" for chunk in chunks) else _apply_chunks(chunks, sequences, "ours")
+def _list_reaches(base: list[bytes], side: list[bytes], pairs: Pairs) -> list[_Reach]:
+    reaches = []
+    for old, new in _find_gaps(pairs, len(base), len(side)):
+        check_deadline()
+        is_insertion = old.start == old.stop
+        up = down = 0
+        if is_insertion:
+            up, down = _measure_slack(side, new)
+        elif new.start == new.stop:
+            up, down = _measure_slack(base, old)
+        reaches.append(_Reach(old.start - up, old.stop + down, is_insertion))
+    return sorted(reaches)
 
 
-def merge_lines(texts: Three[bytes]) -> bytes | None:
-    base, ours, theirs = lines = texts.map(split_lines)
-    merged = merge_sequences(lines)
-    if merged is None:
-        return None
-    # With repeated lines, the two diffs can place the same edit differently. diff3 would then apply it twice.
-    if _repeats_edits(base, ours, theirs):
-        return texts.ours
-    return texts.theirs if _repeats_edits(base, theirs, ours) else b"\n".join(merged)
+def _measure_slack(lines: list[bytes], block: slice) -> tuple[int, int]:
+    """Return how far an inserted or deleted block can slide up and down and still describe the same edit."""
+    up = down = 0
+    while up < block.start and lines[block.start - up - 1] == lines[block.stop - up - 1]:
+        up += 1
+    while block.stop + down < len(lines) and lines[block.start + down] == lines[block.stop + down]:
+        down += 1
+    return up, down
 
 
-def merge_lines_preferring(texts: Three[bytes], winner: VersionName) -> bytes:
-    lines = texts.map(split_lines)
-    return b"\n".join(_apply_chunks(list(diff_three(lines)), lines, winner))
-
-
-def includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
-    """Check whether `other` is on a shortest edit path from `base` to `side`."""
-    start, middle, end = Counter(base), Counter(other), Counter(side)
-    if start == middle or not start & end <= middle <= start | end:
-        return False
-    return _count_edits(base, other) + _count_edits(other, side) == _count_edits(base, side)
+def _find_contested_rows(ours: list[_Reach], theirs: list[_Reach]) -> set[int]:
+    """Return the base rows of the edits that could slide into or past an edit of the other side."""
+    rows: set[int] = set()
+    waiting = theirs[::-1]
+    near: list[_Reach] = []
+    for first in ours:
+        check_deadline()
+        while waiting and waiting[-1].start <= first.stop:
+            near.append(waiting.pop())
+        near = [second for second in near if second.stop >= first.start]
+        for second in near:
+            overlaps = first.start < second.stop and second.start < first.stop
+            if overlaps or (first.is_insertion and second.is_insertion and second.start <= first.stop):
+                rows.update(range(min(first.start, second.start), max(first.stop, second.stop)))
+    return rows
 
 
 def _repeats_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:

@@ -1,16 +1,24 @@
-"""Resolving the conflicts of a merged file, or writing them out between markers. Loads no grammar."""
+"""Resolving a merged file's conflicts, writing them between markers, and reporting the rest. Loads no grammar."""
 
 import io
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import accumulate, takewhile
 from typing import Literal
 
 from msgspec.structs import replace
 
-from cortex.code.merge.results import FileMerge, MergeConflict, Side
+from cortex.code.merge.results import AutoResolution, CheckOutcome, FileMerge, LineSpan, MergeConflict, Side
 from cortex.errors import Invalid, NotFound
 
 ConflictChoice = Literal["ours", "theirs", "base", "proposal"]
+
+_SPANS_SHOWN_MAX = 20
+_CHECK_REMARKS: dict[CheckOutcome, str] = {
+    "not_run": "no check has run on the result, so review and test it",
+    "passed": "the check passed on the result",
+    "failed": "the check failed on the result",
+}
 
 
 @dataclass(frozen=True)
@@ -54,6 +62,36 @@ def render_markers(merge: FileMerge, style: MarkerStyle) -> bytes:
         text_format = replace(text_format, omits_last_line_end=False)
     texts = (part if isinstance(part, str) else _mark(part, style, text_format.encoding) for part in merge.parts)
     return text_format.encode("".join(texts))
+
+
+def list_auto_resolved(merge: FileMerge, path: str, style: MarkerStyle | None = None) -> list[AutoResolution]:
+    """Return the file's entry for a report, if it needs one. Line numbers count the markers of open conflicts."""
+    if not merge.auto_resolved:
+        return []
+    texts = (part if isinstance(part, str) else _mark(part, style or MarkerStyle(), "utf-8") for part in merge.parts)
+    offsets = [0, *accumulate(text.count("\n") for text in texts)]
+    spans: list[LineSpan] = []
+    for place in merge.auto_resolved:
+        start = offsets[place.part] + place.lines.start
+        end = start + place.lines.count
+        if spans and spans[-1].start + spans[-1].count == start:
+            start = spans.pop().start
+        spans.append(LineSpan(start, end - start))
+    return [AutoResolution(path, tuple(spans))]
+
+
+def format_auto_resolved(resolutions: Iterable[AutoResolution]) -> Iterator[str]:
+    """Yield one printable line for each file."""
+    for resolution in resolutions:
+        path = resolution.path if resolution.path.isprintable() else repr(resolution.path)
+        lines = ",".join(map(_format_span, resolution.lines[:_SPANS_SHOWN_MAX]))
+        if len(resolution.lines) > _SPANS_SHOWN_MAX:
+            lines += f" and {len(resolution.lines) - _SPANS_SHOWN_MAX:,} more places"
+        yield f"{path}:{lines}: Cortex resolved a conflict that git could not; {_CHECK_REMARKS[resolution.check]}"
+
+
+def _format_span(span: LineSpan) -> str:
+    return f"{span.start}-{span.start + span.count - 1}" if span.count > 1 else str(span.start)
 
 
 def _mark(conflict: MergeConflict, style: MarkerStyle, encoding: str) -> str:

@@ -8,6 +8,7 @@ from cortex.errors import Invalid
 
 Side = Literal["ours", "theirs"]
 MergeMethod = Literal["trivial", "lines", "syntax"]
+CheckOutcome = Literal["not_run", "passed", "failed"]
 ConflictKind = Literal[
     "both_changed",
     "both_added",
@@ -26,6 +27,24 @@ class LineSpan(Struct, frozen=True):
 
     start: int
     count: int
+
+
+class PartSpan(Struct, frozen=True):
+    """Lines of one of `FileMerge.parts`. They stay valid however the file's conflicts are resolved."""
+
+    part: int
+    lines: LineSpan
+
+
+class AutoResolution(Struct, frozen=True):
+    """Lines of a merged file that Cortex decided where git would have stopped with a conflict.
+
+    `check` is the outcome of the user's check commands on the result. Cortex's own syntax checks do not count.
+    """
+
+    path: str
+    lines: tuple[LineSpan, ...]
+    check: CheckOutcome = "not_run"
 
 
 class MergeConflict(Struct, frozen=True, kw_only=True):
@@ -51,7 +70,7 @@ class MergeConflict(Struct, frozen=True, kw_only=True):
 class MergeWarning(Struct, frozen=True, kw_only=True):
     """Changes that merge but may be incompatible: `side` changed `unit`, and the other side changed `other_unit`.
 
-    The kind `unchecked` names no symbols. It means that the file was merged without being parsed.
+    The kind `unchecked` names no symbols. It means that the file was merged without being parsed, or that git failed.
     """
 
     kind: Literal["changed_callee", "common_caller", "unchecked"]
@@ -88,6 +107,7 @@ class FileMerge(Struct, frozen=True, kw_only=True):
     method: MergeMethod
     text_format: TextFormat = TextFormat()
     warnings: tuple[MergeWarning, ...] = ()
+    auto_resolved: tuple[PartSpan, ...] = ()
 
     @property
     def conflicts(self) -> list[MergeConflict]:

@@ -27,6 +27,16 @@ def decode_versions(contents: Three[bytes]) -> tuple[Three[bytes], TextFormat]:
     )
 
 
+def decode_result(content: bytes, text_format: TextFormat) -> bytes:
+    """Return git's merge of the versions in the form that `decode_versions` gives them."""
+    text = content.decode(text_format.encoding, "replace").removeprefix("\ufeff").replace(text_format.line_end, "\n")
+    return (text and text.removesuffix("\n") + "\n").encode()
+
+
+def is_misencoded(content: bytes, text_format: TextFormat) -> bool:
+    return content.decode(text_format.encoding, "replace").encode(text_format.encoding, "replace") != content
+
+
 def _merge_property(values: Three[T | None], default: T) -> T:
     """Merge one format property. None means unknown, such as the line ending of a file with no line break."""
     changed = {value for value in (values.ours, values.theirs) if value is not None and value != values.base}

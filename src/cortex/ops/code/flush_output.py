@@ -7,6 +7,7 @@ from cortex.base.quoting import flatten, format_label
 from cortex.code.commands.model import CommandRun, CommandRuns, WorkspaceCommands
 from cortex.code.flush.model import FlushConflict, FlushReport, ResolvedFlush
 from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
+from cortex.code.merge.resolution import format_auto_resolved
 from cortex.code.trees.model import name_some, quote_path
 
 _FILES_MAX = 200
@@ -50,6 +51,7 @@ def format_flush(report: FlushReport) -> Iterator[str]:
 
 def format_resolved(result: ResolvedFlush) -> Iterator[str]:
     yield f"Resolved {name_some(result.resolved)}; {format_count(len(result.conflicts), 'conflict')} left."
+    yield from format_auto_resolved(result.auto_resolved)
     yield from _format_conflicts(result.conflicts)
 
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cortex.code.merge.resolution import resolve_by_choice, resolve_with_text
-from cortex.code.merge.results import FileMerge, MergeConflict, Side
+from cortex.code.merge.resolution import list_auto_resolved, resolve_by_choice, resolve_with_text
+from cortex.code.merge.results import AutoResolution, FileMerge, MergeConflict, Side
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.decisions import MergeDecisions, show_content, show_files
 from cortex.code.merge.worktree.drafts import read_available, read_shareable
@@ -39,6 +39,7 @@ class ContentMerger:
         self.trees = trees
         self.decisions = decisions
         self.warnings: list[str] = []
+        self.auto_resolved: list[AutoResolution] = []
         self.fold = workspace.trees.fold
         self._workspace = workspace
         self._files = files
@@ -94,6 +95,7 @@ class ContentMerger:
             return self._review(path, places, merge)
         for conflict in merge.conflicts:
             merge = self._resolve_conflict(path, merge, conflict)
+        self.auto_resolved += list_auto_resolved(merge, path)
         return self._wrap(merge.content)
 
     def _merge_secrets_file(self, path: str, places: Three[str | None]) -> bytes | None:
@@ -102,7 +104,10 @@ class ContentMerger:
         if base is None or ours is None or theirs is None or self.decisions.strategy == "manual":
             return None
         merge = self._files.merge(MergeOrder(path, base, ours, theirs))
-        return merge.content if merge and not (merge.conflicts or merge.warnings) else None
+        if merge is None or merge.conflicts or merge.warnings:
+            return None
+        self.auto_resolved += list_auto_resolved(merge, path)
+        return merge.content
 
     def _run_merger(self, order: MergeOrder) -> FileMerge | None:
         merge = self._files.merge(order)
@@ -155,6 +160,7 @@ class ContentMerger:
         if resolution and resolution.text is not None:
             return self._wrap(merge.text_format.encode(resolution.text.replace("\r\n", "\n")))
         if resolution and resolution.choice == "proposal":
+            self.auto_resolved += list_auto_resolved(merge, path)
             return self._wrap(merge.content)
         return self.take_side(places, "theirs" if resolution and resolution.choice == "theirs" else "ours")
 
