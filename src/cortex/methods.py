@@ -1486,6 +1486,8 @@ class Methods:
         mode: Literal["callers", "callees", "references", "impact", "tests"] | None = None,
         depth: int | None = None,
         limit: int | None = None,
+        path: str | None = None,
+        offset: int | None = None,
     ) -> "CallReport":
         """List the callers of a function, class or file, and its uses as a value.
 
@@ -1503,6 +1505,8 @@ class Methods:
         deadline_ms: int | None = None,
         depth: int | None = None,
         limit: int | None = None,
+        path: str | None = None,
+        offset: int | None = None,
     ) -> "CallReport":
         """List what a function, class or file calls."""
         return await self.call(_make_request("code.callees", locals()))
@@ -1515,8 +1519,13 @@ class Methods:
         tree: str | None = None,
         deadline_ms: int | None = None,
         limit: int | None = None,
+        path: str | None = None,
+        offset: int | None = None,
     ) -> "CallReport":
-        """List every use of a symbol: calls, reads, writes, imports and subclasses."""
+        """List every use of a symbol: calls, reads, writes, imports and subclasses.
+
+        Production code comes first. Templates, configuration files and strings that have the name are listed too.
+        """
         return await self.call(_make_request("code.references", locals()))
 
     async def code_hierarchy(

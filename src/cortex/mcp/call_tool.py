@@ -145,7 +145,20 @@ async def _build_result(
     key = _recent.make_key(response, tokens_max, structured=form.structured)
     if (cached := _recent.get(key, second)) is not None:
         return cached
-    if output := BY_REQUEST[type(request)].output:
+    rendered = text.render(response, now)
+    if token_budget.is_within_budget(rendered, tokens_max) and _fits_as_json(response, form):
+        result = _pack_result(response, rendered, form)
+        _recent.put(key, second, result)
+        return result
+    output = BY_REQUEST[type(request)].output
+    if output and output.shortens_text_separately and form.structured:
+        # JSON takes several times the tokens of the text, so a shared cut would leave most of the text's budget unused.
+        result = await _build_result(session, calling, request, response, structs.replace(form, structured=False))
+        data = _fit(output.shorten(response, lambda part: _fits(part, now, form)), now, form).response
+        result = _pack_result(data, result["content"][0]["text"], form)
+        _recent.put(key, second, result)
+        return result
+    if output:
         response = output.shorten(response, lambda part: _fits(part, now, form))
     fitted = _fit(response, now, form)
     if fitted.is_complete:
@@ -182,12 +195,15 @@ def _fit(response: Struct, now: datetime, form: _ResultFormat) -> token_budget.T
 
 
 def _fits(response: Struct, now: datetime, form: _ResultFormat, note_tokens: int = 0) -> bool:
-    tokens_max = form.tokens - form.reserved
-    if form.structured and not token_budget.is_within_budget(
-        msgspec.json.encode(json_schema.to_plain(response)).decode(), tokens_max
-    ):
-        return False
-    return token_budget.is_within_budget(text.render(response, now), tokens_max - note_tokens)
+    tokens_max = form.tokens - form.reserved - note_tokens
+    return _fits_as_json(response, form) and token_budget.is_within_budget(text.render(response, now), tokens_max)
+
+
+def _fits_as_json(response: Struct, form: _ResultFormat) -> bool:
+    if not form.structured:
+        return True
+    encoded = msgspec.json.encode(json_schema.to_plain(response)).decode()
+    return token_budget.is_within_budget(encoded, form.tokens - form.reserved)
 
 
 def _choose_page_size(

@@ -88,6 +88,8 @@ class Output:
     json: Callable[[Any], object] = lambda response: response
     # Shortens the response until it fits. Set this if MCP's generic truncation would make the response misleading.
     shorten: Callable[[Any, Callable[[Any], bool]], Any] = lambda response, _fits: response
+    # True if MCP shortens the text separately from the JSON, so that it holds more. Each must say where it ends.
+    shortens_text_separately: bool = False
     # The exact bytes to write to a pipe or file instead of `text`.
     raw: Callable[[Any], bytes] | None = None
 

@@ -11,7 +11,9 @@ from msgspec.structs import asdict, replace
 from cortex.base import limits, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge
+from cortex.code.answers.calls_text import COUNTED_FILES_MAX
 from cortex.code.answers.graph_formats import NOTATIONS
+from cortex.code.answers.pages import cut_file_names, cut_page, list_page_items
 from cortex.code.answers.results import CallReport, CodeAnswer, CodeGraph, UnitDetails, UnitListing
 from cortex.code.answers.text import format_uncut
 
@@ -21,6 +23,8 @@ A = TypeVar("A", bound=CodeAnswer)
 _ITEMS_MAX = 2**15
 # The assumed maximum number of characters per token.
 _TOKEN_CHARS_MAX = 5
+# A shortened page names this many of the symbols that matched the query.
+_PAGE_UNITS_MAX = 3
 # The lists of an impact report in the order in which they are cut, each with the length that it keeps.
 _IMPACT_LISTS = (
     ("affected", 1),
@@ -51,11 +55,36 @@ def shorten_answer(answer: A, fits: Callable[[A], bool]) -> A:
         return answer
     if isinstance(answer, CallReport) and answer.mode in ("impact", "tests"):
         return cast("A", _shorten_impact(answer, cast("Callable[[CallReport], bool]", fits)))
+    if isinstance(answer, CallReport) and answer.total is not None:  # an older server has no pages
+        return cast("A", _shorten_page(answer, cast("Callable[[CallReport], bool]", fits)))
     bare = _shorten_texts(answer, 0)
     answer = _shorten_lists(answer, max(1, _find_largest(_ITEMS_MAX, lambda count: fits(_shorten_lists(bare, count)))))
     units = answer.units if isinstance(answer, UnitListing) else []
     longest = max((len(unit.source or "") + len(unit.docstring) for unit in units), default=0)
     return _shorten_texts(answer, _find_largest(longest, lambda chars: fits(_shorten_texts(answer, chars))))
+
+
+def _shorten_page(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:
+    """Spend the budget on production items first, then on counts per file, and then on examples and tests."""
+    items = list_page_items(report)
+    production = sum(item.role == "production" for _, item in items)
+    if len(report.units) > _PAGE_UNITS_MAX:
+        report = replace(report, units=report.units[:_PAGE_UNITS_MAX], units_total=len(report.units))
+
+    def cut(count: int, production_files: int, other_files: int) -> CallReport:
+        page = _cut_list(cut_page(report, items, count), "outside", count)
+        return cut_file_names(page, production_files, other_files)
+
+    # Name no more omitted files than there are listed items, so that the names cannot take the whole budget.
+    needed = max(1, production)
+    if not fits(cut(needed, 0, 0)):
+        needed = max(1, _find_largest(production, lambda count: fits(cut(count, min(count, COUNTED_FILES_MAX), 0))))
+    files = _find_largest(COUNTED_FILES_MAX, lambda count: fits(cut(needed, count, 0)))
+    others = _find_largest(COUNTED_FILES_MAX, lambda count: fits(cut(needed, files, count)))
+    if not fits(cut(needed, files, others)):
+        return cut(0, 0, 0)
+    spare = max(len(items), len(report.outside or ())) - needed
+    return cut(needed + _find_largest(spare, lambda count: fits(cut(needed + count, files, others))), files, others)
 
 
 def _shorten_impact(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:

@@ -1,25 +1,43 @@
 """Callers, callees, references and the class hierarchy."""
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from cortex.code.answers import questions
 from cortex.code.answers.impact import assess_impact, find_tests
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
-from cortex.code.answers.results import CallList, CallReport, GuessSummary, OutsideName, TypeHierarchy, UnitLocation
+from cortex.code.answers.pages import count_by_file, rank_item
+from cortex.code.answers.path_filter import PathFilter
+from cortex.code.answers.results import (
+    CallList,
+    CallReport,
+    CodeRole,
+    GuessSummary,
+    OutsideName,
+    TextMatch,
+    TypeHierarchy,
+    UnitLocation,
+)
+from cortex.code.answers.roles import classify_file, classify_unit
 from cortex.code.answers.steps import (
     UnitStep,
+    describe_step,
     expand_containers,
     list_calls_from,
     list_incoming_steps,
     list_outgoing_steps,
+    rank_step,
     report_outside,
     report_steps,
     split_by_certainty,
     walk_steps,
 )
+from cortex.code.answers.text_matches import NameMatches, find_text_matches
 from cortex.code.answers.unused import find_exemption
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
@@ -35,6 +53,16 @@ _SHARED_GUESSES_NOTE = (
 )
 
 
+class _Entry(NamedTuple):
+    """An item of a report before paging. Only the steps on the requested page are located and quoted."""
+
+    rank: tuple[int, ...]
+    listed_in: str
+    role: CodeRole
+    path: str
+    item: UnitStep | TextMatch
+
+
 def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallReport:
     """Find callers, callees, references, impact or tests, depending on the query's mode."""
     name, depth, limit = question.name, question.depth, question.limit
@@ -44,11 +72,12 @@ def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallRepor
     if question.mode == "tests":
         return find_tests(inquiry, questions.FindTests(name=name, depth=depth or questions.TESTS_DEPTH, limit=limit))
     assert name is not None, "the question's check requires it"
+    page: dict[str, Any] = {"name": name, "limit": limit, "path": question.path, "offset": question.offset}
     if question.mode == "callees":
-        return find_callees(inquiry, questions.FindCallees(name=name, depth=depth or 1, limit=limit))
+        return find_callees(inquiry, questions.FindCallees(depth=depth or 1, **page))
     if question.mode == "references":
-        return find_references(inquiry, questions.FindReferences(name=name, limit=limit))
-    return _report_callers(inquiry, find_code_units(inquiry, name), depth or 1, limit)
+        return find_references(inquiry, questions.FindReferences(**page))
+    return _report_callers(inquiry, find_code_units(inquiry, name), question)
 
 
 def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallReport:
@@ -63,15 +92,18 @@ def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallRepor
     steps = walk_steps(
         inquiry, first, lambda unit: list_outgoing_steps(inquiry, unit, list_calls_from(inquiry, unit)), question.depth
     )
-    lists = _report_lists(inquiry, question.limit, {"callees": steps})
-    outside = inquiry.cut(outside, question.limit)
+    lists = _report_page(inquiry, question, {"callees": steps})
+    outside = [] if question.path else inquiry.cut(outside, question.limit)
     return inquiry.answer(CallReport, mode="callees", units=_locate_all(inquiry, units), outside=outside, **lists)
 
 
 def find_references(inquiry: Inquiry, question: questions.FindReferences) -> CallReport:
     units = find_code_units(inquiry, question.name)
     calls, uses = _list_uses(inquiry, units)
-    lists = _report_lists(inquiry, question.limit, {"references": calls + uses})
+    matches = find_text_matches(inquiry, units, _collect_lines(calls + uses), is_quick=False)
+    if question.path:
+        matches = NameMatches(matches.likely + matches.others, [])
+    lists = _report_page(inquiry, question, {"references": calls + uses}, matches)
     return inquiry.answer(CallReport, mode="references", units=_locate_all(inquiry, units), **lists)
 
 
@@ -109,44 +141,93 @@ def show_hierarchy(inquiry: Inquiry, question: questions.ShowHierarchy) -> TypeH
     )
 
 
-def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: int) -> CallReport:
+def _report_callers(inquiry: Inquiry, units: list[UnitId], question: questions.FindCallers) -> CallReport:
     calls, uses = _list_uses(inquiry, units)
+    known = _collect_lines(calls + uses)
     if calls:
-        uses = [step for step in uses if step.relation != "import"]
+        # An import adds nothing to a file's other uses. A production file that only re-exports the symbol stays.
+        listed = {step.site for step in calls + uses if step.relation != "import"}
+        exporting = {step.site for step in uses if step.site not in listed and classify_file(step.site) == "production"}
+        uses = [step for step in uses if step.relation != "import" or step.site in exporting]
     elif all(step.relation == "instantiate" for step in uses):
-        for unit in units[:limit]:
+        for unit in units[: question.limit]:
             if unit.ordinal != MODULE_UNIT and (reason := find_exemption(inquiry, unit)):
                 inquiry.notes.append(f"{inquiry.locate(unit).address} may be called implicitly: {reason}.")
     steps = walk_steps(
         inquiry,
         calls,
         lambda unit: list_incoming_steps(inquiry, unit, inquiry.ask(inquiry.resolver.callers, unit)),
-        depth,
+        question.depth or 1,
     )
-    lists = _report_lists(inquiry, limit, {"callers": steps, "references": uses})
+    matches = NameMatches([], [])
+    # For a symbol without uses, `note_mentions` has searched the text already, and left a note if it found the name.
+    if known or inquiry.notes or units[0].ordinal == MODULE_UNIT:
+        matches = find_text_matches(inquiry, units, known, is_quick=True)
+    lists = _report_page(inquiry, question, {"callers": steps, "references": uses}, matches)
     return inquiry.answer(CallReport, mode="callers", units=_locate_all(inquiry, units), **lists)
 
 
-def _report_lists(inquiry: Inquiry, limit: int, lists: Mapping[CallList, list[UnitStep]]) -> dict[str, object]:
-    """Return the report's fields for these lists. A limit above the default asks for every guess in the text too."""
-    fields: dict[str, object] = {}
-    summaries: list[GuessSummary] = []
+def _collect_lines(steps: Iterable[UnitStep]) -> frozenset[tuple[str, int]]:
+    return frozenset((step.site, line) for step in steps for part in (step, *step.weaker) for line in part.lines)
+
+
+def _report_page(
+    inquiry: Inquiry,
+    question: questions.FindCallers | questions.FindCallees | questions.FindReferences,
+    lists: Mapping[CallList, list[UnitStep]],
+    matches: NameMatches | None = None,
+) -> dict[str, Any]:
+    """Return the report's fields for the requested page of these lists."""
+    paths = PathFilter(inquiry, question.path)
+    everywhere = _sort_entries(inquiry, lists, matches.likely if matches else [])
+    entries = [entry for entry in everywhere if paths.allows(entry.path)]
+    if len(entries) < len(everywhere):
+        inquiry.notes.append(f"The path {question.path} selects {len(entries):,} of {len(everywhere):,} items.")
+    if question.offset:
+        inquiry.notes.append(f"The offset skips {min(question.offset, len(entries)):,} of {len(entries):,} items.")
+
+    fields: dict[str, Any] = {name: [] for name in lists}
+    if matches is not None:
+        fields["text_matches"] = []
+        fields["other_matches"] = count_by_file(
+            (one.role, one.path) for one in matches.others if paths.allows(one.path)
+        )
+    for entry in inquiry.cut(entries[question.offset :], question.limit):
+        if isinstance(entry.item, TextMatch):
+            fields[entry.listed_in].append(entry.item)
+        else:
+            unit = describe_step(inquiry, entry.item, code=entry.listed_in != "callees")
+            fields[entry.listed_in].append(replace(unit, role=entry.role))
+    end = question.offset + question.limit
+    if end < len(entries):
+        fields["next_offset"] = end
+        fields["remaining"] = count_by_file((entry.role, entry.path) for entry in entries[end:])
+    if question.limit <= questions.ITEMS_DEFAULT and not question.path:
+        fields["guesses"] = [summary for name in lists for summary in _summarize_guesses(name, entries)]
+    return fields | {"total": len(entries), "offset": question.offset}
+
+
+def _sort_entries(inquiry: Inquiry, lists: Mapping[CallList, list[UnitStep]], matches: list[TextMatch]) -> list[_Entry]:
+    """Put the steps and text matches into the order of the pages, and count the edges."""
+    entries = [_Entry(rank_item(one.role, "text_matches"), "text_matches", one.role, one.path, one) for one in matches]
     for name, merged in lists.items():
-        steps = split_by_certainty(merged)
-        fields[name] = report_steps(inquiry, steps, limit, code=name != "callees")
-        summaries += _summarize_guesses(name, steps) if limit <= questions.ITEMS_DEFAULT else []
-    return fields | {"guesses": summaries}
+        for step in sorted(split_by_certainty(merged), key=rank_step):
+            inquiry.edges[step.certainty] += 1
+            role = classify_unit(inquiry, step.unit)
+            rank = rank_item(role, name, step.depth, is_guess=step.is_guess)
+            entries.append(_Entry(rank, name, role, step.unit.path, step))
+    return sorted(entries, key=lambda entry: entry.rank)
 
 
-def _summarize_guesses(name: CallList, steps: Sequence[UnitStep]) -> list[GuessSummary]:
-    paths: dict[tuple[str, str], list[str]] = defaultdict(list)
-    for step in steps:
-        if step.is_guess:
-            paths[step.via, step.via_overload].append(step.unit.path)
+def _summarize_guesses(name: CallList, entries: Sequence[_Entry]) -> list[GuessSummary]:
+    groups: dict[tuple[str, str, CodeRole], list[str]] = defaultdict(list)
+    for entry in entries:
+        if entry.listed_in == name and isinstance(entry.item, UnitStep) and entry.item.is_guess:
+            groups[entry.item.via, entry.item.via_overload, entry.role].append(entry.path)
     return [
-        GuessSummary(listed_in=name, via=via, via_overload=overload, count=len(guessed), files=len(set(guessed)))
-        for (via, overload), guessed in paths.items()
-        if len(guessed) > _LISTED_GUESSES_MAX
+        GuessSummary(listed_in=name, via=via, via_overload=overload, count=len(paths), files=len(set(paths)), role=role)
+        for (via, overload, role), paths in groups.items()
+        if len(paths) > _LISTED_GUESSES_MAX
     ]
 
 

@@ -27,6 +27,9 @@ UnitName = Annotated[_Text, Meta(description="A name (Invoice.charge), path:name
 TreePath = Annotated[_Text, Meta(description="A file or folder.")]
 Depth = Annotated[int, Meta(description="How many edges to follow.", ge=1, le=DEPTH_MAX)]
 Limit = Annotated[int, Meta(description="Maximum items per list.", ge=1, le=ITEMS_MAX)]
+PageSize = Annotated[int, Meta(description="Maximum items per page.", ge=1, le=ITEMS_MAX)]
+Offset = Annotated[int, Meta(description="Skip this many items, to get the next page.", ge=0, le=2**31)]
+ResultPath = Annotated[_Text, Meta(description="Only results in this file, folder or glob.")]
 Deadline = Annotated[
     int, Meta(description="Return a partial result after this many milliseconds.", ge=0, le=DEADLINE_MS_MAX)
 ]
@@ -83,11 +86,15 @@ class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     name: UnitName | None = None
     mode: Annotated[results.CallMode, Meta(description="What to list.")] = "callers"
     depth: Depth | None = None
-    limit: Limit = ITEMS_DEFAULT
+    limit: PageSize = ITEMS_DEFAULT
+    path: ResultPath | None = None
+    offset: Offset = 0
 
     def check(self) -> None:
         if self.name is None and self.mode not in ("impact", "tests"):
             raise Invalid("name is missing", f"name the function, class or file whose {self.mode} you want")
+        if self.mode in ("impact", "tests") and (self.path or self.offset):
+            raise Invalid(f"the {self.mode} mode does not accept path or offset", "leave them out, or raise the limit")
 
 
 class FindCallees(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
@@ -95,14 +102,21 @@ class FindCallees(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
 
     name: UnitName
     depth: Depth = 1
-    limit: Limit = ITEMS_DEFAULT
+    limit: PageSize = ITEMS_DEFAULT
+    path: ResultPath | None = None
+    offset: Offset = 0
 
 
 class FindReferences(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
-    """List every use of a symbol: calls, reads, writes, imports and subclasses."""
+    """List every use of a symbol: calls, reads, writes, imports and subclasses.
+
+    Production code comes first. Templates, configuration files and strings that have the name are listed too.
+    """
 
     name: UnitName
-    limit: Limit = ITEMS_DEFAULT
+    limit: PageSize = ITEMS_DEFAULT
+    path: ResultPath | None = None
+    offset: Offset = 0
 
 
 class AssessImpact(CodeQuestion[results.CallReport], frozen=True, kw_only=True):

@@ -11,6 +11,7 @@ from cortex.code.trees.model import TreeInfo
 Sureness: TypeAlias = Literal["certain", "argument", "possible"]
 CallMode: TypeAlias = Literal["callers", "callees", "references", "impact", "tests"]
 CallList: TypeAlias = Literal["callers", "callees", "references"]
+CodeRole: TypeAlias = Literal["production", "example", "test"]
 ShowMode: TypeAlias = Literal["source", "definition", "outline"]
 GraphFormat: TypeAlias = Literal["text", "dot", "json", "mermaid"]
 RiskLevel: TypeAlias = Literal["low", "medium", "high"]
@@ -115,6 +116,8 @@ class RelatedUnit(UnitLocation, frozen=True, kw_only=True):
     depth: int = 1
     at_lines: list[int] = []
     code: str = ""
+    # Set in lists of callers, callees and references.
+    role: CodeRole | None = None
 
     @property
     def is_guess(self) -> bool:
@@ -150,6 +153,25 @@ class GuessSummary(Struct, frozen=True, kw_only=True):
     via_overload: str = ""
     count: int
     files: int
+    role: CodeRole = "production"
+
+
+class TextMatch(Struct, frozen=True, kw_only=True):
+    """A line that has a symbol's name but no edge to it. In a configuration file, `code` is only the name."""
+
+    path: str
+    line: int
+    role: CodeRole
+    code: str
+
+
+class FileCounts(Struct, frozen=True, kw_only=True):
+    """The number of items of one role, in total and for each file. A token budget may shorten `files`."""
+
+    role: CodeRole
+    count: int
+    files_total: int
+    files: dict[str, int]
 
 
 class CallReport(CodeAnswer, frozen=True, kw_only=True):
@@ -163,6 +185,17 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     references: list[RelatedUnit] | None = None
     # Where a list has many guesses. The text shows their number and a few examples.
     guesses: list[GuessSummary] = []
+    # Possible uses in templates, configuration files, strings and unresolved code.
+    text_matches: list[TextMatch] | None = None
+    # The lines that have the name, but do not look like a use.
+    other_matches: list[FileCounts] = []
+    # Callers, callees, references and text matches are paged together. `remaining` counts those after this page.
+    total: int | None = None
+    offset: int = 0
+    next_offset: int | None = None
+    remaining: list[FileCounts] = []
+    # The number of matching symbols, if a token budget shortened `units`.
+    units_total: int | None = None
     changes: list[ChangedUnit] | None = None
     affected: list[RelatedUnit] | None = None
     depth: int | None = None

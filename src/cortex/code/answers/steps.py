@@ -16,7 +16,7 @@ from cortex.code.units import MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, UnitId
 WALKED_UNITS_MAX = 2_000
 # A name such as `get` has hundreds of possible callers. Following them all would reach the whole tree.
 GUESSES_FOLLOWED_MAX = 10
-_CODE_CHARS_MAX = 100
+CODE_CHARS_MAX = 100
 _GUESSES_NOTE = "Possible edges of very common names were not followed further."
 
 
@@ -155,7 +155,7 @@ def select_followed(inquiry: Inquiry, edges: Sequence[CodeEdge]) -> Sequence[Cod
 
 def report_steps(inquiry: Inquiry, steps: Sequence[UnitStep], limit: int, *, code: bool = False) -> list[RelatedUnit]:
     inquiry.edges.update(step.certainty for step in steps)
-    return [describe_step(inquiry, step, code=code) for step in inquiry.cut(sorted(steps, key=_rank_step), limit)]
+    return [describe_step(inquiry, step, code=code) for step in inquiry.cut(sorted(steps, key=rank_step), limit)]
 
 
 def describe_step(inquiry: Inquiry, step: UnitStep, *, code: bool = False) -> RelatedUnit:
@@ -169,7 +169,7 @@ def describe_step(inquiry: Inquiry, step: UnitStep, *, code: bool = False) -> Re
         via_overload=step.via_overload,
         depth=step.depth,
         at_lines=step.lines,
-        code=abridge(line.strip(), _CODE_CHARS_MAX),
+        code=abridge(line.strip(), CODE_CHARS_MAX),
     )
 
 
@@ -183,7 +183,7 @@ def _rank_evidence(edge: CodeEdge) -> tuple[int, bool]:
     return CERTAINTIES.index(edge.certainty), is_guess(edge.certainty, edge.kind)
 
 
-def _rank_step(step: UnitStep) -> tuple[object, ...]:
+def rank_step(step: UnitStep) -> tuple[object, ...]:
     """Order steps by depth and certainty. Guesses come last, starting with those in the nearest files."""
     nearness = _count_shared_folders(step.unit.path, step.via) if step.is_guess else 0
     return step.depth, step.doubt, step.is_guess, -nearness, step.relation == "import", step.unit

@@ -3,12 +3,13 @@
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from functools import cache, cached_property, partial
+from functools import cache, cached_property, lru_cache, partial
 from typing import NamedTuple
 
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.index.terms import list_terms
 from cortex.code.syntax.decoding import decode_source, is_binary
+from cortex.code.trees.model import LINK
 from cortex.code.units import TYPE_KINDS, Unit, UnitId
 from cortex.code.versions.secret_files import is_secret_file
 
@@ -16,6 +17,7 @@ from cortex.code.versions.secret_files import is_secret_file
 _SAME_NAME_UNITS_MAX = 12
 # With more names than this, splitting a file into words is faster than searching it for each name.
 _SEARCHED_NAMES_MAX = 20
+_CACHED_PATHS_MAX = 4_096
 
 # Any other file that is not analyzed may be a template, configuration or code.
 _DATA_FILE = re.compile(
@@ -66,12 +68,13 @@ class TextSearch:
     def find_in_code(self, unit: UnitId) -> Iterator[Mention]:
         """Yield the mentions in analyzed code, except definitions, comments and uses of other symbols."""
         inquiry, definition = self._inquiry, self._inquiry.get_unit(unit)
-        spellings, list_others = self._list_spellings(unit), cache(partial(self._list_unrelated, unit))
+        spellings = list_spellings(inquiry, unit)
+        list_others = cache(partial(list_unrelated, inquiry, unit))
         quoted = rf"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/\\]+)*{re.escape(definition.name)}["']"""
         for path in inquiry.iterate_until_deadline(sorted(filter(inquiry.has_edges, find_files(inquiry, spellings)))):
             units, is_foreign = inquiry.view.units(path), not is_same_language(inquiry, path, unit.path)
             for number, line in find_lines(inquiry, path, self._compile(unit, spellings)):
-                if (path == unit.path and definition.line <= number <= definition.end_line) or _is_prose(line, units):
+                if (path == unit.path and definition.line <= number <= definition.end_line) or is_prose(line, units):
                     continue
                 # A declaration in another language belongs to a foreign function interface.
                 is_definition = any(
@@ -88,16 +91,16 @@ class TextSearch:
 
     def find_in_other_files(self, unit: UnitId) -> Iterator[Mention]:
         """Yield the mentions in templates, configuration and code that is not analyzed."""
-        names = self._list_spellings(unit)
+        names = list_spellings(self._inquiry, unit)
         return self._find_outside_code(names, self._compile(unit, names))
 
     def find_in_documents(self, unit: UnitId) -> Iterator[Mention]:
-        names = self._list_spellings(unit)
+        names = list_spellings(self._inquiry, unit)
         return self._find_outside_code(names, self._compile(unit, names), in_documents=True)
 
     def find_property_uses(self, unit: UnitId) -> Iterator[Mention]:
         """Yield the places that may reach an accessor by the name of its property."""
-        inquiry, names = self._inquiry, self._list_properties(unit)
+        inquiry, names = self._inquiry, list_properties(self._inquiry, unit)
         if not names:
             return
         name = f"(?:{'|'.join(map(re.escape, names))})"
@@ -119,44 +122,23 @@ class TextSearch:
         indexed = (path for path in find_files(inquiry, names) if not inquiry.has_edges(path))
         paths = {*indexed, *(path for name in names for path in self._unindexed_files.get(name, ()))}
         for path in inquiry.iterate_until_deadline(sorted(paths)):
-            is_document = _DOCUMENT.search(path) is not None and not _ACTIVE_DOCUMENT.search(path)
-            if is_document == in_documents and not _DATA_FILE.search(path):
+            if is_document(path) == in_documents and not is_data_file(path):
                 yield from (Mention(f"{path}:{number}") for number, _ in find_lines(inquiry, path, pattern))
 
     @cached_property
     def _unindexed_files(self) -> dict[str, list[str]]:
         """Map each name to the files that contain it and are not in the index."""
-        inquiry, view = self._inquiry, self._inquiry.view
-        names = {name for unit in self._units for name in (*self._list_spellings(unit), *self._list_properties(unit))}
+        inquiry = self._inquiry
+        names = {
+            name
+            for unit in self._units
+            for name in (*list_spellings(self._inquiry, unit), *list_properties(self._inquiry, unit))
+        }
         files: dict[str, list[str]] = defaultdict(list)
-        for path in inquiry.iterate_until_deadline([path for path in view.files if path not in view.sources]):
-            if _DATA_FILE.search(path) or is_secret_file(path):
-                continue
-            content = view.read_file(path) or b""
-            if not is_binary(content):
-                for name in _find_names(decode_source(content), names):
-                    files[name].append(path)
+        for path in inquiry.iterate_until_deadline(list_unindexed_files(inquiry)):
+            for name in _find_names(read_unindexed_file(inquiry, path), names):
+                files[name].append(path)
         return files
-
-    def _list_spellings(self, unit: UnitId) -> list[str]:
-        """List the symbol's name, and for a Kotlin property also the accessor names that Java uses."""
-        name = self._inquiry.get_unit(unit).name
-        is_callable = self._inquiry.get_unit(unit).kind in ("function", "method")
-        if self._inquiry.view.language(unit.path) != "kotlin" or is_callable:
-            return [name]
-        return [name, *(verb + name[:1].upper() + name[1:] for verb in ("get", "set"))]
-
-    def _list_properties(self, unit: UnitId) -> list[str]:
-        """List the names by which templates and frameworks reach an accessor: `unitPrice` for `getUnitPrice`."""
-        definition = self._inquiry.get_unit(unit)
-        accessor = _ACCESSOR.fullmatch(definition.name) if definition.exported and definition.kind == "method" else None
-        if accessor is None or self._inquiry.view.language(unit.path) not in ("java", "php"):
-            return []
-        name = accessor[1][0].lower() + accessor[1][1:]
-        words = [word.lower() for word in _CAPITALIZED_WORD.findall(accessor[1])]
-        # The property of `getURL` is `URL`.
-        kept = [accessor[1]] if accessor[1][:2].isupper() else []
-        return list(dict.fromkeys([name, *kept, "_".join(words), "-".join(words)]))
 
     def _compile(self, unit: UnitId, names: list[str]) -> re.Pattern[str]:
         # The name comes before the lookbehind, so that the regex engine can use a fast literal search.
@@ -167,31 +149,81 @@ class TextSearch:
         form = _PHP_TYPE_USE if self._inquiry.get_unit(unit).kind in TYPE_KINDS else _PHP_CALL
         return re.compile(f"{pattern}|(?i:{form.replace('NAME', re.escape(names[0]))}).*")
 
-    def _list_unrelated(self, unit: UnitId) -> list[UnitId]:
-        """List the symbols of the same name whose uses cannot be uses of this one. Return none if they are many."""
-        inquiry, definition = self._inquiry, self._inquiry.get_unit(unit)
-        # Any of them may implement an interface's method, even for a type that is not in the tree.
-        if inquiry.list_units(unit.path)[definition.parent or 0].kind in ("interface", "trait"):
-            return []
-        named = inquiry.find_named(definition.name, _SAME_NAME_UNITS_MAX + 1)
-
-        def is_variant(other: UnitId) -> bool:
-            """Check whether the build or the platform may choose between the two, which the resolver cannot know."""
-            if other.path == unit.path or inquiry.get_unit(other).qualified_name != definition.qualified_name:
-                return False
-            differing = " ".join(set(unit.path.split("/")) ^ set(other.path.split("/")))
-            return inquiry.view.language(unit.path) in ("csharp", "c") or _PLATFORM.search(differing) is not None
-
-        # A function may replace itself with an inner one of the same name, so uses of the outer function count.
-        outer = UnitId(unit.path, definition.parent or 0)
-        return [one for one in named if one != outer and not is_variant(one)] * (len(named) <= _SAME_NAME_UNITS_MAX)
-
     def _count_certain_uses(self, units: list[UnitId], path: str, line: int) -> int:
         return sum(
             (edge.source.path, edge.line, edge.certainty) == (path, line, "certain")
             for unit in units
             for edge in self._inquiry.ask(self._inquiry.resolver.references, unit)
         )
+
+
+def list_spellings(inquiry: Inquiry, unit: UnitId) -> list[str]:
+    """List the symbol's name, and for a Kotlin property also the accessor names that Java uses."""
+    name = inquiry.get_unit(unit).name
+    is_callable = inquiry.get_unit(unit).kind in ("function", "method")
+    if inquiry.view.language(unit.path) != "kotlin" or is_callable:
+        return [name]
+    return [name, *(verb + name[:1].upper() + name[1:] for verb in ("get", "set"))]
+
+
+def list_properties(inquiry: Inquiry, unit: UnitId) -> list[str]:
+    """List the names by which templates and frameworks reach an accessor: `unitPrice` for `getUnitPrice`."""
+    definition = inquiry.get_unit(unit)
+    accessor = _ACCESSOR.fullmatch(definition.name) if definition.exported and definition.kind == "method" else None
+    if accessor is None or inquiry.view.language(unit.path) not in ("java", "php"):
+        return []
+    name = accessor[1][0].lower() + accessor[1][1:]
+    words = [word.lower() for word in _CAPITALIZED_WORD.findall(accessor[1])]
+    # The property of `getURL` is `URL`.
+    kept = [accessor[1]] if accessor[1][:2].isupper() else []
+    return list(dict.fromkeys([name, *kept, "_".join(words), "-".join(words)]))
+
+
+def list_unrelated(inquiry: Inquiry, unit: UnitId) -> list[UnitId]:
+    """List the symbols of the same name whose uses cannot be uses of this one. Return none if they are many."""
+    definition = inquiry.get_unit(unit)
+    # Any of them may implement an interface's method, even for a type that is not in the tree.
+    if inquiry.list_units(unit.path)[definition.parent or 0].kind in ("interface", "trait"):
+        return []
+    named = inquiry.find_named(definition.name, _SAME_NAME_UNITS_MAX + 1)
+
+    def is_variant(other: UnitId) -> bool:
+        """Check whether the build or the platform may choose between the two, which the resolver cannot know."""
+        if other.path == unit.path or inquiry.get_unit(other).qualified_name != definition.qualified_name:
+            return False
+        differing = " ".join(set(unit.path.split("/")) ^ set(other.path.split("/")))
+        return inquiry.view.language(unit.path) in ("csharp", "c") or _PLATFORM.search(differing) is not None
+
+    # A function may replace itself with an inner one of the same name, so uses of the outer function count.
+    outer = UnitId(unit.path, definition.parent or 0)
+    return [one for one in named if one != outer and not is_variant(one)] * (len(named) <= _SAME_NAME_UNITS_MAX)
+
+
+@lru_cache(_CACHED_PATHS_MAX)
+def is_document(path: str) -> bool:
+    return _DOCUMENT.search(path) is not None and not _ACTIVE_DOCUMENT.search(path)
+
+
+@lru_cache(_CACHED_PATHS_MAX)
+def is_data_file(path: str) -> bool:
+    return _DATA_FILE.search(path) is not None
+
+
+def list_unindexed_files(inquiry: Inquiry) -> list[str]:
+    """List the files outside the index that may use a symbol. Links are left out, since they may lead to secrets."""
+    view = inquiry.view
+    if list_unindexed_files not in view.memo:
+        paths = (path for path in view.files.keys() - view.sources.keys() if view.files[path].mode != LINK)
+        view.memo[list_unindexed_files] = sorted(path for path in paths if not is_data_file(path))
+    return list(view.memo[list_unindexed_files])
+
+
+def read_unindexed_file(inquiry: Inquiry, path: str) -> str:
+    """Return a file's text, or "" for a binary or secrets file."""
+    if is_secret_file(path):
+        return ""
+    content = inquiry.view.read_file(path) or b""
+    return "" if is_binary(content) or is_secret_file(path, content) else decode_source(content)
 
 
 def is_same_language(inquiry: Inquiry, path: str, other: str) -> bool:
@@ -236,7 +268,7 @@ def _has_words(name: str, words: set[str]) -> bool:
     return not name.isidentifier() and words.issuperset(_WORD.findall(name))
 
 
-def _is_prose(line: str, units: list[Unit]) -> bool:
+def is_prose(line: str, units: list[Unit]) -> bool:
     if _COMMENT.match(line):
         return not _ACTIVE_COMMENT.match(line)
     text = line.strip(" \t\"'")

@@ -30,6 +30,8 @@ class TruncatedResponse:
 
 
 def is_within_budget(text: str, max_tokens: int) -> bool:
+    if len(text) <= max_tokens:
+        return True
     return len(text) <= _CHARS_PER_TOKEN_MAX * (max_tokens + 1) and token_count.count(text) <= max_tokens
 
 

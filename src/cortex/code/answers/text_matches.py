@@ -1,0 +1,261 @@
+"""The lines that have a symbol's name but no edge to it: templates, configuration, strings and unresolved code."""
+
+import posixpath
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
+from typing import NamedTuple, cast
+
+from cortex.base.plurals import format_count
+from cortex.base.quoting import abridge
+from cortex.code.answers import text_search
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.results import TextMatch
+from cortex.code.answers.roles import classify_file
+from cortex.code.answers.steps import CODE_CHARS_MAX
+from cortex.code.units import MODULE_UNIT, UnitId
+from cortex.code.workspaces import session_guards, session_rows
+
+# A quick search reads at most this many of the files that the index suggests, and reports the number of the others.
+_QUICK_FILES_MAX = 40
+# It reads the files outside the index once, up to these limits, and keeps their text until one changes.
+_QUICK_UNINDEXED_FILES_MAX = 300
+_QUICK_UNINDEXED_CHARS_MAX = 500_000
+_CACHED_TREES_MAX = 4
+_CACHED_SEARCHES_MAX = 64
+_CACHED_MATCHES_MAX = 500
+# The number of characters before a name that are examined and quoted.
+_CONTEXT_CHARS = 60
+
+_TEMPLATE = re.compile(
+    r"(?i)\.(x?html?|html\.\w+|jinja2?|erb|haml|slim|jbuilder|twig|hbs|handlebars|mustache|ejs|njk|liquid|pug|gohtml"
+    r"|templ|jspx?|ftlh?|vm|cshtml|razor|xaml|h?eex|mako)$"
+)
+# A template of a configuration file may contain passwords, like the file itself.
+_CONFIGURATION = re.compile(r"(?i)\.(ya?ml|json|toml|ini|cfg|conf|env|properties)\.\w+$")
+_TRANSLATIONS = re.compile(r"(^|/)(locales?|translations?|i18n|l10n|messages)/.*\.(json|ya?ml|properties|toml)$")
+_COMPOUND_NAME = re.compile(r"[^\W_][_.][^\W_]|[a-z0-9][A-Z]")
+_QUALIFIER = re.compile(r"(?:\w+\.)*\Z")
+# The text before a name that is a whole string, the end of a dotted path in a string, or a Ruby symbol.
+_STRING_START = re.compile(r"""["']-?(?:[\w-]+[.:#@/\\]+)*\Z""")
+_SYMBOL_START = re.compile(r"(?<![\w:]):\Z")
+_OPEN_EXPRESSION = re.compile(r"(?:\{|<%)[^}]*\Z")
+_PROSE_BEFORE = re.compile(r"(?:[^\W\d],? |(?<![-=])>|</?|\w-)\Z")
+_PROSE_AFTER = re.compile(r"[ -][^\W\d]")
+
+
+class NameMatches(NamedTuple):
+    """The lines that look like a use of a name, and those that only contain the word."""
+
+    likely: list[TextMatch]
+    others: list[TextMatch]
+
+
+class _Texts(NamedTuple):
+    """The path and text of some files, and the number of files that were over the limit."""
+
+    files: Iterable[tuple[str, str]]
+    skipped: int
+
+
+_recent_texts: dict[int, _Texts] = {}
+
+
+def find_text_matches(
+    inquiry: Inquiry, units: Sequence[UnitId], known: frozenset[tuple[str, int]], *, is_quick: bool
+) -> NameMatches:
+    """Find the symbols' names outside the `known` lines. A quick search skips tests and resolves no other symbol."""
+    cache = inquiry.view.memo.setdefault(find_text_matches, {})
+    key = tuple(units), hash(known), is_quick
+    matches, unread = cache.get(key) or _NameSearch(inquiry, units, known, is_quick=is_quick).run()
+    if len(cache) >= _CACHED_SEARCHES_MAX:
+        cache.clear()
+    if not inquiry.partial and sum(map(len, matches)) <= _CACHED_MATCHES_MAX:
+        cache[key] = matches, unread
+    if unread:
+        inquiry.notes.append(f"{format_count(unread, 'more file')} may have the name: `references` searches them.")
+    return _drop_unreadable(inquiry, matches)
+
+
+def _drop_unreadable(inquiry: Inquiry, matches: NameMatches) -> NameMatches:
+    """Leave out the files that the tree's work session may not read, and note their number."""
+    session = session_rows.find_by_tree(inquiry.workspace.work_db, inquiry.view.tree) if any(matches) else None
+    if session is None or session.ended_at:
+        return matches
+    hidden = {match.path for group in matches for match in group if not session_guards.may_read(session, match.path)}
+    if hidden:
+        inquiry.notes.append(f"The name also occurs in {format_count(len(hidden), 'file')} outside the read globs.")
+    return NameMatches(*([match for match in group if match.path not in hidden] for group in matches))
+
+
+class _NameSearch:
+    """One search of the tree's text."""
+
+    def __init__(
+        self, inquiry: Inquiry, units: Sequence[UnitId], known: frozenset[tuple[str, int]], *, is_quick: bool
+    ) -> None:
+        self._inquiry = inquiry
+        self._known = known
+        self._is_quick = is_quick
+        self._symbols = [unit for unit in units if unit.ordinal != MODULE_UNIT]
+        self._names = {name for unit in self._symbols for name in text_search.list_spellings(inquiry, unit)}
+        # Every class has these names, and its users do not write them.
+        self._names -= {"", "__init__", "__construct", "constructor", "initialize"}
+        self._properties = {name for unit in self._symbols for name in text_search.list_properties(inquiry, unit)}
+        if len(units) == 1 and not self._symbols:
+            self._names = _list_file_names(units[0].path)
+
+    def run(self) -> tuple[NameMatches, int]:
+        """Return the matches, and the number of files that were not searched."""
+        inquiry = self._inquiry
+        matches = NameMatches([], [])
+        names = self._names | self._properties
+        if not names:
+            return matches, 0
+        indexed = sorted(filter(self._is_searched, text_search.find_files(inquiry, names)), key=self._rank_file)
+        unread = max(0, len(indexed) - _QUICK_FILES_MAX) if self._is_quick else 0
+        paths = indexed[: len(indexed) - unread]
+        if self._is_quick:
+            texts, skipped = self._read_some_unindexed()
+            unread += skipped
+        else:
+            unindexed = inquiry.iterate_until_deadline(text_search.list_unindexed_files(inquiry))
+            texts = ((path, text_search.read_unindexed_file(inquiry, path)) for path in unindexed)
+        paths += {path for path, text in texts for name in names if name in text}
+        for path in inquiry.iterate_until_deadline(sorted(paths, key=self._rank_file)):
+            self._search_file(path, matches)
+        return matches, unread
+
+    def _read_some_unindexed(self) -> _Texts:
+        """Return the cached texts of the unindexed files. Few edits change them, and worktrees share them."""
+        view = self._inquiry.view
+        if _Texts not in view.memo:
+            key = hash(frozenset((path, view.files[path]) for path in view.files.keys() - view.sources.keys()))
+            view.memo[_Texts] = _recent_texts.get(key) or self._read_until_limit()
+            if len(_recent_texts) >= _CACHED_TREES_MAX:
+                _recent_texts.clear()
+            _recent_texts[key] = view.memo[_Texts]
+        return cast("_Texts", view.memo[_Texts])
+
+    def _read_until_limit(self) -> _Texts:
+        paths = list(filter(self._is_searched, text_search.list_unindexed_files(self._inquiry)))
+        paths.sort(key=lambda path: not _TEMPLATE.search(path))
+        texts = []
+        chars = 0
+        for path in paths[:_QUICK_UNINDEXED_FILES_MAX]:
+            text = text_search.read_unindexed_file(self._inquiry, path)
+            chars += len(text)
+            if chars > _QUICK_UNINDEXED_CHARS_MAX:
+                break
+            texts.append((path, text))
+        return _Texts(texts, len(paths) - len(texts))
+
+    def _rank_file(self, path: str) -> tuple[bool, bool, str]:
+        return self._inquiry.has_edges(path), text_search.is_document(path), path
+
+    def _is_searched(self, path: str) -> bool:
+        if self._is_quick and (classify_file(path) != "production" or text_search.is_document(path)):
+            return False
+        return self._inquiry.has_edges(path) or not text_search.is_data_file(path)
+
+    def _search_file(self, path: str, matches: NameMatches) -> None:
+        is_code = self._inquiry.has_edges(path)
+        text = self._inquiry.read_text(path)
+        lines: dict[int, tuple[bool, str]] = {}
+        for name in sorted(self._names | self._properties):
+            for number, before, after in _find_word(text, name):
+                if (path, number) in self._known or (number in lines and lines[number][0]):
+                    continue
+                if not is_code:
+                    lines[number] = _is_use_in_text(path, before, name, after), _quote_text(path, before, name, after)
+                elif (is_likely := self._judge_code(path, number, before, name, after)) is not None:
+                    lines[number] = is_likely, _quote_line(before, name, after)
+        role = "example" if text_search.is_document(path) else classify_file(path)
+        for number, (is_likely, code) in sorted(lines.items()):
+            group = matches.likely if is_likely else matches.others
+            group.append(TextMatch(path=path, line=number, role=role, code=code))
+
+    def _judge_code(self, path: str, number: int, before: str, name: str, after: str) -> bool | None:
+        """Decide whether a name in analyzed code looks like a use. Return None if it is certainly not one."""
+        units = self._inquiry.view.units(path)
+        if name not in before and any(unit.name_line == number and unit.name == name for unit in units):
+            # A definition can still use the name, as `total = order.total` does. That is a later occurrence.
+            return None
+        if text_search.is_prose(before + name + after, units):
+            return None
+        context = before[-_CONTEXT_CHARS:]
+        is_string = after.startswith(('"', "'", "__")) and _STRING_START.search(context)
+        if is_string or (path.endswith(".rb") and _SYMBOL_START.search(context)):
+            return not self._is_quick or _COMPOUND_NAME.search(name) is not None
+        if name not in self._names and not path.endswith(".kt") and "${" not in context and "#{" not in context:
+            return None
+        if self._is_quick:
+            return False
+        if (path, number) in self._unrelated_lines and name not in before:
+            return None
+        is_member_or_call = before.endswith((".", "::", "->")) or after.startswith(("(", "="))
+        return is_member_or_call and _COMPOUND_NAME.search(name) is not None
+
+    @cached_property
+    def _unrelated_lines(self) -> set[tuple[str, int]]:
+        """The lines that certainly use another symbol of the same name."""
+        inquiry = self._inquiry
+        unrelated = text_search.list_unrelated(inquiry, self._symbols[0]) if self._symbols else []
+        others = [unit for unit in unrelated if unit not in self._symbols]
+        edges = (edge for unit in others for edge in inquiry.ask(inquiry.resolver.references, unit, guesses=False))
+        return {(edge.source.path, edge.line) for edge in edges if edge.certainty == "certain"}
+
+
+def _list_file_names(path: str) -> set[str]:
+    """List the names by which other files refer to a file: `tasks.py`, and `shop.tasks` for a Python module."""
+    names = {posixpath.basename(path)}
+    if path.endswith(".py"):
+        names.add(".".join(path.removesuffix(".py").removesuffix("/__init__").split("/")[-2:]))
+    return names
+
+
+def _find_word(text: str, word: str) -> Iterator[tuple[int, str, str]]:
+    """Yield the line number of each occurrence of a word, and the text before and after it on that line.
+
+    Two underscores separate words, as in Django's `member__name`. Compiling a pattern would cost more than the search.
+    """
+    number = 1
+    end = 0
+    while (start := text.find(word, end)) >= 0:
+        number += text.count("\n", end, start)
+        end = start + len(word)
+        before = text[max(0, start - 4 * _CONTEXT_CHARS) : start].rpartition("\n")[2]
+        after = text[end : end + CODE_CHARS_MAX].partition("\n")[0]
+        if _is_boundary(before[:-3:-1]) and _is_boundary(after[:2]):
+            yield number, before, after
+
+
+def _is_boundary(neighbors: str) -> bool:
+    """Check whether a word ends at these two characters, of which the nearer one comes first."""
+    return neighbors == "__" or not (neighbors[:1].isalnum() or neighbors.startswith("_"))
+
+
+def _is_use_in_text(path: str, before: str, name: str, after: str) -> bool:
+    """Check whether a name in a template or configuration file is more than a word of a sentence or a tag."""
+    if text_search.is_document(path):
+        return "{{" in before or "{%" in before
+    if _TRANSLATIONS.search(path):
+        return False
+    if _COMPOUND_NAME.search(name) or before.endswith(".") or after.startswith("(") or _OPEN_EXPRESSION.search(before):
+        return True
+    return not (_PROSE_BEFORE.search(before[-3:]) or _PROSE_AFTER.match(after))
+
+
+def _quote_text(path: str, before: str, name: str, after: str) -> str:
+    """Quote a template's line. In other files, quote only the dotted name, since the line may hold a password."""
+    if _TEMPLATE.search(path) and not _CONFIGURATION.search(path):
+        return _quote_line(before, name, after)
+    qualifier = _QUALIFIER.search(before[-_CONTEXT_CHARS:])
+    return qualifier[0] + name if qualifier else name
+
+
+def _quote_line(before: str, name: str, after: str) -> str:
+    before = before.lstrip()
+    if len(before) > _CONTEXT_CHARS:
+        before = f"…{before[-_CONTEXT_CHARS:]}"
+    return abridge(f"{before}{name}{after}".rstrip(), CODE_CHARS_MAX)
