@@ -2,6 +2,7 @@
 
 import posixpath
 import sys
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from cortex.base.plurals import format_count
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_effective_changes, list_use_edges
+from cortex.code.answers.entry_points import UNCALLED, OpenEntry, classify_entry, describe_entries
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
@@ -22,7 +24,7 @@ from cortex.code.answers.questions import (
     FindTests,
 )
 from cortex.code.answers.results import CallReport, ChangeRisk, RelatedUnit, RiskLevel
-from cortex.code.answers.runners.commands import build_commands
+from cortex.code.answers.runners.commands import build_commands, build_suite_commands
 from cortex.code.answers.steps import (
     WALKED_UNITS_MAX,
     UnitStep,
@@ -34,6 +36,8 @@ from cortex.code.answers.steps import (
     walk_steps,
 )
 from cortex.code.answers.testing import is_fixture, is_test_case, is_test_code, is_test_file
+from cortex.code.answers.web.users import SymbolUsers, WebUsers
+from cortex.code.resolve.edges import CodeEdge
 from cortex.code.trees import paths
 from cortex.code.trees.model import name_some
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
@@ -46,6 +50,7 @@ _COMPLEXITY = 15
 _HIGH_RISK_POINTS = 3
 _CACHED_STEPS_MAX = 10_000
 _SEARCHED_FILES_PER_ITEM = 10
+_REMOVED = "removed"
 _CACHE_KEY = "users of symbols"
 
 
@@ -61,6 +66,8 @@ class _Impact(NamedTuple):
     near_steps: list[UnitStep]
     depth: int = 0
     is_incomplete: bool = False
+    entries: Sequence[OpenEntry] = ()
+    is_web: bool = False
 
 
 class _UserCache:
@@ -71,19 +78,24 @@ class _UserCache:
 
     def __init__(self) -> None:
         self.size = 0
-        self._users: dict[UnitId, tuple[list[UnitStep], list[str]]] = {}
+        self._users: dict[UnitId, tuple[SymbolUsers, list[str]]] = {}
 
-    def list_users(self, inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
+    def list_users(self, inquiry: Inquiry, web: WebUsers, unit_id: UnitId) -> SymbolUsers:
         if unit_id in self._users:
-            steps, notes = self._users[unit_id]
+            users, notes = self._users[unit_id]
             inquiry.notes += notes
-            return steps
+            return users
         start = len(inquiry.notes)
-        steps = list_further_users(inquiry, unit_id)
+        if web.covers(unit_id):
+            calls = inquiry.ask(inquiry.resolver.callers, unit_id, level=0)
+            users = web.list_users(unit_id, [*calls, *inquiry.ask(inquiry.resolver.references, unit_id)])
+            users.steps.extend(_list_fixture_users(inquiry, unit_id))
+        else:
+            users = SymbolUsers(list_further_users(inquiry, unit_id), _list_declared_entries(inquiry, unit_id))
         if not inquiry.partial:
-            self._users[unit_id] = steps, inquiry.notes[start:]
-            self.size += 1 + len(steps)
-        return steps
+            self._users[unit_id] = users, inquiry.notes[start:]
+            self.size += 1 + len(users.steps)
+        return users
 
 
 class _BoundedWalk:
@@ -97,13 +109,47 @@ class _BoundedWalk:
         self._inquiry, self._users, self._files_max = inquiry, users, files_max
         self._searched: set[str] = set()
         self._is_followed: dict[UnitId, bool] = {}
+        self._entries: dict[UnitId, list[OpenEntry]] = {}
+        self.web = WebUsers(inquiry)
+
+    def list_first_users(self, origin: UnitId) -> list[UnitStep]:
+        inquiry = self._inquiry
+        if not self.web.covers(origin):
+            self._entries[origin] = _list_declared_entries(inquiry, origin)
+            return list_direct_users(inquiry, origin)
+        users = self.web.list_users(origin, _list_direct_edges(inquiry, origin))
+        self._entries[origin] = users.entries
+        return users.steps + _list_fixture_users(inquiry, origin)
 
     def list_users(self, unit_id: UnitId) -> list[UnitStep]:
         if unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, self._inquiry.get_unit(unit_id)):
             return []
         if unit_id not in self._is_followed:
             self._is_followed[unit_id] = len(self._inquiry.view.sources) <= self._files_max or self._reserve(unit_id)
-        return self._users.list_users(self._inquiry, unit_id) if self._is_followed[unit_id] else []
+        if not self._is_followed[unit_id]:
+            return []
+        users = self._users.list_users(self._inquiry, self.web, unit_id)
+        self._entries.setdefault(unit_id, users.entries)
+        return users.steps
+
+    def list_entries(self, origins: Iterable[UnitId], steps: Sequence[UnitStep]) -> list[OpenEntry]:
+        """List the entry points that the walk has met, and the symbols at which a limit stopped it."""
+        inquiry = self._inquiry
+        depths = {step.unit: step.depth for step in sorted(steps, key=lambda step: -step.depth)}
+        depths |= dict.fromkeys(origins, 0)
+        entries = [entry._replace(depth=depths.get(unit, 0)) for unit, own in self._entries.items() for entry in own]
+        for step in steps:
+            if step.unit in self._entries or step.is_guess or is_test_file(step.unit.path):
+                continue
+            if self.web.covers(step.unit) and not is_test_case(step.unit.path, inquiry.get_unit(step.unit)):
+                entries.append(
+                    OpenEntry("search limit", inquiry.locate(step.unit).address, is_ambient=True, depth=step.depth)
+                )
+            elif step.unit.ordinal == MODULE_UNIT and step.relation not in ("route", "import", "type_import"):
+                entries += [OpenEntry("top-level code", f"{step.site}:{line}") for line in step.lines[:1]]
+        if inquiry.partial:
+            entries.append(OpenEntry("deadline", "all callers", is_ambient=True))
+        return entries
 
     def count_skipped(self) -> int:
         return sum(not is_followed for is_followed in self._is_followed.values())
@@ -145,10 +191,19 @@ def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
 
 def list_direct_users(inquiry: Inquiry, unit: UnitId) -> list[UnitStep]:
     """List the code that calls, reads, extends or overrides a symbol. A mere import does not count."""
+    return list_incoming_steps(inquiry, unit, _list_direct_edges(inquiry, unit)) + _list_fixture_users(inquiry, unit)
+
+
+def _list_direct_edges(inquiry: Inquiry, unit: UnitId) -> list[CodeEdge]:
     edges = [edge for edge in list_use_edges(inquiry, inquiry.resolver, unit) if edge.kind != "import"]
     if inquiry.get_unit(unit).kind == "method":
         edges += inquiry.ask(inquiry.resolver.overriders, unit)
-    return list_incoming_steps(inquiry, unit, edges) + _list_fixture_users(inquiry, unit)
+    return edges
+
+
+def _list_declared_entries(inquiry: Inquiry, unit: UnitId) -> list[OpenEntry]:
+    kind = classify_entry(unit.path, inquiry.get_unit(unit))
+    return [OpenEntry(kind, inquiry.locate(unit).address)] if kind and not is_test_code(unit.path) else []
 
 
 def _report_tests(
@@ -162,6 +217,7 @@ def _report_tests(
         inquiry.notes.append(f"Found no test that reaches it within depth {spread.depth}.")
     inquiry.edges.update(test.certainty for test in tests if test.depth)
     changes = [change.describe() for change in inquiry.cut(spread.changes or [], question.limit)]
+    commands, wider_commands = _choose_commands(inquiry, spread, tests)
     return inquiry.answer(
         CallReport,
         mode="tests",
@@ -171,8 +227,61 @@ def _report_tests(
         affected=affected,
         tests=[describe_step(inquiry, test) for test in _cut_tests(inquiry, tests, question.limit)],
         tests_total=len(tests),
-        commands=build_commands(inquiry, [test.unit for test in tests]),
+        commands=commands,
+        wider_commands=wider_commands,
     )
+
+
+def _choose_commands(inquiry: Inquiry, spread: _Impact, tests: list[UnitStep]) -> tuple[list[str], list[str]]:
+    """Return the commands to run, and those for the whole suite if the former may miss tests."""
+    changed = {unit.path for unit in spread.origins} | {change.id.path for change in spread.changes or ()}
+    suite = build_suite_commands(inquiry, changed) if spread.entries else []
+    is_widened = bool(suite) and (not tests or (spread.is_web and _needs_suite(inquiry, spread, tests)))
+    if spread.entries:
+        inquiry.notes.append(describe_entries(spread.entries, is_widened=is_widened))
+    units = [test.unit for test in tests]
+    if is_widened:
+        return build_suite_commands(inquiry, changed, units), []
+    commands = build_commands(inquiry, units)
+    return commands, [command for command in suite if command not in commands]
+
+
+def _needs_suite(inquiry: Inquiry, spread: _Impact, tests: Sequence[UnitStep]) -> bool:
+    """Check whether the selected tests could well pass although one of the changed symbols is broken."""
+    if inquiry.partial or any(entry.kind == _REMOVED for entry in spread.entries):
+        return True
+    if all(entry.kind == UNCALLED and not entry.is_ambient for entry in spread.entries):
+        return all(test.relation == "file" for test in tests)
+    test_units = {test.unit for test in tests}
+    steps_from: dict[str, list[UnitStep]] = defaultdict(list)
+    for step in spread.steps:
+        steps_from[step.via].append(step)
+    ambient_depth = min((entry.depth for entry in spread.entries if entry.is_ambient), default=sys.maxsize)
+    open_routes = {entry.address for entry in spread.entries if entry.kind == "route"}
+    origins = [unit for unit in spread.origins if unit.ordinal != MODULE_UNIT and not is_test_code(unit.path)]
+    distances = _measure_distances(inquiry, spread.steps, test_units, open_routes)
+    for address in (inquiry.locate(origin).address for origin in origins):
+        is_direct = any(step.unit in test_units and step.certainty == "certain" for step in steps_from[address])
+        if not is_direct and (address not in distances or ambient_depth < distances[address]):
+            return True
+    return False
+
+
+def _measure_distances(
+    inquiry: Inquiry, steps: Iterable[UnitStep], tests: set[UnitId], open_routes: set[str]
+) -> dict[str, int]:
+    """Count the steps from each address to its nearest test. The doubtful URLs of an open route do not count."""
+    sources: dict[str, set[str]] = defaultdict(set)
+    for step in steps:
+        if step.via not in open_routes or step.certainty != "possible":
+            sources[inquiry.locate(step.unit).address].add(step.via)
+    distances = {inquiry.locate(test).address: 0 for test in tests}
+    pending = list(distances)
+    for address in pending:  # the list grows
+        reached = sources[address].difference(distances)
+        distances |= dict.fromkeys(reached, distances[address] + 1)
+        pending += reached
+    return distances
 
 
 def _cut_tests(inquiry: Inquiry, tests: list[UnitStep], limit: int) -> list[UnitStep]:
@@ -194,16 +303,14 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
     else:
         units = find_code_units(inquiry, name)
         spread = _Impact(units, expand_containers(inquiry, units), None, [], [], [])
-    first = [
-        step for unit in inquiry.iterate_until_deadline(spread.origins) for step in list_direct_users(inquiry, unit)
-    ]
+    users: _UserCache = inquiry.view.memo.pop(_CACHE_KEY, None) or _UserCache()
+    walk = _BoundedWalk(inquiry, users, max(question.limit, ITEMS_DEFAULT) * _SEARCHED_FILES_PER_ITEM)
+    first = [step for unit in inquiry.iterate_until_deadline(spread.origins) for step in walk.list_first_users(unit)]
     seen = {step.site for step in first}
     for unit in spread.origins:
         if unit.ordinal == MODULE_UNIT:
             importers = list_incoming_steps(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
             first += [step for step in importers if step.site not in seen]
-    users: _UserCache = inquiry.view.memo.pop(_CACHE_KEY, None) or _UserCache()
-    walk = _BoundedWalk(inquiry, users, max(question.limit, ITEMS_DEFAULT) * _SEARCHED_FILES_PER_ITEM)
     start, follow = spread.dangling + first, walk.list_users
     near_steps = steps = walk_steps(inquiry, start, follow, near_depth)
     if depth > near_depth and any(step.depth == near_depth for step in near_steps) and not inquiry.partial:
@@ -217,7 +324,25 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
         )
     is_cut = skipped > 0 or len({step.via for step in steps}) >= WALKED_UNITS_MAX
     mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
-    return spread._replace(steps=steps, near_steps=near_steps, depth=depth, is_incomplete=bool(mentioned) or is_cut)
+    entries = walk.list_entries(spread.origins, steps)
+    removed = [
+        change for change in spread.changes or () if _was_run_by_framework(change) and walk.web.covers(change.id)
+    ]
+    entries += [OpenEntry(_REMOVED, change.describe().address) for change in removed]
+    return spread._replace(
+        steps=steps,
+        near_steps=near_steps,
+        depth=depth,
+        is_incomplete=bool(mentioned) or is_cut,
+        entries=entries,
+        is_web=bool(removed) or any(map(walk.web.covers, spread.origins)),
+    )
+
+
+def _was_run_by_framework(change: UnitChange) -> bool:
+    """Check whether a removed symbol may have been a route or a hook, which leaves no dangling use behind."""
+    is_hook = bool(change.unit.decorators or change.unit.parent) and not is_test_code(change.id.path)
+    return change.kind == "removed" and is_hook
 
 
 def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep]]:
@@ -307,10 +432,11 @@ def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
     followed = {step.via for step in spread.steps}
     changed = [UnitStep(unit, "", "certain", "changed", unit.path, [], depth=0) for unit in spread.origins]
     tests, ends = [], set()
+    web = WebUsers(inquiry)
     for step in (*changed, *spread.steps):
         if inquiry.get_unit(step.unit).name.startswith("bench("):  # test runners do not run JavaScript's benchmarks
             continue
-        if is_test_case(step.unit.path, inquiry.get_unit(step.unit)):
+        if is_test_case(step.unit.path, inquiry.get_unit(step.unit)) or web.inherits_tests(step.unit):
             tests.append(step)
         elif inquiry.locate(step.unit).address in followed:
             continue
@@ -319,12 +445,14 @@ def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
             tests.append(step._replace(unit=make_file_unit_id(step.unit.path)))
         elif step.depth and step.certainty != "possible":
             ends.add(step.unit)
-    if ends:
+    if ends and not spread.is_web:
         inquiry.notes.append(
             f"The search stopped at {format_count(len(ends), 'symbol')} outside tests. Other tests may reach those "
             "through a framework, a URL or deeper calls."
         )
     test_paths = {test.unit.path for test in tests}
+    if tests and spread.is_web and all(entry.depth for entry in spread.entries):
+        return _keep_most_certain(tests)
     guesses = _guess_tests(inquiry, {unit.path for unit in spread.origins}, importers=not tests)
     return _keep_most_certain(tests + [guess for guess in guesses if guess.unit.path not in test_paths])
 

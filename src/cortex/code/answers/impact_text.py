@@ -26,7 +26,7 @@ def format_impact(report: CallReport) -> Iterator[str]:
     yield _format_title(report)
     if report.changes != []:
         yield from _format_tests(report, _NAMES_PER_FILE[0])
-        yield from map(_format_command, report.commands or ())
+        yield from _format_commands(report)
         yield from _format_risk(report)
         yield from _format_affected(report.affected or ())
 
@@ -34,7 +34,7 @@ def format_impact(report: CallReport) -> Iterator[str]:
 def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[str]], max_tokens: int) -> list[str]:
     """Format a report and its footer within a budget. A command is shown completely or not at all."""
     room = int(max_tokens * (1 - _SPARE_SHARE))
-    tests, affected, commands = report.tests or [], report.affected or [], report.commands or []
+    tests, affected, commands = report.tests or [], report.affected or [], _format_commands(report)
     whole = [*format_impact(report), *format_footer(report)]
     if _count_tokens(whole) <= room:
         return whole
@@ -47,7 +47,7 @@ def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[st
     room -= _count_tokens([title, *closing, longest_omission])
 
     command_lines = []
-    for line in map(_format_command, commands):
+    for line in commands:
         if _count_tokens([line]) <= room:
             command_lines.append(line)
             room -= _count_tokens([line])
@@ -83,8 +83,9 @@ def _format_risk(report: CallReport) -> list[str]:
     return [] if report.risk is None else [f"Risk: {report.risk.level} ({'; '.join(report.risk.reasons)})"]
 
 
-def _format_command(command: str) -> str:
-    return f"Run from the root: {command}"
+def _format_commands(report: CallReport) -> list[str]:
+    lines = [f"Run from the root: {command}" for command in report.commands or ()]
+    return lines + [f"To be sure, run the whole suite: {command}" for command in report.wider_commands]
 
 
 def _format_affected(affected: Sequence[RelatedUnit]) -> Iterator[str]:

@@ -20,11 +20,12 @@ ChangeKind: TypeAlias = Literal["added", "removed", "signature", "body"]
 
 # A `possible` edge of one of these kinds is based on more evidence than a matching name.
 _REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload", "instantiate")
+_FRAMEWORK_RELATIONS = ("url", "route", "template", "command", "framework", "name")
 
 
 def is_guess(certainty: str, relation: str) -> bool:
     """Check whether only a matching name connects the two ends of an edge."""
-    return certainty == "possible" and relation not in _REASONED_RELATIONS
+    return certainty == "possible" and relation not in _REASONED_RELATIONS and relation not in _FRAMEWORK_RELATIONS
 
 
 class EdgeCounts(Struct, frozen=True, kw_only=True):
@@ -203,6 +204,8 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     tests: list[RelatedUnit] | None = None
     # Shell commands that run the tests from the root of the tree.
     commands: list[str] | None = None
+    # The commands for the whole suite, if `commands` may miss tests behind an entry point that was not followed.
+    wider_commands: list[str] = []
     # How many tests and affected symbols were found, including those that the lists omit.
     tests_total: int | None = None
     affected_total: int | None = None

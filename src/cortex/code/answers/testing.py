@@ -5,7 +5,7 @@ from functools import lru_cache
 
 from cortex.code.units import CALLABLE_KINDS, Unit
 
-_TEST_FILE = re.compile(r"(^|/)(test_[^/]*|tests?|[^/]*([._-](test|spec)s?|Tests?|[a-z]IT))\.\w+$")
+_TEST_FILE = re.compile(r"(^|/)(test_[^/]*|tests?|[^/]*([._-](test|spec)s?|Tests?|[a-z]IT))\.\w+$|(^|/)tests_\w+\.py$")
 _TEST_FOLDER = re.compile(r"(^|/)(tests?|spec|__tests__|testdata|[\w.]*\.Tests)/|(^|/)conftest\.py$")
 _TEST_NAME = re.compile(r"test|Test|TEST|Benchmark|Example|Fuzz")
 _TEST_MARKER = re.compile(r"[@#\[]*([\w.]+(::|\.))?(test|rstest|\w*Test|TestMethod|TestCase|Fact|Theory)\b(?!\.)")

@@ -2,7 +2,7 @@
 
 import shlex
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.runners import dotnet, go, javascript, jvm, php, python, ruby, rust
@@ -16,8 +16,9 @@ from cortex.code.answers.runners.project import (
     group_tests,
     protect_path,
 )
-from cortex.code.answers.testing import is_script, is_test_case
+from cortex.code.answers.testing import is_script, is_test_case, is_test_file
 from cortex.code.trees.model import name_some
+from cortex.code.trees.paths import ancestors
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit, UnitId
 
 _Planner = Callable[[ProjectFiles, Sequence[SelectedTest]], Iterator[Plan]]
@@ -34,6 +35,7 @@ _PLANNERS: dict[str | None, _Planner] = {
 }
 # The runners of these languages select tests by class.
 _CLASS_LANGUAGES = ("java", "kotlin", "csharp", "php")
+_PROJECT_FILES = ("pyproject.toml", "setup.py", "manage.py", "package.json", "go.mod", "Cargo.toml", "pom.xml")
 
 
 def build_commands(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[str]:
@@ -57,6 +59,24 @@ def build_commands(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[str]:
     if commands and len({test.path for test in selected}) > NAMED_FILES_MAX:
         inquiry.notes.append(f"A command for more than {NAMED_FILES_MAX} test files may run its whole suite.")
     return sorted(commands)
+
+
+def build_suite_commands(inquiry: Inquiry, changed: Collection[str], tests: Collection[UnitId] = ()) -> list[str]:
+    """Build the commands for the whole suites of the projects that have the changed files, and for `tests`."""
+    files = ProjectFiles(inquiry.view)
+    test_files = [path for path in inquiry.view.sources if is_test_file(path) and inquiry.has_edges(path)]
+    selected = set(tests)
+    projects = {(_choose_planner(inquiry, path), files.find_folder(path, *_PROJECT_FILES) or "") for path in changed}
+    for planner, folder in projects:
+        candidates = [path for path in test_files if _choose_planner(inquiry, path) is planner]
+        inside = [path for path in candidates if folder in ancestors(path)]
+        selected.update(UnitId(path, MODULE_UNIT) for path in inside or candidates)
+    in_python = {test.path for test in selected if _choose_planner(inquiry, test.path) is python.plan_commands}
+    plans = list(python.plan_suites(files, sorted(in_python)))
+    inquiry.notes += [plan.note for plan in plans if plan.note]
+    commands = [_format_command(plan) for plan in plans]
+    commands += build_commands(inquiry, sorted(test for test in selected if test.path not in in_python))
+    return sorted({command for command in commands if command.isprintable()})
 
 
 def _choose_planner(inquiry: Inquiry, path: str) -> _Planner:

@@ -2,11 +2,14 @@
 
 import posixpath
 import re
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from cortex.code.answers.runners.django_options import EXCLUDE_TAG, find_django_options
 from cortex.code.answers.runners.project import (
+    NAMED_FILES_MAX,
     NAMED_TESTS_MAX,
     NoCommand,
     Plan,
@@ -20,6 +23,7 @@ from cortex.code.answers.runners.project import (
     make_relative,
     protect_path,
 )
+from cortex.code.answers.testing import is_test_case
 from cortex.code.languages.javascript.configuration import list_strings
 from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, Unit
@@ -30,6 +34,11 @@ _LOCK_FILES = {"uv.lock": "uv", "poetry.lock": "poetry", "pdm.lock": "pdm", "Pip
 _PYTEST_SECTIONS = {"tox.ini": "[pytest]", "setup.cfg": "[tool:pytest]"}
 _PYTEST_REQUIREMENT = re.compile(r"^\s*(pytest(?:[-_][\w-]+)?)\s*(?:$|[\[<>=!~;@#(])", re.MULTILINE | re.IGNORECASE)
 _IMPORT = re.compile(r"^(?:from|import)\s+(\w+)", re.MULTILINE)
+# A command with longer selectors than this names classes and files instead of tests.
+_SELECTOR_CHARS_MAX = 2_000
+
+# A file, followed by the names of a class or a test in it.
+_Selector = tuple[str, ...]
 
 
 class _Suite(NamedTuple):
@@ -37,7 +46,15 @@ class _Suite(NamedTuple):
     folder: str
 
 
-def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterator[Plan]:
+def plan_suites(files: ProjectFiles, test_files: Sequence[str]) -> Iterator[RunnerCommand]:
+    """Plan the commands for the whole suites that some files belong to."""
+    # A name such as `settings/test.py` does not make a file a test.
+    has_tests = files.cache_until_change("Python test files", partial(_has_tests, files))
+    tests = [SelectedTest(path, files.view.units(path)[MODULE_UNIT]) for path in test_files if has_tests(path)]
+    return (plan for plan in plan_commands(files, tests, whole=True) if isinstance(plan, RunnerCommand))
+
+
+def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest], *, whole: bool = False) -> Iterator[Plan]:
     list_packages = files.cache_until_change("pytest packages", partial(_list_pytest_packages, files))
     find_suite = files.cache_until_change("Python suites", partial(_find_suite, files, list_packages))
     choose_launcher = files.cache_until_change("Python launchers", partial(_choose_launcher, files))
@@ -46,12 +63,28 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
             yield NoCommand(members, "the test runner is not known")
             continue
         folder, launcher = choose_launcher(suite)
-        if suite.runner == "pytest":
-            words = ["-m", "pytest", *_select_ids(files, members, folder)]
-        else:
-            program = ["manage.py", "test"] if suite.runner == "django" else ["-m", "unittest"]
-            words = [*program, *_select_labels(files, members, suite)]
-        yield RunnerCommand(folder, [*launcher, "python", *words])
+        words = ["-m", suite.runner]
+        if suite.runner == "django":
+            words = ["manage.py", "test", *find_django_options(files, suite.folder)]
+        if not whole or folder != suite.folder or not all(_is_discovered(files, suite, test.path) for test in members):
+            is_pytest = suite.runner == "pytest"
+            words += _select_ids(files, members, folder) if is_pytest else _select_labels(files, members, suite)
+        tags = ", ".join(word.removeprefix(EXCLUDE_TAG) for word in words if word.startswith(EXCLUDE_TAG))
+        note = f"Like the project's own scripts, the command skips the tests with these tags: {tags}." if tags else ""
+        yield RunnerCommand(folder, [*launcher, "python", *words], note=note)
+
+
+def _has_tests(files: ProjectFiles, path: str) -> bool:
+    return any(is_test_case(path, unit) or "Test" in unit.signature for unit in files.view.units(path))
+
+
+def _is_discovered(files: ProjectFiles, suite: _Suite, path: str) -> bool:
+    """Check whether a runner finds a test file by default."""
+    name = posixpath.basename(path)
+    if suite.runner == "pytest":
+        return name.startswith("test_") or name.endswith("_test.py")
+    packages = (folder for folder in paths.ancestors(path) if len(folder) > len(suite.folder))
+    return name.startswith("test") and all(files.find_in(folder, "__init__.py") for folder in packages)
 
 
 def is_collected_class(unit: Unit) -> bool:
@@ -167,16 +200,52 @@ def _find_tool(files: ProjectFiles, start: str) -> tuple[str, str]:
 
 
 def _list_selectors(files: ProjectFiles, tests: Sequence[SelectedTest]) -> list[tuple[str, list[str]]]:
-    """List each test's file and its names within it. Return [] if some test cannot be selected by name."""
-    chains = [(test.path, files.list_enclosing(test)) for test in tests[: NAMED_TESTS_MAX + 1]]
-    # Runners reject the name of a nested function or of a mixin's method.
-    are_named = len(chains) <= NAMED_TESTS_MAX and all(
-        chain
-        and all(unit.kind == "class" and is_collected_class(unit) for unit in chain[:-1])
-        and (chain[-1].name.startswith("test") or (chain[-1].kind == "class" and is_collected_class(chain[-1])))
-        for _, chain in chains
-    )
-    return [(path, [unit.name for unit in chain]) for path, chain in chains] if are_named else []
+    """List the files, classes and tests to name. Return [] if there are too many files."""
+    test_files = {test.path for test in tests}
+    if len(test_files) > NAMED_FILES_MAX:
+        return []
+    named = {_name_test(files, test) for test in tests}
+    selectors = {selector for selector in named if named.isdisjoint(_list_groups(selector))}
+    if len(tests) > NAMED_TESTS_MAX:
+        sizes: Counter[_Selector] = Counter()
+        for path in test_files:
+            for unit in filter(partial(is_test_case, path), files.view.units(path)):
+                selector = (path, *unit.qualified_name.split("."))
+                sizes.update([selector, *_list_groups(selector)])
+        selectors = _shorten_selectors(selectors, sizes)
+    return [(path, names) for path, *names in sorted(selectors)]
+
+
+def _name_test(files: ProjectFiles, test: SelectedTest) -> _Selector:
+    """Select a test by name. Runners reject the name of a nested function or of a mixin's method, so use its file."""
+    chain = files.list_enclosing(test)
+    classes = chain[:-1] if test.unit.name.startswith("test") else chain
+    # A `TestCase` is nested in another class to hide it from the runner.
+    is_hidden = any("(" in unit.signature for unit in classes[1:])
+    if is_hidden or not all(unit.kind == "class" and is_collected_class(unit) for unit in classes):
+        return (test.path,)
+    return (test.path, *(unit.name for unit in chain))
+
+
+def _list_groups(selector: _Selector) -> list[_Selector]:
+    return [selector[:length] for length in range(1, len(selector))]
+
+
+def _shorten_selectors(selectors: set[_Selector], sizes: Counter[_Selector]) -> set[_Selector]:
+    """Replace tests by their class or file if that adds few tests, or until the command is short enough."""
+    while True:
+        groups: dict[_Selector, set[_Selector]] = defaultdict(set)
+        for selector in selectors:
+            for group in _list_groups(selector):
+                groups[group].add(selector)
+        if not groups:
+            return selectors
+        # The cost of a group is the number of tests that it adds for each selector that it replaces.
+        costs = {group: (sizes[group] - sum(sizes[one] for one in own)) / len(own) for group, own in groups.items()}
+        cheapest = min(sorted(costs), key=costs.__getitem__)
+        if costs[cheapest] >= 1 and sum(len("::".join(selector)) for selector in selectors) <= _SELECTOR_CHARS_MAX:
+            return selectors
+        selectors = selectors - groups[cheapest] | {cheapest}
 
 
 def _select_ids(files: ProjectFiles, tests: Sequence[SelectedTest], folder: str) -> list[str]:

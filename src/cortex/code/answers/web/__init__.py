@@ -1,0 +1,1 @@
+"""The ways in which tests reach code through Django, Flask and FastAPI."""

@@ -1,0 +1,45 @@
+"""The names that Django and Jinja templates use, and the templates that include or extend each other."""
+
+import re
+from collections import defaultdict
+
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.versions.secret_files import is_secret_file
+
+_TEMPLATE = re.compile(r"(^|/)(templates|jinja2)/.*\.(txt|xml|md|js|json|css|svg|eml)$|\.(html?|j2|jinja2?)$")
+_FOLDER = re.compile(r"(?:^|/)(?:templates|jinja2)/(.*)")
+_TAG = re.compile(r"\{[{%](?:(?!\{[{%]).)*?[%}]\}", re.DOTALL)
+_STRING = re.compile(r"""["']([^"'\n]*)["']""")
+_NAME = re.compile(r"\.?[^\W\d]\w*")
+
+
+class TemplateTable:
+    """The templates of a tree. It lasts until the tree changes."""
+
+    def __init__(self, inquiry: Inquiry) -> None:
+        self._users: dict[str, set[str]] = defaultdict(set)
+        self._includers: dict[str, set[str]] = defaultdict(set)
+        for path in inquiry.iterate_until_deadline(filter(_TEMPLATE.search, inquiry.view.files)):
+            if is_secret_file(path):
+                continue
+            code = "\n".join(_TAG.findall(inquiry.read_text(path)))
+            for name in _STRING.findall(code):
+                self._includers[name.removeprefix("./")].add(path)
+            for name in _NAME.findall(_STRING.sub("", code)):
+                self._users[name].add(path)
+
+    def list_users(self, name: str) -> list[str]:
+        """List the templates that use a tag, a filter or an `.attribute`, and those that include or extend them."""
+        users = sorted(self._users.get(name, ()))
+        for path in users:  # the list grows
+            users += sorted(self._includers.get(name_template(path), set()).difference(users))
+        return users
+
+    def is_included(self, path: str) -> bool:
+        return name_template(path) in self._includers
+
+
+def name_template(path: str) -> str:
+    """Return the name by which code loads a template."""
+    below = _FOLDER.search(path)
+    return below[1] if below else path.rpartition("/")[2]

@@ -1,0 +1,276 @@
+"""The users of a symbol in a web application, including those that only the framework connects to it."""
+
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from typing import NamedTuple
+
+from cortex.code.answers.entry_points import AMBIENT_KINDS, UNCALLED, OpenEntry, classify_entry
+from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
+from cortex.code.answers.results import Sureness
+from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, UnitStep, merge_edges
+from cortex.code.answers.testing import is_fixture, is_test_case, is_test_code, is_test_file
+from cortex.code.answers.text_search import find_files, find_lines
+from cortex.code.answers.web.patterns import UrlFit
+from cortex.code.answers.web.routes import WebRoute
+from cortex.code.answers.web.templates import TemplateTable, name_template
+from cortex.code.answers.web.views import ViewFinder, find_unit_at, read_code
+from cortex.code.resolve.edges import CodeEdge
+from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
+
+_FRAMEWORKS = ("django", "flask", "fastapi", "starlette", "quart")
+_SETUP = re.compile(r"(?i)(async)?(set_?up|tear_?down)_?(class|method|testdata)?")
+# Methods that frameworks call, even if the project calls them too.
+_HOOK = re.compile(
+    r"(clean|validate|perform|has|to|form|filter|process)(_\w+)?|save|create|update|delete|dispatch|handle|render"
+    r"|get_(queryset|object|context\w*|form\w*|serializer\w*|initial|\w+_url)"
+)
+_HOOK_DECORATOR = re.compile(r"\.setter|validat|serializer|computed_field|(pre|post)_(load|dump)")
+_PLAIN_BASES = frozenset({"object", "ABC", "Generic", "Protocol", "NamedTuple", "Enum", "Exception"})
+
+
+class SymbolUsers(NamedTuple):
+    """The steps to a symbol's users, and the entry points behind which it may have more."""
+
+    steps: list[UnitStep]
+    entries: list[OpenEntry]
+
+
+class WebUsers:
+    """Finds users through URLs, templates, commands, and the classes that frameworks drive, for one query."""
+
+    def __init__(self, inquiry: Inquiry) -> None:
+        self._inquiry = inquiry
+
+    def covers(self, unit: UnitId) -> bool:
+        return unit.path.endswith(".py") and unit.ordinal != MODULE_UNIT and bool(self._frameworks)
+
+    def list_users(self, unit_id: UnitId, edges: Sequence[CodeEdge]) -> SymbolUsers:
+        """Turn the resolver's edges into steps, and add the users that have no edge."""
+        inquiry = self._inquiry
+        unit = inquiry.get_unit(unit_id)
+        address = inquiry.locate(unit_id).address
+        users = SymbolUsers(self._convert_edges(unit_id, edges), [])
+        is_common = sum(step.is_guess for step in users.steps) > GUESSES_FOLLOWED_MAX
+        if is_test_code(unit_id.path):
+            self._add_test_users(unit_id, users)
+            return users
+        kind = classify_entry(unit_id.path, unit)
+        is_followed = False
+        if routes := self._views.list_routes(unit_id):
+            kind = "route"
+            requests = self._list_requests(unit_id, routes)
+            # `client.get` and `session.delete` are not calls of a view with that name.
+            users.steps[:] = [step for step in users.steps if not step.is_guess] + requests
+            is_followed = any(step.certainty == "certain" for step in requests)
+        elif kind == "command":
+            users.steps.extend(self._find_invocations(unit_id))
+            is_followed = any(is_test_code(step.unit.path) for step in users.steps)
+        else:
+            is_followed = self._add_template_users(unit_id, kind, users) and kind == "template tag"
+            self._add_string_users(unit_id, users)
+            if (is_common and unit.parent) or self._is_run_by_owner(unit_id, users.steps):
+                users.steps.append(self._make_owner_step(unit_id))
+            if is_common:
+                users.entries.append(OpenEntry("common name", address))
+        if kind and not is_followed:
+            users.entries.append(OpenEntry(kind, address, kind in AMBIENT_KINDS))
+        elif not users.steps and not users.entries:
+            users.entries.append(OpenEntry(UNCALLED, address, bool(unit.decorators)))
+        for step in users.steps:
+            if step.unit.ordinal == MODULE_UNIT and step.relation != "route" and not is_test_file(step.site):
+                is_script = any(
+                    line.startswith("if __name__") for line in inquiry.read_lines(step.site)[: step.lines[0]]
+                )
+                is_ambient = not is_script and not step.is_guess
+                users.entries.append(OpenEntry("top-level code", f"{step.site}:{step.lines[0]}", is_ambient))
+        best = {step.unit: step for step in sorted(users.steps, key=lambda step: (-step.doubt, not step.is_guess))}
+        return SymbolUsers([best[user] for user in sorted(best)], users.entries)
+
+    def inherits_tests(self, unit_id: UnitId) -> bool:
+        inquiry = self._inquiry
+        if not is_test_code(unit_id.path) or inquiry.get_unit(unit_id).kind != "class" or not self.covers(unit_id):
+            return False
+        return any(self._list_tests(edge.target) for edge in self._list_bases(unit_id) if edge.target)
+
+    @cached_property
+    def _frameworks(self) -> list[str]:
+        memo = self._inquiry.view.memo
+        if WebUsers not in memo:
+            memo[WebUsers] = [name for name in _FRAMEWORKS if _is_imported(self._inquiry, name)]
+        return list(memo[WebUsers])
+
+    @cached_property
+    def _views(self) -> ViewFinder:
+        # Starlette's test client follows redirects by default.
+        return ViewFinder(self._inquiry, follows_redirects=bool({"fastapi", "starlette"} & {*self._frameworks}))
+
+    @cached_property
+    def _templates(self) -> TemplateTable:
+        table: TemplateTable = self._inquiry.view.memo.get(TemplateTable) or TemplateTable(self._inquiry)
+        if not self._inquiry.partial:
+            self._inquiry.view.memo[TemplateTable] = table
+        return table
+
+    def _convert_edges(self, unit_id: UnitId, edges: Sequence[CodeEdge]) -> list[UnitStep]:
+        inquiry = self._inquiry
+        address = inquiry.locate(unit_id).address
+        uses = []
+        registrations = []
+        for edge in edges:
+            if edge.kind in ("import", "type_import") or self._is_own_wrapper(unit_id, edge):
+                continue
+            if not is_test_code(unit_id.path) and self._views.list_registrations(edge):
+                # Registering a view does not run it, so the walk must not go on to all users of the application.
+                registrations.append((make_file_unit_id(edge.source.path), edge))
+            elif (source := find_unit_at(inquiry, edge.source.path, edge.line)) != unit_id:
+                uses.append((source, edge))
+        steps = merge_edges(address, uses)
+        name = inquiry.get_unit(unit_id).name
+        is_specific = "_" in name.strip("_") and not _HOOK.fullmatch(name)
+        if is_test_code(unit_id.path):
+            steps = [step for step in steps if is_test_code(step.site) or not step.is_guess]
+            is_specific = True
+        # Models and fixtures are rarely typed, so their methods have many callers that match only by name.
+        if is_specific:
+            steps = [step._replace(relation="name") if step.is_guess else step for step in steps]
+        return steps + [step._replace(relation="route") for step in merge_edges(address, registrations)]
+
+    def _is_own_wrapper(self, unit_id: UnitId, edge: CodeEdge) -> bool:
+        """Check whether a decorator calls the symbol that it wraps. Its other users do not reach that symbol."""
+        decorators = {text.partition("(")[0].rpartition(".")[2] for text in self._inquiry.get_unit(unit_id).decorators}
+        scopes = self._inquiry.get_unit(edge.source).qualified_name.split(".")
+        return edge.certainty != "certain" and not decorators.isdisjoint(scopes)
+
+    def _make_step(self, origin: UnitId, path: str, line: int, relation: str, certainty: Sureness) -> UnitStep:
+        via = self._inquiry.locate(origin).address
+        return UnitStep(find_unit_at(self._inquiry, path, line), via, certainty, relation, path, [line])
+
+    def _list_requests(self, view: UnitId, routes: Sequence[WebRoute]) -> list[UnitStep]:
+        return [
+            self._make_step(view, use.path, use.line, "url", "certain" if fit == UrlFit.GOOD else "possible")
+            for use, fit in sorted(set(self._views.find_requests(routes)))
+        ]
+
+    def _make_member_step(self, origin: UnitId, other: UnitId, certainty: Sureness) -> UnitStep:
+        via = self._inquiry.locate(origin).address
+        return UnitStep(other, via, certainty, "framework", other.path, [self._inquiry.get_unit(other).name_line])
+
+    def _make_owner_step(self, member: UnitId) -> UnitStep:
+        owner = UnitId(member.path, self._inquiry.get_unit(member).parent or MODULE_UNIT)
+        return self._make_member_step(member, owner, "possible")
+
+    def _list_tests(self, owner: UnitId) -> list[UnitId]:
+        inquiry = self._inquiry
+        return [member for member in inquiry.list_members(owner) if is_test_case(owner.path, inquiry.get_unit(member))]
+
+    def _list_bases(self, owner: UnitId) -> list[CodeEdge]:
+        inquiry = self._inquiry
+        edges = list(inquiry.ask(inquiry.resolver.bases, owner))
+        for edge in edges:  # the list grows
+            if edge.target:
+                edges += [base for base in inquiry.ask(inquiry.resolver.bases, edge.target) if base not in edges]
+        return edges
+
+    def _add_test_users(self, unit_id: UnitId, users: SymbolUsers) -> None:
+        """Lead from the set-up code and the attributes of a test class to all of its tests."""
+        unit = self._inquiry.get_unit(unit_id)
+        if unit.kind == "class":
+            users.steps.extend(self._make_member_step(unit_id, test, "certain") for test in self._list_tests(unit_id))
+        if is_test_case(unit_id.path, unit):
+            return
+        is_called = unit.kind in CALLABLE_KINDS and users.steps and not _SETUP.fullmatch(unit.name)
+        if unit.parent and not is_called:
+            users.steps.append(self._make_owner_step(unit_id))
+        elif not users.steps and not is_test_file(unit_id.path) and not is_fixture(unit):
+            users.entries.append(OpenEntry("test helper", self._inquiry.locate(unit_id).address))
+
+    def _is_run_by_owner(self, unit_id: UnitId, steps: Sequence[UnitStep]) -> bool:
+        """Check whether code that uses the enclosing class or function may run a symbol without naming it."""
+        inquiry = self._inquiry
+        unit = inquiry.get_unit(unit_id)
+        if not unit.parent:
+            return False
+        owner = UnitId(unit_id.path, unit.parent)
+        if unit.kind not in CALLABLE_KINDS or inquiry.get_unit(owner).kind != "class" or unit.name.endswith("__"):
+            return True
+        callers = [step for step in steps if inquiry.get_unit(step.unit).name != unit.name]
+        if not callers or any(map(_HOOK_DECORATOR.search, unit.decorators)):
+            return True
+        bases = {edge.name.rpartition(".")[2] for edge in self._list_bases(owner) if edge.target is None}
+        if not bases - _PLAIN_BASES and not inquiry.get_unit(owner).name.endswith("Mixin"):
+            return False
+        if _HOOK.fullmatch(unit.name) or f").{unit.name}(" in read_code(inquiry, unit_id):
+            return True
+        is_model = any(base.endswith(("Model", "Base")) for base in bases)
+        return not is_model and all(step.is_guess or is_test_code(step.site) for step in callers)
+
+    def _search_code(self, origin: UnitId, word: str, pattern: str, relation: str) -> Iterator[UnitStep]:
+        """Yield a step to each match of a pattern in the Python files that have a word."""
+        inquiry = self._inquiry
+        for path in inquiry.iterate_until_deadline(sorted(find_files(inquiry, [word]))):
+            if path.endswith(".py") and "/migrations/" not in path and word in inquiry.read_text(path):
+                for line, _ in find_lines(inquiry, path, re.compile(pattern)):
+                    if (step := self._make_step(origin, path, line, relation, "possible")).unit != origin:
+                        yield step
+
+    def _list_public_names(self, unit_id: UnitId) -> list[str]:
+        """List a symbol's name, and the names under which its decorators register it."""
+        unit = self._inquiry.get_unit(unit_id)
+        return [unit.name, *re.findall(r"""(?:\( ?|name ?= ?)["'](\w[\w-]*)["']""", " ".join(unit.decorators))]
+
+    def _find_invocations(self, command: UnitId) -> Iterator[UnitStep]:
+        names = self._list_public_names(command)
+        if names == ["Command"]:
+            names = [posixpath.basename(command.path).removesuffix(".py")]
+        for name in sorted({*names, names[0].replace("_", "-")}):
+            pattern = rf"""(?:command|invoke)\([^()]*["']{re.escape(name)}["' ]"""
+            yield from self._search_code(command, name, pattern, "command")
+
+    def _add_string_users(self, unit_id: UnitId, users: SymbolUsers) -> None:
+        """Add the settings that have a symbol's dotted path, and the lists of fields that name a member."""
+        inquiry = self._inquiry
+        unit = inquiry.get_unit(unit_id)
+        name = re.escape(unit.name)
+        if unit.kind in ("method", "property"):
+            steps = self._search_code(unit_id, unit.name, rf"""["'.]{name}["']""", "name")
+            fields = (step for step in steps if inquiry.get_unit(step.unit).kind not in (*CALLABLE_KINDS, "module"))
+            users.steps.extend(step for step in fields if not is_test_code(step.site))
+        elif not unit.parent:
+            module = re.escape(posixpath.basename(unit_id.path.removesuffix(".py").removesuffix("/__init__")))
+            steps = self._search_code(unit_id, unit.name, rf"""{module}[.:]{name}["']""", "name")
+            places = [f"{step.site}:{step.lines[0]}" for step in steps if not is_test_file(step.site)]
+            users.entries.extend(OpenEntry("setting", place, is_ambient=True) for place in places)
+
+    def _add_template_users(self, unit_id: UnitId, kind: str, users: SymbolUsers) -> bool:
+        """Add the code that renders a template that uses a symbol. Return whether there is any."""
+        unit = self._inquiry.get_unit(unit_id)
+        steps: list[UnitStep] = []
+        if kind == "template tag" or ("templatetags/" in unit_id.path and not unit.parent):
+            names = self._list_public_names(unit_id)
+            for name in names:
+                steps += self._search_code(unit_id, name, rf"(?:\{{%|\|) ?{re.escape(name)}\b", "template")
+        elif unit.kind in ("method", "property", "field", "variable") and unit.parent:
+            names = [f".{unit.name}"]
+        else:
+            return False
+        for path in sorted({path for name in names for path in self._templates.list_users(name)}):
+            template = name_template(path)
+            stem = posixpath.basename(template).partition(".")[0]
+            renderers = list(self._search_code(unit_id, stem, rf"""["']{re.escape(template)}["']""", "template"))
+            # Django's generic views derive the template's name from their model.
+            if default := re.fullmatch(r"([a-z0-9]+)_(list|detail|form|confirm_delete)", stem):
+                pattern = rf"(?:model|queryset) = (?:\w+\.)*(?i:{default[1]})\b"
+                renderers += self._search_code(unit_id, "View", pattern, "template")
+            if all(is_test_code(step.site) for step in renderers) and not self._templates.is_included(path):
+                users.entries.append(OpenEntry("template", path, is_ambient=True))
+            steps += renderers
+        users.steps.extend(steps)
+        return bool(steps)
+
+
+def _is_imported(inquiry: Inquiry, package: str) -> bool:
+    statement = re.compile(rf"^[ \t]*(?:from|import) {package}\b", re.MULTILINE)
+    paths = (path for path in find_files(inquiry, [package]) if path.endswith(".py") and not is_test_code(path))
+    return any(statement.search(inquiry.read_text(path)) for path in paths)
