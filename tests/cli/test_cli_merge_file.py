@@ -16,6 +16,7 @@ FILES = ["current", "base", "other"]
 IMPORTS = ("import a\n", "import a\nimport b\n", "import a\nimport c\n")
 VALUES = ("x = 1\n", "x = 2\n", "x = 3\n")
 FAR_APART = ("a = 1\n\nb = 1\n", "a = 2\n\nb = 1\n", "a = 1\n\nb = 2\n")
+RESOLVED = b"Cortex resolved a conflict that git could not; no check has run on the result, so review and test it\n"
 OLDER_DRIVER = (
     f"{shlex.quote(sys.executable)} -P -m cortex merge-file --driver --path=%P --marker-size=%L -L %X -L %S -L %Y "
     "%A %O %B; case $? in 0) exit 0;; 100) exit 1;; 101) ;; *) echo 'Cortex failed, so git merges' %P >&2;; esac; "
@@ -57,7 +58,7 @@ def test_result_replaces_current_file_without_creating_a_database(home: Path) ->
     write_versions(*IMPORTS)
     Path("current").chmod(0o755)
 
-    assert (0, b"", b"") == drive(["merge-file", *FILES, "--path", "a.py"])
+    assert (0, b"", b"a.py:2-3: " + RESOLVED) == drive(["merge-file", *FILES, "--path", "a.py"])
     assert "import a\nimport b\nimport c\n" == Path("current").read_text()
     assert 0o755 == Path("current").stat().st_mode & 0o777
     assert not (home / ".cortex").exists()
@@ -70,7 +71,7 @@ def test_markers_surround_only_what_conflicts() -> None:
 
     assert 1 == code
     assert b"import a\nimport b\nimport c\n<<< mine\nx = 2\n||| base\nx = 1\n===\nx = 3\n>>> other\n" == out
-    assert b"a.py:3: conflict in x: both sides changed `1`\n" == err
+    assert b"a.py:3: conflict in x: both sides changed `1`\na.py:2-3: " + RESOLVED == err
 
 
 def test_json_has_the_conflicts_and_a_side_resolves_them() -> None:
@@ -300,3 +301,37 @@ def test_git_merges_lists_of_entries_in_files_without_a_language() -> None:
     assert ".gitignore\n" == git("diff", "--name-only", "--diff-filter=U").stdout
     assert "a\nb\nc\n" == Path("requirements.txt").read_text()
     assert "a:\n\tx\n\nb:\n\ty\n\nc:\n\tz\n" == Path("Makefile").read_text()
+
+
+def test_json_names_the_resolved_lines() -> None:
+    write_versions(*IMPORTS)
+
+    report = run(["merge-file", "--json", *FILES, "--path=a.py"]).body
+
+    assert [{"path": "a.py", "lines": [{"start": 2, "count": 2}], "check": "not_run"}] == report["auto_resolved"]
+
+
+def test_the_driver_follows_git_merge_where_git_merge_file_differs() -> None:
+    def spell(words: str) -> tuple[str, str, str]:
+        base, ours, theirs = ("\n".join(word) + "\n" for word in words.split())
+        return base, ours, theirs
+
+    commit_branches(
+        {
+            "only_merge.dat": spell("bccccc bcbbcccc bbcabcccc"),
+            "only_merge_file.dat": spell("accabb accbb accbcab"),
+            "two_results.dat": spell("aababa aabcaba bababca"),
+        }
+    )
+    git("merge", "topic")
+    by_git = Path("only_merge.dat").read_text()
+    assert "only_merge_file.dat\n" == git("diff", "--name-only", "--diff-filter=U").stdout
+    git("merge", "--abort")
+    run(["install", "--git-merge"])
+
+    merged = git("merge", "topic")
+
+    assert by_git == Path("only_merge.dat").read_text()
+    assert "two_results.dat\n" == git("diff", "--name-only", "--diff-filter=U").stdout
+    reported = [line.partition(":")[0] for line in merged.stderr.splitlines() if "Cortex resolved" in line]
+    assert ["only_merge_file.dat"] == reported

@@ -39,12 +39,10 @@ MERGING = {
     "two methods edited.py": 'class S:\n    def __init__(self, s):\n        self.d = {\n            **{c: 1 for c in s},\n        }\n        """doc"""\n«¦        self.q = []\n¦»\n    async def run(self, x):\n        return E(«¦¦x»)\n',
     "assignment near a change.py": "def f():\n    a = «1¦1¦10»\n    b = 2\n«¦    c = 3\n¦»    return a«¦ + c¦»\n",
     "wrapped and edited.py": "def f():\n«¦    if x:\n    ¦»    a = 1\n«¦    ¦»    b = «2¦2¦3»\n    return a\n",
-    "added by both in two places.py": "«¦def k():\n    pass\n¦»def a():\n    return 1\ndef b():\n    return 2\n«¦¦def k():\n    pass\n¦»",
     "import stays above code.py": "import a\n«¦X = 1\n¦import b\n¦import b\nX = 1\n»",
     "future import stays first.py": "«¦import b\n¦from __future__ import annotations\n¦from __future__ import annotations\nimport b\n»import a\n",
     "required field stays first.py": "@dataclass\nclass A:\n    x: int\n«¦    y: int = 0\n¦    z: int\n¦    z: int\n    y: int = 0\n»",
     "name only in text.py": "«import os\n¦¦import os\n»import a\n\nx = 1«¦¦ + a.os + len('os')  # os»\n",
-    "blank line beside an edit.py": "a = «1¦2¦1»\n\n«¦¦\n»b = 1\n",
     "crlf.py": "a = «1¦1¦2»\r\nb = 2\r\nc = «3¦4¦3»\r\n",
     "no last newline.py": "a = «1¦1¦2»\nb = 2\nc = «3¦4¦3»",
     "wrapped and edited.js": "function f() {\n«¦  if (x) {\n  ¦»  a(1);\n«¦  ¦»  b(«2¦2¦7»);\n«¦  }\n¦»  return 3;\n}\n",
@@ -128,7 +126,6 @@ MERGING = {
     "named arguments.cs": "class X { int a = F(1«¦, b: 2¦, c: 3»); }\n",
     "named arguments.kt": "val a = f(a = 1«¦, b = 2¦, c = 3»)\n",
     "named arguments.rb": "f(1, a: 1«¦, b: 2¦, c: 3»)\n",
-    "new key keeps its parent.yaml": "a:\n  b: 1\n«¦c:\n¦¦  e: 3\nc:\n»  d: 2\n«¦¦  e: 3\n¦»",
     "grouped imports.php": "<?php\nuse A\\{Z«¦, B¦, C»};\n",
     "comment of the next table.toml": "[a]\nx = 1\n«¦\n[b]\n¦\n# About c.\n[c]\n»",
     "comment of the next key.yaml": "a:\n  x: 1\n«¦\n# About b.\nb: 1\n¦  y: 1\n¦  y: 1\n\n# About b.\nb: 1\n»",
@@ -173,6 +170,8 @@ PROPOSING = {
 _BLOCK = "".join(f"    check_the_precondition_number({n})\n" for n in range(4))
 
 CONFLICTING = {
+    "added by both in two places.py": "«¦def k():\n    pass\n¦»def a():\n    return 1\ndef b():\n    return 2\n«¦¦def k():\n    pass\n¦»",
+    "new key keeps its parent.yaml": "a:\n  b: 1\n«¦c:\n¦¦  e: 3\nc:\n»  d: 2\n«¦¦  e: 3\n¦»",
     "function added in two places.ts": "function a() {}\n«¦function key(i) { return i.id; }\n¦»function b() {}\n«¦¦function key(i) { return i.name; }\n»",
     "renamed and newly called.py": "def «load¦read¦load»(p):\n    return open(p)\n\n\ndef main():\n    «load¦read¦load»(1)\n«¦¦\n\ndef extra():\n    return load(2)\n»",
     "import removed and used.py": "«import os\n¦¦import os\n»import sys\n«¦¦\n\ndef h():\n    return os.sep\n»",

@@ -158,7 +158,7 @@ def test_already_merged_side_is_recognised_despite_adjacent_edits() -> None:
     assert [merged, merged] == [merge_file(base, side, ours, "a.go").content for side in (theirs, merged)]
 
 
-def test_an_import_stays_if_each_side_removes_another_copy_of_it() -> None:
+def test_an_import_is_not_lost_if_each_side_removes_another_copy_of_it() -> None:
     merge = merge_case("«import os\n¦¦import os\n»import a\n«import os\n¦import os\n¦»")
 
-    assert b"import a\nimport os\n" == merge.content
+    assert {"reference"} == {conflict.kind for conflict in merge.conflicts}

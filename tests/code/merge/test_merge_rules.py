@@ -78,7 +78,11 @@ def test_random_dictionary_edits_merge_symmetrically_and_idempotently(path: str)
             merge = merge_file(*texts, path)
             content = resolve_all(merge, "ours").content or b""
 
-            assert any(len(set(row)) == 3 for row in values.values()) == bool(merge.conflicts), seed
+            is_contested = any(len(set(row)) == 3 for row in values.values())
+            # Git keeps both copies of a member that the sides added in different places.
+            is_repeated = bool((ours.keys() & theirs.keys()) - base.keys())
+            is_refused = is_repeated and {"duplicate"} == {conflict.kind for conflict in merge.conflicts}
+            assert (is_contested or is_refused) == bool(merge.conflicts), seed
             assert count_tokens(write_members(path, expected)) == count_tokens(content), seed
             assert path != "a.json" or expected == json.loads(content), seed
             if not merge.conflicts:
@@ -94,9 +98,9 @@ def test_random_dictionary_edits_merge_symmetrically_and_idempotently(path: str)
         ("a.yaml", "k: a\nx: 1\n«z: 1\n¦---\nk: b\nz: 1\n¦z: 1\nw: 1\n¦w: 1\n---\nk: b\nz: 1\n»"),
     ],
 )
-def test_new_key_stays_above_the_other_sides_new_table_or_document(path: str, case: str) -> None:
-    base, ours, theirs, merged = expand(case)
+def test_new_key_never_moves_into_the_other_sides_new_table_or_document(path: str, case: str) -> None:
+    base, ours, theirs, _ = expand(case)
 
     contents = [merge_file(base, *sides, path).content for sides in ((ours, theirs), (theirs, ours))]
 
-    assert [merged, merged] == contents
+    assert [None, None] == contents

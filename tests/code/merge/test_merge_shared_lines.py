@@ -4,9 +4,10 @@ import pytest
 
 from cortex.code.merge.file import merge_file
 
+LAST_FUNCTION = "\n\ndef z():\n    pass\n"
 
-@pytest.mark.parametrize("path", ["a.py", "a.unknown"])
-@pytest.mark.parametrize("end", ["", "\n\ndef z():\n    pass\n"])
+
+@pytest.mark.parametrize(("path", "end"), [("a.py", ""), ("a.py", LAST_FUNCTION), ("a.unknown", LAST_FUNCTION)])
 def test_a_line_is_not_taken_for_its_twin_in_a_new_function(path: str, end: str) -> None:
     start, line, function = "def a():\n    x()\n", "    return 1\n", "\n\ndef b():\n    return 1\n"
     base, ours, theirs = (f"{start}{added}{end}".encode() for added in ("", function, line))

@@ -11,6 +11,7 @@ from cortex.code.merge.tree.entries.expressions import fold_spelling
 from cortex.code.merge.tree.entries.items import read_package
 from cortex.code.merge.tree.entries.model import Expectation, ListEntry, are_contradictory, are_independent, are_rivals
 from cortex.code.merge.tree.entries.reading import read_declaration, read_entry
+from cortex.code.merge.tree.import_order import ImportPlace
 from cortex.code.merge.tree.list_rules import ListRule
 from cortex.code.merge.tree.matching import ElementKey, KeyedElements
 from cortex.code.merge.tree.names import is_keyword_argument, is_prototype, read_name, read_overload, unwrap_declaration
@@ -48,12 +49,22 @@ def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule, 
     return rule.mode == "declarations" and are_independent(first, second) and not _have_rivals(keyed, rule)
 
 
-def order_insertions(ours: KeyedElements, theirs: KeyedElements) -> list[ElementKey]:
-    """Put our insertions first, except where the language requires theirs earlier. Each side keeps its own order."""
+def order_insertions(
+    ours: KeyedElements, theirs: KeyedElements, places: dict[ElementKey, ImportPlace]
+) -> list[ElementKey]:
+    """Put ours first, unless the language or sorted imports need theirs earlier. Each side keeps its order."""
     order: list[ElementKey] = []
+
+    def goes_before(their_key: ElementKey, our_key: ElementKey) -> bool:
+        if their_key in places and our_key in places:
+            return places[their_key] < places[our_key]
+        if their_key in places and order and order[-1] in places:  # Our imports have ended, and other code follows.
+            return True
+        return _rank(theirs[their_key].main) < _rank(ours[our_key].main)
+
     waiting = list(reversed(theirs))
-    for key, element in ours.items():
-        while waiting and _rank(theirs[waiting[-1]].main) < _rank(element.main):
+    for key in ours:
+        while waiting and goes_before(waiting[-1], key):
             order.append(waiting.pop())
         order.append(key)
     return order + waiting[::-1]

@@ -4,6 +4,7 @@ from itertools import pairwise, permutations
 
 from cortex.code.merge.results import Side
 from cortex.code.merge.tree.elements import ListElement, read_comments_above
+from cortex.code.merge.tree.import_order import ImportPlace
 from cortex.code.merge.tree.kinds import FUNCTIONS, IMPORTS
 from cortex.code.merge.tree.layout import MergedElement
 from cortex.code.merge.tree.matching import ElementKey, KeyedElements
@@ -15,7 +16,10 @@ _Successors = dict[ElementKey, ElementKey]
 
 
 def space_elements(
-    order: list[ElementKey], keyed: Three[KeyedElements], merged: dict[ElementKey, MergedElement]
+    order: list[ElementKey],
+    keyed: Three[KeyedElements],
+    merged: dict[ElementKey, MergedElement],
+    places: dict[ElementKey, ImportPlace],
 ) -> list[MergedElement]:
     """Return the merged elements in order. Neighbours keep the spacing of the side on which they are adjacent."""
     successors = keyed.map(lambda version: dict(pairwise(version)))
@@ -27,6 +31,8 @@ def space_elements(
             element = element._replace(gap=above.main.following_space)
         elif len(sides) == 1:
             element = element._replace(line_breaks=_count_line_breaks(sides[0], key))
+        elif not sides and previous in places and key in places:
+            element = element._replace(line_breaks=1 if places[previous].group == places[key].group else 2)
         elif not sides:
             element = element._replace(line_breaks=_choose_line_breaks(previous, key, keyed, successors))
         spaced.append(element)

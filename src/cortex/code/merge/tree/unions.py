@@ -6,6 +6,7 @@ from itertools import islice
 
 from cortex.code.merge.tokens import strip_layout
 from cortex.code.merge.tree.elements import split_list
+from cortex.code.merge.tree.import_order import sort_names
 from cortex.code.merge.tree.kinds import KEYED_ENTRIES, SUPERTYPE_LISTS, parse_kinds
 from cortex.code.merge.tree.layout import copy_element, join_elements
 from cortex.code.merge.tree.list_rules import ListRule, find_list_rule
@@ -91,6 +92,7 @@ def _unite_elements(ours: MergeNode, theirs: MergeNode, rule: ListRule, unite: _
     gap = ours.following_space if rule.mode == "modifiers" else None
     if has_comments or disagree or not first or gap not in {None, theirs.following_space}:
         return None
-    additions = [copy_element(element)._replace(gap=gap) for key, element in second.items() if key not in first]
-    kept = [copy_element(element)._replace(text=texts.get(key) or element.text) for key, element in first.items()]
-    return join_elements(kept + additions, Three(ours_list, ours_list, ours_list), rule.separator)
+    elements = {key: copy_element(element)._replace(gap=gap) for key, element in second.items()}
+    elements |= {key: copy_element(each)._replace(text=texts.get(key) or each.text) for key, each in first.items()}
+    ordered = [elements[key] for key in sort_names(first, second)]
+    return join_elements(ordered, Three(ours_list, ours_list, ours_list), rule.separator)

@@ -7,6 +7,7 @@ from cortex.code.merge.results import Side
 from cortex.code.merge.tokens import quote_code, strip_layout
 from cortex.code.merge.tree.context import MergeContext
 from cortex.code.merge.tree.elements import ElementList, ListElement
+from cortex.code.merge.tree.import_order import ImportPlace, place_imports
 from cortex.code.merge.tree.insertions import can_insert_both, order_insertions
 from cortex.code.merge.tree.kinds import ENUM_BODIES, IMPORTS, SCRIPT_LANGUAGES, SUPERTYPE_LISTS
 from cortex.code.merge.tree.layout import MergedElement, copy_element, join_elements, merge_gaps, merge_layout
@@ -29,9 +30,10 @@ def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: List
     layout_side = _find_layout_side(keyed)
     if layout_side and rule.separator:
         merged |= {key: merged[key]._replace(gap=None) for key in merged.keys() - keyed.get(layout_side).keys()}
-    order = list(_order_keys(context, keyed, set(merged), rule))
+    places = place_imports(keyed.ours, keyed.theirs)
+    order = list(_order_keys(context, keyed, set(merged), rule, places))
     drop_repeated_headings(order, keyed, merged)
-    return join_elements(space_elements(order, keyed, merged), lists, rule.separator, layout_side)
+    return join_elements(space_elements(order, keyed, merged, places), lists, rule.separator, layout_side)
 
 
 def _combine(
@@ -125,7 +127,11 @@ def _find_replacements(removed: ElementKey, base: KeyedElements, side: KeyedElem
 
 
 def _order_keys(
-    context: MergeContext, keyed: Three[KeyedElements], alive: set[ElementKey], rule: ListRule
+    context: MergeContext,
+    keyed: Three[KeyedElements],
+    alive: set[ElementKey],
+    rule: ListRule,
+    places: dict[ElementKey, ImportPlace],
 ) -> Iterator[ElementKey]:
     """Yield shared keys in the order of the side that reordered them. Put every other key after its predecessor."""
     anchors = alive & keyed.ours.keys() & keyed.theirs.keys()
@@ -137,7 +143,7 @@ def _order_keys(
         yield from (key for key in keys.base if key not in keyed.ours and key not in keyed.theirs)
         ours, theirs = {key: keyed.ours[key] for key in keys.ours}, {key: keyed.theirs[key] for key in keys.theirs}
         if not (ours and theirs) or can_insert_both(ours, theirs, rule, keyed):
-            yield from order_insertions(ours, theirs)
+            yield from order_insertions(ours, theirs, places)
         else:
             refusal = Unmergeable(
                 "order", "both sides inserted code here that depends on its position or on the other side's code"
