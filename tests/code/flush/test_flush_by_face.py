@@ -41,3 +41,18 @@ def test_a_model_resolves_a_conflict_and_flushes(tmp_path: Path) -> None:
         client.text("cortex_flush_run", {"tree": "draft"})
 
     assert "new" == (root / "a.txt").read_text()
+
+
+def test_a_model_learns_which_lines_cortex_merged(tmp_path: Path) -> None:
+    (root := tmp_path / "shop").mkdir()
+    variables = {"CLAUDE_PROJECT_DIR": str(root), "CORTEX_CODE_WORKER": "off", "CORTEX_MCP_TOOLS": "all"}
+    with connected(tmp_path, **variables) as client:
+        client.text("cortex_workspace_fork", {"name": "draft"})
+        client.text("cortex_vfs_create_file", {"path": "a.py", "content": "import os\nimport re\n", "tree": "draft"})
+        (root / "a.py").write_text("import os\nimport sys\n")
+
+        text = client.text("cortex_flush_resolve", {"tree": "draft"})
+        client.text("cortex_flush_run", {"tree": "draft"})
+
+    assert "a.py:2-3: Cortex resolved a conflict that git could not; no check has run" in text
+    assert "import os\nimport re\nimport sys\n" == (root / "a.py").read_text()

@@ -7,7 +7,7 @@ import pytest
 from tests.code.merge.merge_cases import expand
 
 from cortex.code.merge.file import merge_file
-from cortex.code.merge.resolution import list_auto_resolved, resolve_with_text
+from cortex.code.merge.resolution import list_auto_resolved, resolve_all, resolve_with_text
 from cortex.code.merge.results import FileMerge
 
 # Ours extends `save`. Theirs adds an import, and a function that ends like `save`.
@@ -108,13 +108,8 @@ def test_reported_lines_follow_the_resolution_of_a_conflict_above_them() -> None
     assert [(7, 2)] == list_spans(resolve_with_text(merge, 1, "x = 2\nx += 1\n"))
 
 
-@pytest.mark.parametrize("path", ["a.py", "requirements.txt"])
-def test_a_refused_duplicate_leaves_the_other_edits_merged(path: str) -> None:
-    case = "«¦import x\n¦»import a\nimport b\n«¦¦import x\n»import c\nimport d\n«¦¦import e\n»"
-    if path.endswith(".txt"):
-        case = case.replace("import ", "")
-
-    merge = merge_case(case, path)
+def test_a_refused_duplicate_leaves_the_other_edits_merged() -> None:
+    merge = merge_case("«¦import x\n¦»import a\nimport b\n«¦¦import x\nimport y\n»")
 
     assert {"duplicate"} == {conflict.kind for conflict in merge.conflicts}
-    assert not any("e" in conflict.theirs for conflict in merge.conflicts)
+    assert b"import y" in (resolve_all(merge, "ours").content or b"")

@@ -87,8 +87,9 @@ def test_random_dictionary_edits_merge_symmetrically_and_idempotently(path: str)
             assert path != "a.json" or expected == json.loads(content), seed
             if not merge.conflicts:
                 # A new member in the place of one that theirs deleted looks like a rename, which conflicts.
-                again = merge_file(texts[0], content, texts[2], path).content
-                assert again == content or (again is None and len(theirs) < len(base)), seed
+                again = merge_file(texts[0], content, texts[2], path)
+                may_conflict = len(theirs) < len(base) or {"duplicate"} == {each.kind for each in again.conflicts}
+                assert again.content == content or (again.conflicts and may_conflict), seed
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ from cortex.code.merge.results import FileMerge, LineSpan, MergeWarning, TextFor
 from cortex.code.merge.text_formats import decode_result, decode_versions, is_misencoded
 from cortex.code.merge.tree.merger import TreeMerger
 from cortex.code.merge.tree.nodes import MergeNode, parse_root
-from cortex.code.merge.variants import MergeVariants, build_line_variants, build_variants
+from cortex.code.merge.variants import MergeVariants, build_line_variants, build_placement_variants, build_variants
 from cortex.code.merge.versions import Three, Unmergeable
 from cortex.code.syntax.detection import detect_language
 from cortex.errors import ParseError
@@ -134,7 +134,7 @@ def _merge_texts(
         return _merge_by_lines(texts, None if merge_lines(texts) is not None else Unmergeable("both_changed", advice))
     language = next(filter(None, texts.map(lambda text: detect_language(path, text))), None)
     obstacle = _find_obstacle(texts)
-    if not obstacle and (merge := _merge_line_format(texts, by_git, path)):
+    if by_git is None and not obstacle and (merge := _merge_line_format(texts, path)):
         return merge
     if language and not obstacle:
         return _merge_source(texts, by_git, language, package_names)
@@ -151,7 +151,7 @@ def _merge_by_lines(texts: Three[bytes], refusal: Unmergeable | None = None) -> 
     return FileMerge(parts=describe_conflicts(build_line_variants(texts, refusal), texts), method="lines")
 
 
-def _merge_line_format(texts: Three[bytes], by_git: bytes | None, path: str) -> FileMerge | None:
+def _merge_line_format(texts: Three[bytes], path: str) -> FileMerge | None:
     """Merge the entries of a format such as `requirements.txt`. Return None to leave the file to the other methods."""
     line_format = find_line_format(path)
     variants = merge_blocks(texts, line_format) if line_format else None
@@ -159,10 +159,8 @@ def _merge_line_format(texts: Three[bytes], by_git: bytes | None, path: str) -> 
         return None
     # A merge by lines would repeat the entries of a side that was merged before.
     was_merged = variants.are_equal() and variants.ours in texts[1:]
-    if by_git is None and (was_merged or merge_lines(texts) is None):
+    if was_merged or merge_lines(texts) is None:
         return FileMerge(parts=describe_conflicts(MergeVariants(variants), texts), method="syntax")
-    if by_git is not None and was_merged and len(by_git.split()) > len(variants.ours.split()):
-        return _merge_by_lines(texts, Unmergeable("duplicate", "both sides added the same entry in different places"))
     return None
 
 
@@ -180,6 +178,7 @@ def _merge_source(texts: Three[bytes], by_git: bytes | None, language: str, pack
     roots = texts.map(lambda text: parse_root(text, language))
     warnings = find_interferences(roots)
     merger = TreeMerger()
+    variants = None
     refusals = list(find_broken_references(roots, package_names))
     if not refusals:
         if by_git is None and (side := find_merged_side(roots)) is not None:
@@ -195,7 +194,9 @@ def _merge_source(texts: Three[bytes], by_git: bytes | None, language: str, pack
                 return FileMerge(parts=(merged.decode(),), method=method, warnings=warnings)
         except Unmergeable as refusal:
             refusals.append(refusal)
-    parts = describe_conflicts(build_variants(roots, merger, refusals), texts, roots)
+            if by_git is not None and not any(_find_incompatible_changes(roots, merges_by_lines=False)):
+                variants = build_placement_variants(roots, refusal)
+    parts = describe_conflicts(variants or build_variants(roots, merger, refusals), texts, roots)
     return FileMerge(parts=add_proposals(parts, language), method="syntax", warnings=warnings)
 
 

@@ -6,7 +6,8 @@ The variants agree on everything that merged cleanly, so their differences are e
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cortex.code.merge.diff import find_edits, merge_lines_preferring, split_lines
+from cortex.code.merge.clean import merge_cleanly
+from cortex.code.merge.diff import find_edits, match_items, merge_lines_preferring, split_lines
 from cortex.code.merge.gates.integrity import check_indentation, check_syntax, check_tokens
 from cortex.code.merge.tokens import compile_word, count_tokens
 from cortex.code.merge.tree.context import Places
@@ -51,6 +52,23 @@ def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[U
             return variants
         break
     return MergeVariants(texts, refusals[0], gate_refusals)
+
+
+def build_placement_variants(roots: Three[MergeNode], refusal: Unmergeable) -> MergeVariants | None:
+    """Build the variants for code that both sides added in different places, of which git keeps both copies.
+
+    Each side's variant has one copy, in that side's place, and all other edits. Return None for any other refusal.
+    """
+    try:
+        ours, _ = merge_cleanly(roots, TreeMerger())
+        theirs, _ = merge_cleanly(Three(roots.base, roots.theirs, roots.ours), TreeMerger())
+    except Unmergeable:
+        return None
+    if ours == theirs:
+        return None
+    lines = split_lines(ours)
+    shared = b"\n".join(lines[row] for row, _ in match_items(lines, split_lines(theirs)))
+    return MergeVariants(Three(shared, ours, theirs), refusal)
 
 
 def _withhold_changes(texts: Three[bytes], refusals: list[Unmergeable]) -> Three[Three[bytes]]:
