@@ -22,7 +22,7 @@ from cortex.code.merge.interference import find_interferences
 from cortex.code.merge.line_formats import find_line_format
 from cortex.code.merge.lock_files import advise_on_lock_file
 from cortex.code.merge.repeated import find_merged_side
-from cortex.code.merge.results import FileMerge, LineSpan, MergeWarning, TextFormat
+from cortex.code.merge.results import FileMerge, LineSpan, MergeMethod, MergeWarning, TextFormat
 from cortex.code.merge.text_formats import decode_result, decode_versions, is_misencoded
 from cortex.code.merge.tree.merger import TreeMerger
 from cortex.code.merge.tree.nodes import MergeNode, parse_root
@@ -183,21 +183,31 @@ def _merge_source(texts: Three[bytes], by_git: bytes | None, language: str, pack
     if not refusals:
         if by_git is None and (side := find_merged_side(roots)) is not None:
             return FileMerge(parts=(side.decode(),), method="syntax", warnings=warnings)
+        objection = None if by_git is None else _find_objection(roots, by_git)
+        method: MergeMethod = "lines"
+        merged = by_git
         try:
-            if by_git is None:
+            # After an objection, Cortex's own merge serves only to describe the conflict precisely.
+            if merged is None or objection:
                 merged, method = merge_cleanly(roots, merger)
-            else:
-                check_syntax(roots, by_git)
-                merged = by_git
-                method = "lines"
-            if not (refusals := list(_find_incompatible_changes(roots, merges_by_lines=method == "lines"))):
+            refusals += _find_incompatible_changes(roots, merges_by_lines=method == "lines")
+            if objection and not refusals:
+                variants = build_placement_variants(roots, merged, objection)
+                refusals.append(objection)
+            if not refusals:
                 return FileMerge(parts=(merged.decode(),), method=method, warnings=warnings)
         except Unmergeable as refusal:
             refusals.append(refusal)
-            if by_git is not None and not any(_find_incompatible_changes(roots, merges_by_lines=False)):
-                variants = build_placement_variants(roots, refusal)
     parts = describe_conflicts(variants or build_variants(roots, merger, refusals), texts, roots)
     return FileMerge(parts=add_proposals(parts, language), method="syntax", warnings=warnings)
+
+
+def _find_objection(roots: Three[MergeNode], merged: bytes) -> Unmergeable | None:
+    try:
+        check_syntax(roots, merged)
+    except Unmergeable as refusal:
+        return refusal
+    return None
 
 
 def _find_incompatible_changes(roots: Three[MergeNode], *, merges_by_lines: bool) -> Iterator[Unmergeable]:

@@ -54,13 +54,13 @@ def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[U
     return MergeVariants(texts, refusals[0], gate_refusals)
 
 
-def build_placement_variants(roots: Three[MergeNode], refusal: Unmergeable) -> MergeVariants | None:
+def build_placement_variants(roots: Three[MergeNode], ours: bytes, refusal: Unmergeable) -> MergeVariants | None:
     """Build the variants for code that both sides added in different places, of which git keeps both copies.
 
-    Each side's variant has one copy, in that side's place, and all other edits. Return None for any other refusal.
+    Each side's variant has one copy, in that side's place, and all other edits. `ours` is the tree merge of `roots`.
+    Return None for any other refusal.
     """
     try:
-        ours, _ = merge_cleanly(roots, TreeMerger())
         theirs, _ = merge_cleanly(Three(roots.base, roots.theirs, roots.ours), TreeMerger())
     except Unmergeable:
         return None
