@@ -19,10 +19,12 @@ from cortex.base.system import file_lock
 from cortex.base.system.files import sync_folder
 from cortex.base.system.git_program import find_git, read_neutral_environment
 from cortex.base.system.private_files import open_private
+from cortex.code.journal.large_files import LargeFile
+from cortex.code.journal.targets import list_missing_folders
 from cortex.code.storage import LOCK_SECONDS_MAX
 from cortex.code.trees.git import GIT_SECONDS_MAX, Git, make_config_arguments
 from cortex.code.trees.git_layout import find_git_folders, read_text
-from cortex.code.trees.model import FileEntry, PathChange
+from cortex.code.trees.model import SUBMODULE, FileEntry, PathChange
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable, VersionConflict
 
@@ -58,6 +60,7 @@ class JournaledMove(Struct, frozen=True, kw_only=True):
     last_merge: int
     index: list[PathChange] | None = None
     detach: str | None = None
+    large_files: list[LargeFile] = []
 
 
 def read_last_merge(db: Tx, session: int) -> int:
@@ -154,6 +157,8 @@ class _Mover:
         changes = [one for one in self._move.index if current.get(one.path, ("", None))[1] == one.old]
         if strict and len(changes) < len(self._move.index):
             raise VersionConflict(f"git's index changed in {self._move.root} during the merge", "merge again")
+        if strict and not all(file.is_unchanged(self._git.root) for file in self._move.large_files):
+            raise VersionConflict(f"a large file changed in {self._move.root} during the merge", "merge again")
         self._remove_draft()
         with suppress(FileNotFoundError):  # a new repository has no index
             shutil.copy2(self._index, self._draft)  # git compares the time of the index with those of the files
@@ -198,6 +203,9 @@ class _Mover:
         if tip != move.new and not (tip and git.find_merge_base(tip, move.new) == move.new):
             logger.warning("%s moved after an interrupted merge, and does not get %s", move.reference, move.new)
         elif move.index is not None and self._is_checked_out():
+            for file in move.large_files:
+                file.install(git.root)
+            self._create_submodule_folders()
             self.prepare_index(strict=False)
             with suppress(FileNotFoundError):  # git writes no index if it would be empty
                 self._draft.replace(self._index)
@@ -214,6 +222,14 @@ class _Mover:
         self._marker.unlink(missing_ok=True)
         if self._holds_index():
             self._lock.unlink()
+
+    def _create_submodule_folders(self) -> None:
+        """Create an empty folder for each new submodule, as git does. Without one, it looks deleted."""
+        for change in self._move.index or ():
+            if change.new and change.new.mode == SUBMODULE and not change.old:
+                with suppress(FileExistsError):  # a file of the user is in the way
+                    for folder in list_missing_folders(self._git.root, f"{change.path}/.git"):
+                        (self._git.root / folder).mkdir()
 
     def _holds_index(self) -> bool:
         return read_text(self._lock) == self._signature

@@ -31,7 +31,7 @@ from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import find_target
 from cortex.code.workspaces.workspace import Workspace
-from cortex.code.writing.batch import WriteBatch
+from cortex.code.writing.batch import FileWrite, WriteBatch
 from cortex.code.writing.fencing import check_locks
 from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
@@ -114,11 +114,13 @@ def _plan_into(
     job: MergeJob[Any],
     tried: Sequence[ConflictResolution],
     into: Tree | None,
+    *,
+    with_commits: bool = False,
 ) -> MergePlan:
     decisions = MergeDecisions(
         job.strategy, ctx.caller.actor, [*session_rows.list_resolutions(workspace.work_db, session), *tried]
     )
-    return planning.plan_merge(ctx, workspace, session, into, decisions)
+    return planning.plan_merge(ctx, workspace, session, into, decisions, with_commits=with_commits)
 
 
 def preview_plan(
@@ -192,8 +194,11 @@ def _apply_gates(
             return _Attempt(plan, report, "commits")
     if not (name and report.ok):
         return _Attempt(plan, report)
-    check = run.checks.get(_choose_checked_tree(workspace, plan, run).revision)
-    return _Attempt(plan, replace(report, check=check, ok=check.passed)) if check else _Attempt(plan, report, "check")
+    check = run.checks.get(_name_checked_revision(plan, run))
+    if check is None:
+        return _Attempt(plan, report, "check")
+    resolved = [replace(one, check="passed" if check.passed else "failed") for one in report.auto_resolved]
+    return _Attempt(plan, replace(report, check=check, ok=check.passed, auto_resolved=resolved))
 
 
 def _plan_run(ctx: JobContext, workspace: Workspace, session: CodeSession, run: _MergeRun) -> MergePlan:
@@ -208,8 +213,8 @@ def _plan_run(ctx: JobContext, workspace: Workspace, session: CodeSession, run: 
     return plan
 
 
-def _choose_checked_tree(workspace: Workspace, plan: MergePlan, run: _MergeRun) -> Tree:
-    return run.commits.build_checked_tree(workspace, plan) if run.commits else plan.result
+def _name_checked_revision(plan: MergePlan, run: _MergeRun) -> str:
+    return run.commits.read_revision() if run.commits else plan.result.revision
 
 
 def _write_merge(
@@ -221,6 +226,9 @@ def _write_merge(
         write_files(workspace, plan.target, batch)
         report = _track_ignored(workspace, plan, report)
     else:
+        if not run.job.branch:
+            passed = [FileWrite(change.path, None) for change in run.commits.list_passed()]
+            check_locks(workspace, plan.target, batch._replace(files=passed))
         with run.commits.move_branch(workspace, plan):
             if run.job.branch:
                 with transaction(workspace.work_db) as tx:
@@ -288,6 +296,7 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _
     offered = DraftTree(plan.offered)
     if run.commits:
         merged_commit = tree.head.commit if session.folder and run.commits.is_complete else None
+        offered.take_files(workspace.trees.open_commit(tree.head.commit), plan.passed.large | plan.passed.driven)
         branch = job.branch or plan.target.head.branch
         record = replace(record, commit=run.commits.tip, branch=branch, merged_commit=merged_commit)
         # A later merge then starts after the commits that this one has brought.
@@ -313,20 +322,24 @@ def _prepare_check(
     ctx: JobContext, workspace: Workspace, plan: MergePlan, merge: _MergeRun, scratch_folders: ExitStack
 ) -> Callable[[], None]:
     """Export the merge result to a temporary folder, and return a function that runs the check command there."""
-    name, result = str(merge.job.check_with), _choose_checked_tree(workspace, plan, merge)
+    name = str(merge.job.check_with)
+    revision = _name_checked_revision(plan, merge)
     command, record = runs.get_command(workspace.work_db, ctx.caller, name), workspace.record
     folder = scratch_folders.enter_context(scratch.make_scratch_folder())
-    left_out = scratch.export_files(folder, result.files, result.read)
+    if merge.commits:
+        left_out = merge.commits.export_tip(plan, folder)
+    else:
+        left_out = scratch.export_files(folder, plan.result.files, plan.result.read)
     git = plan.target.git if isinstance(plan.target, DiskTree) else None
     local = find_local_files(git) if git else None
     originals = [tree.root for tree in (plan.target, plan.trees.tree) if tree.root]
-    place = runs.RunPlace(folder, plan.session.name, result.revision, left_out, originals)
+    place = runs.RunPlace(folder, plan.session.name, revision, left_out, originals)
 
     def run_check() -> None:
         notes = fill_scratch_folder(local, folder) if local else []
         run = runs.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
         ending_notes = [] if run.ok else [f"Outcome of the run: {run.outcome}.", *notes]
         output = "\n".join([run.output.rstrip(), *ending_notes])
-        merge.checks[result.revision] = MergeCheck(command=name, passed=run.ok, output=output)
+        merge.checks[revision] = MergeCheck(command=name, passed=run.ok, output=output)
 
     return run_check

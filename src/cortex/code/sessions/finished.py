@@ -7,6 +7,7 @@ from cortex.code.model import CodeSession
 from cortex.code.sessions import folders, history, sides
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
+from cortex.code.sessions.undone_work import find_shared_edits
 from cortex.code.sessions.unfinished import find_unfinished_command
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import find_git_folders
@@ -70,9 +71,11 @@ def _were_commits_merged(workspace: Workspace, session: CodeSession) -> bool:
 def _has_work_left(workspace: Workspace, session: CodeSession) -> bool:
     trees = base, tree, _ = sides.open_sides(workspace, session)
     sides.require_current(session, tree, "clean")
+    base, undone = find_shared_edits(workspace, session, trees).add_to(workspace, base)
     changes = sides.list_changes(workspace, base, tree)
     return bool(
         any(not (is_secret_file(one.path) and is_copy_of_target(trees, one.path)) for one in changes)
+        or undone
         or find_unfinished_command(tree)
         or find_changed_submodules(trees)
     )

@@ -8,6 +8,9 @@ from weakref import WeakKeyDictionary
 
 from cortex.base.plurals import format_count
 from cortex.code.context import JobContext
+from cortex.code.journal.large_files import LargeFile
+from cortex.code.merge.resolution import format_auto_resolved
+from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.contents import ContentMerger
 from cortex.code.merge.worktree.decisions import MergeDecisions
@@ -18,8 +21,11 @@ from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_tree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, planning, sides
 from cortex.code.sessions.copied_work import CommittedCopies, find_committed_copies
-from cortex.code.sessions.head_moves import HeadMove, plan_move
+from cortex.code.sessions.head_moves import HeadMove, plan_large_files, plan_move
+from cortex.code.sessions.line_merges import try_git_merge
+from cortex.code.sessions.replaying import make_commit_conflict
 from cortex.code.sessions.tracking import find_ignored_clashes, is_tracked
+from cortex.code.sessions.undone_work import find_shared_edits
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.filtered_files import select_checked_out
@@ -30,7 +36,7 @@ from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FOLLOW_CAUSE, WriteBatch
 from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, CortexError
+from cortex.errors import Conflict, CortexError, Unavailable
 
 # For each open tree that follows a target: the revisions of the tree and the target after the last update.
 _followed: WeakKeyDictionary[Tree, tuple[str, str]] = WeakKeyDictionary()
@@ -46,6 +52,15 @@ class _Update(NamedTuple):
     skipped: set[str]
     obstacles: list[str]
     notes: list[str]
+    large_files: list[LargeFile]
+    auto_resolved: list[AutoResolution]
+
+
+class UpdateOutcome(NamedTuple):
+    """The notes on an update, and the lines that Cortex merged where git would have stopped."""
+
+    notes: list[str]
+    auto_resolved: list[AutoResolution]
 
 
 def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
@@ -65,14 +80,15 @@ def update_following_folders(ctx: JobContext, workspace: Workspace, target: str)
     notes = []
     for session in session_rows.list_following_folders(workspace.work_db, target):
         try:
-            update_from_target(ctx, workspace, session)
+            resolved = update_from_target(ctx, workspace, session).auto_resolved
+            notes += [f"In the session {session.name}, {line}." for line in format_auto_resolved(resolved)]
         except CortexError as error:  # the merge has succeeded, so report this error only as a note
             notes.append(f"The session {session.name} could not be updated: {error.message}.")
     return notes
 
 
-def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSession) -> list[str]:
-    """Bring the target's changes into a session, and return notes. Raises Conflict if its commits do not merge.
+def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSession) -> UpdateOutcome:
+    """Bring the target's changes into a session. Raises Conflict if its commits do not merge.
 
     The files that merge cleanly are written, and the base advances for exactly those. The session's branch moves last,
     so after a crash it has the target's commits as uncommitted edits, until the next update.
@@ -97,12 +113,13 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
             f"nothing was changed; fix that in the session's folder, for example with `git rebase {revision}`",
         ) from None
     if update.obstacles:
-        return ["Nothing was updated.", *update.obstacles]
+        return UpdateOutcome(["Nothing was updated.", *update.obstacles], [])
     if move:
         move.remove_copies()
     _write_update(ctx, workspace, session, opened, update)
-    notes = [f"Updated {format_count(len(update.incoming), 'file')}.", *update.notes]
+    notes = [f"Updated {format_count(len(update.incoming) + len(update.large_files), 'file')}.", *update.notes]
     if move and isinstance(target, DiskTree):
+        _copy_large_files(move, update.large_files)
         move.apply(target)
         update.base.head = target.head._replace(branch=None)
         with transaction(workspace.work_db):
@@ -110,7 +127,15 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
         notes.append(move.note)
     if blocking:
         notes.append(f"Its branch was not moved, since the target's commits change {name_some(blocking)}.")
-    return notes
+    return UpdateOutcome(notes, update.auto_resolved)
+
+
+def _copy_large_files(move: HeadMove, files: list[LargeFile]) -> None:
+    for file in files:
+        try:
+            file.install(move.git.root)
+        except OSError as error:
+            raise Unavailable(f"cannot write {file.path}: {error}", "fix that and update again") from None
 
 
 def _plan_update(
@@ -121,7 +146,9 @@ def _plan_update(
     move: HeadMove | None,
     copies: CommittedCopies,
 ) -> _Update:
-    base, tree, target = flush_marks.advance_base(workspace, session, opened), opened.tree, opened.target
+    _, tree, target = opened
+    started = flush_marks.advance_base(workspace, session, opened)
+    base, undone = find_shared_edits(workspace, session, opened).add_to(workspace, started)
     assert target is not None
     changes, offered, notes = sides.list_changes(workspace, base, tree), sides.list_changes(workspace, base, target), []
     ours = sides.build_side(base, target, offered)
@@ -129,18 +156,26 @@ def _plan_update(
         notes.append(f"Uncommitted work is left out, since the session started clean: {name_some(left_out)}.")
     trees, gates = Three(base, ours, sides.build_side(base, tree, changes)), MergeDecisions()
     with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
-        merged = merge_trees(ContentMerger(workspace, trees, files, MergeDecisions()))
-    discarded = sides.list_discarded(workspace, base, tree, changes) if session.folder else []
+        merger = ContentMerger(workspace, trees, files, MergeDecisions())
+        merged = merge_trees(merger)
+    own = compare_files(started.files, trees.theirs.files)
+    discarded = sides.list_discarded(workspace, started, tree, own) if session.folder else []
+    discarded += [change.path for change in undone]
     skipped = _list_skipped_paths(merged, trees.theirs, discarded, partial(_can_copy, workspace, opened))
+    large_files = plan_large_files(workspace, opened, move) if move else []
     if move:
-        skipped -= _take_committed_files(workspace, move, trees, target, merged.tree) - copies.entangled
+        taken = _take_committed_files(workspace, move, trees, target, merged.tree)
+        _refuse_objections(trees, [file for file in merged.files if file.is_conflicted and file.path in taken])
+        large = {file.path for file in large_files}
+        merged.tree.take_files(trees.theirs, large)
+        skipped -= (taken | large) - copies.entangled
     if not (move and move.cleaned):  # the base must go on showing which lines of the commits are the user's
         skipped |= copies.separable
     skipped.update(find_ignored_clashes(tree, compare_files(trees.theirs.files, merged.tree.files)))
     merged.tree.take_files(trees.theirs, skipped)
     if waiting := sorted(path for path in skipped if base.files.get(path) != ours.files.get(path)):
         notes.append(f"Not updated: {name_some(waiting)}.")
-    ours.take_files(base, skipped)
+    ours.take_files(started, skipped)
     if session.kind == "virtual" and target.root and not waiting:
         ours.head = target.head._replace(branch=None)  # a flush to a new branch starts at this commit
     # Check references now. Once the base has advanced, a later merge cannot tell that a new use and a removal came from
@@ -149,7 +184,23 @@ def _plan_update(
     check_merged_tree(ctx, workspace, trees, MergedTree(merged.tree, applied + _keep_theirs(merged, skipped)), gates)
     obstacles = [f"{conflict.path}: {conflict.reason}." for conflict in gates.open]
     incoming = compare_files(trees.theirs.files, merged.tree.files)
-    return _Update(ours, ours.revision != base.revision, merged.tree, incoming, skipped, obstacles, notes)
+    resolved = {one.path: one for one in move.auto_resolved} if move else {}
+    resolved |= {one.path: one for one in merger.auto_resolved if one.path not in skipped}
+    has_advanced = ours.revision != started.revision
+    return _Update(
+        ours, has_advanced, merged.tree, incoming, skipped, obstacles, notes, large_files, [*resolved.values()]
+    )
+
+
+def _refuse_objections(trees: Three[Tree], conflicted: list[TrackedFile]) -> None:
+    """Raise Conflict for a file that git merges, but to which Cortex's checks object."""
+    refused = [
+        str(file.path)
+        for file in conflicted
+        if try_git_merge(Three(*map(read_available, trees, file.places))) is not None
+    ]
+    if refused:
+        raise make_commit_conflict(refused)
 
 
 def _write_update(

@@ -79,9 +79,9 @@ def extend_session(ctx: JobContext, job: jobs.ExtendSession) -> results.SessionD
 def update_session(ctx: JobContext, job: jobs.UpdateSession) -> results.SessionDetails:
     with opening.open_session(ctx, job) as (workspace, session):
         session_guards.require_running(session)
-        return opening.describe_session(
-            workspace, session, following.update_from_target(ctx, workspace, session) + warn_of_links(session)
-        )
+        outcome = following.update_from_target(ctx, workspace, session)
+        details = opening.describe_session(workspace, session, outcome.notes + warn_of_links(session))
+        return replace(details, auto_resolved=outcome.auto_resolved)
 
 
 def preview_merge(ctx: JobContext, job: jobs.PreviewMerge) -> results.SessionMerge:
@@ -130,9 +130,9 @@ def _describe_status(
     if session and (outside := [file.path for file in files if not session_guards.may_write(session, file.path)]):
         notes.append(f"These files are outside its write globs and will not be merged: {name_some(outside)}.")
     if session and (submodules := find_changed_submodules(trees)):
-        notes.append(f"Submodules at another commit, which will not merge: {name_some(list(submodules))}.")
+        notes.append(f"Submodules at another commit, which merge only as commits: {name_some(list(submodules))}.")
     if untracked := list_untracked(workspace, trees):
-        notes.append(f"Removed from git but not from disk, which will not merge: {name_some(untracked)}.")
+        notes.append(f"Removed from git but not from disk, which merges only as a commit: {name_some(untracked)}.")
     notes += warn_of_links(session) + [DONE_NOTE] * ending.is_done(workspace, session) if session else []
     notes += sides.describe_removal(workspace, session, tree) if session else []
     return replace(status, collisions=collisions[:limit], omitted=status.omitted + len(collisions[limit:]), notes=notes)

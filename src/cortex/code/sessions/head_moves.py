@@ -1,18 +1,26 @@
 """Moving a session's branch onto its target's commits. The caller writes the files."""
 
 import os
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from cortex.base.plurals import format_count
 from cortex.base.system.name_folding import find_fold
 from cortex.code.context import JobContext
+from cortex.code.journal import targets
 from cortex.code.journal.index_spelling import unstage_respellings
+from cortex.code.journal.large_files import LargeFile, read_stamp
+from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
 from cortex.code.model import CodeSession
 from cortex.code.sessions import history, sides
+from cortex.code.sessions.commits import listing
 from cortex.code.sessions.copied_work import CommittedCopies
 from cortex.code.sessions.landing import OWN_COMMITS_MAX, read_commit_changes
+from cortex.code.sessions.passed_paths import select_uncommitted
 from cortex.code.sessions.replaying import CommitWriter
+from cortex.code.sessions.selection import is_copy_of_target
+from cortex.code.sessions.undone_work import has_edit, is_ancestor
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
@@ -36,6 +44,7 @@ class HeadMove(NamedTuple):
     changes: list[PathChange]
     note: str
     cleaned: str | None = None
+    auto_resolved: Sequence[AutoResolution] = ()
 
     def check(self) -> None:
         """Raise Conflict if git's index has staged changes that the move would overwrite."""
@@ -105,12 +114,66 @@ def plan_move(
         note = f"Merged {name} into its branch, since a rebase would rewrite pushed commits or merges."
     else:
         pairs = [(commit, parent) for commit, parent in commits]
-        new = writer.rebase(pairs, aimed, copies.cleaned)
-        note = f"Rebased {format_count(len(pairs), 'commit')} onto {name}." if pairs else f"Moved its branch to {name}."
+        picks = _choose_picks(workspace, session, tree, target, pairs)
+        new = writer.rebase(picks, aimed, copies.cleaned)
+        note = f"Rebased {format_count(len(picks), 'commit')} onto {name}." if picks else f"Moved its branch to {name}."
         if pairs and copies.cleaned:
             cleaned = writer.rebase(pairs, pairs[0][1], copies.cleaned)
             note += f" Took your earlier uncommitted work out of its commits: {name_some(sorted(copies.separable))}."
-    return HeadMove(git, own, new, read_commit_changes(git, [(new, own)]).get(new, []), note, cleaned)
+    return HeadMove(
+        git, own, new, read_commit_changes(git, [(new, own)]).get(new, []), note, cleaned, writer.auto_resolved
+    )
+
+
+def plan_large_files(workspace: Workspace, trees: sides.SessionSides, move: HeadMove) -> list[LargeFile]:
+    """Return the large files that the move changes and that can be copied from the target, which needs no filter."""
+    _, tree, target = trees
+    assert isinstance(target, DiskTree)
+    root = move.git.root
+    aimed = workspace.trees.open_commit(target.head.commit).files
+    large = {
+        one.path: LargeFile(one.path, str(target.root / one.path) if one.new else None, read_stamp(root, one.path))
+        for one in move.changes
+        if one.new == aimed.get(one.path) and (one.new is None or one.path in target.files)
+        if sides.is_oversized(tree, one.path) or sides.is_oversized(target, one.path)
+    }
+    edited = select_uncommitted(workspace, tree, large)
+    for path in large:
+        if path not in tree.files:
+            is_changed = targets.find_obstacle(root, path, ()) is not None
+        else:
+            is_changed = targets.read_file(root, path, target.algorithm)[0] != tree.files[path]
+        if is_changed:
+            edited.add(path)
+    # An interrupted update may have copied a file already.
+    blocked = {path for path in edited if not is_copy_of_target(trees, path)}
+    blocked |= select_uncommitted(workspace, target, large)
+    return [file for path, file in large.items() if path not in blocked]
+
+
+def _choose_picks(
+    workspace: Workspace, session: CodeSession, tree: DiskTree, target: DiskTree, pairs: list[tuple[str, str]]
+) -> list[tuple[str, str]]:
+    """Return the commits to replay, each with the commit to compare it with.
+
+    Commits that the target cherry-picked are skipped. If the target has a commit that the session has since amended,
+    only the amendment is replayed. `git rebase` would bring back the lines that it removed.
+    """
+    git = tree.git
+    assert git is not None
+    tip = str(tree.head.commit)
+    aimed = workspace.trees.open_commit(target.head.commit)
+    missing = listing.list_missing(git, tip, aimed.head.commit)
+    picked = listing.select_picked(git, missing, tip, str(aimed.head.commit))
+    started = sides.get_base_row(workspace, session).commit
+    parents = {commit: parent for commit, parent in pairs if commit not in picked}
+    amended = listing.find_amended(git, sides.make_work_line(tree.root, tree.head.branch), missing, started)
+    for commit, versions in amended.items():
+        for version in versions:
+            is_contained = version.changes and all(has_edit(aimed, change) for change in version.changes)
+            if commit not in picked and (is_contained or is_ancestor(workspace, version.id, aimed.head.commit)):
+                parents[commit] = version.id
+    return [(commit.id, parents[commit.id]) for commit in missing if commit.id in parents]
 
 
 def _find_rewritten_start(workspace: Workspace, session: CodeSession, tree: DiskTree, target: DiskTree) -> list[str]:

@@ -12,7 +12,7 @@ from cortex.errors import Unavailable
 
 _CACHED_ANSWERS = 512
 _CACHED_OUTLINES = 64
-_REFLOG_ENTRIES_MAX = 1_000
+REFLOG_ENTRIES_MAX = 1_000
 # No path starts with a slash. The other options undo what a user may have configured for `git log`.
 _OUTLINE = (
     *("-c", "log.diffMerges=separate", "-c", "log.showRoot=true", "log", "--format=/%P", "--name-only", "-z", "-m"),
@@ -90,7 +90,7 @@ def find_shared_commit(git: Git, one: str, *others: str) -> str | None:
 @lru_cache(_CACHED_ANSWERS)
 def list_local_commits(git: Git, line: WorkLine, _head: str) -> tuple[LocalCommit, ...] | None:
     """Return the commits that were created in a worktree, newest first, or None if git keeps no reflog for it."""
-    options = ("--walk-reflogs", "--ignore-missing", f"--max-count={_REFLOG_ENTRIES_MAX}", "--format=%H %gs")
+    options = ("--walk-reflogs", "--ignore-missing", f"--max-count={REFLOG_ENTRIES_MAX}", "--format=%H %gs")
     entries = [
         entry.partition(" ")
         for reflog in line.reflogs

@@ -16,6 +16,7 @@ from cortex.errors import TooLarge
 OWN_COMMITS_MAX = 200
 LANDED_COMMITS_MAX = 1_000
 _LINE_MERGES_MAX = 500
+_DIFF = ("diff-tree", "-r", "-z", "--raw", "--no-renames", "--no-abbrev", "--ignore-submodules=none")
 
 _Files: TypeAlias = Mapping[str, FileEntry | None]
 
@@ -51,11 +52,21 @@ def find_landed_commit(git: Git, start: str, commit: str, tip: str) -> str | Non
     return landed
 
 
-def read_commit_changes(git: Git, pairs: Iterable[tuple[str, str]]) -> dict[str, list[PathChange]]:
+def read_commit_changes(git: Git, pairs: Iterable[tuple[str, str | None]]) -> dict[str, list[PathChange]]:
     """Compare each commit with an older one. Unlike a tree, the changes include submodules and any file name."""
-    request = "".join(f"{commit} {older}\n" for commit, older in pairs).encode()
-    options = ("--stdin", "-r", "-z", "--raw", "--no-renames", "--no-abbrev", "--ignore-submodules=none")
-    fields = iter(git.run("diff-tree", *options, stdin=request).split("\0")[:-1] if request else ())
+    request = "".join(f"{commit} {older}\n" if older else f"{commit}\n" for commit, older in pairs).encode()
+    return _parse_changes(git.run(*_DIFF, "--root", "--stdin", stdin=request)) if request else {}
+
+
+def read_tree_changes(git: Git, old: str, new: str) -> list[PathChange]:
+    """Compare two git trees or commits, like `read_commit_changes`."""
+    if old == new:
+        return []
+    return _parse_changes(f"{new}\0" + git.run(*_DIFF, old, new, "--"))[new]
+
+
+def _parse_changes(listing: str) -> dict[str, list[PathChange]]:
+    fields = iter(listing.split("\0")[:-1])
     changes: dict[str, list[PathChange]] = {}
     current: list[PathChange] = []
     for field in fields:

@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from cortex.code.merge.deadline import limit_time
-from cortex.code.merge.diff import includes_edits, merge_lines, merge_sequences, split_lines
+from cortex.code.merge.diff import includes_edits, is_ambiguous, merge_lines, merge_sequences, split_lines
 from cortex.code.merge.versions import Three
 
 _SECONDS_MAX = 2
@@ -14,7 +14,24 @@ def try_merge_lines(texts: Three[bytes | None]) -> bytes | None:
     base, ours, theirs = texts
     if base is not None and ours is not None and theirs is not None:
         with suppress(TimeoutError), limit_time(_SECONDS_MAX):
-            return merge_lines(Three(base, ours, theirs))
+            versions = Three(base, ours, theirs)
+            merged = merge_lines(versions)
+            if merged is None and is_ambiguous(versions):
+                return try_git_merge(texts)
+            return merged
+    return None
+
+
+def try_git_merge(texts: Three[bytes | None]) -> bytes | None:
+    """Return git's merge of three versions, or None if one is missing or git has no single result."""
+    from cortex.code.merge.git_merge import merge_with_git
+
+    base, ours, theirs = texts
+    if base is not None and ours is not None and theirs is not None:
+        with suppress(OSError):
+            by_git = merge_with_git(Three(base, ours, theirs))
+            if by_git and len(by_git.results) == 1:
+                return by_git.results[0]
     return None
 
 

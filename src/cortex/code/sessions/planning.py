@@ -5,6 +5,7 @@ from contextlib import closing
 from typing import NamedTuple
 
 from cortex.code.context import JobContext
+from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.contents import ContentMerger
 from cortex.code.merge.worktree.decisions import MergeDecisions, show_files
@@ -15,9 +16,11 @@ from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.merge.worktree.trees import merge_trees, overwrite_tree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, sides
+from cortex.code.sessions.passed_paths import PassedPaths, find_passed_paths
 from cortex.code.sessions.selection import SelectedChanges, select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import find_ignored_clashes, list_untracked
+from cortex.code.sessions.undone_work import find_shared_edits, has_edit
 from cortex.code.sessions.unfinished import check_markers, require_finished
 from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
@@ -41,13 +44,23 @@ class MergePlan(NamedTuple):
     overwritten: list[str]
     notes: list[str]
     added_to_git: list[str]
+    # The base with the session's edits that the target already got.
+    base: Tree
+    passed: PassedPaths
+    auto_resolved: list[AutoResolution]
 
 
 def plan_merge(
-    ctx: JobContext, workspace: Workspace, session: CodeSession, into: Tree | None, decisions: MergeDecisions
+    ctx: JobContext,
+    workspace: Workspace,
+    session: CodeSession,
+    into: Tree | None,
+    decisions: MergeDecisions,
+    *,
+    with_commits: bool = False,
 ) -> MergePlan:
     opened = sides.open_sides(workspace, session, into)
-    base, tree = flush_marks.advance_base(workspace, session, opened), opened.tree
+    tree = opened.tree
     target = into or require_target(session, opened.target)
     if target is tree:
         raise Invalid("a session cannot be merged into itself", "name another tree")
@@ -58,31 +71,53 @@ def plan_merge(
     sides.require_current(session, tree, "merge")
     for side in (tree, target):
         require_finished(side, "merge")
-    selected = select_changes(workspace, opened, sides.list_changes(workspace, base, tree))
-    if not any(selected):
+    passed = find_passed_paths(workspace, session, opened) if with_commits else PassedPaths()
+    shared = find_shared_edits(workspace, session, opened)
+    flushed = flush_marks.advance_base(workspace, session, opened)
+    base, unfit = shared.add_to(workspace, flushed)
+    shared_base = base if flushed is opened.base else shared.add_to(workspace, opened.base)[0]
+    changes = [change for change in sides.list_changes(workspace, base, tree) if not passed.covers(change.path)]
+    selected = select_changes(workspace, opened, changes)
+    if not (any(selected) or any(passed)):
         sides.require_known_work(workspace, session, tree)
     changes = _drop_ignored_clashes(target, _decide_changes(workspace, session, opened, selected, decisions), decisions)
-    notes = sides.describe_removal(workspace, session, tree)
+    notes = sides.describe_removal(workspace, session, tree) + shared.warnings
     check_markers(opened._replace(base=base), changes, decisions)
-    _check_git_index(workspace, opened, decisions)
+    _check_git_index(workspace, opened, passed, decisions)
     incoming = sides.list_changes(workspace, base, target)
     ours, theirs = sides.build_side(base, target, incoming), sides.build_side(base, tree, changes)
     _add_sparse_files(workspace, target, ours, changes)
     if session.isolation == "serializable":
         _check_reads(workspace, session, Three(base, _add_pulled(workspace, session, opened, ours), theirs), decisions)
     if session.folder:
-        base = _protect_uncommitted(workspace, Three(base, ours, theirs), changes, decisions)
+        base = _protect_uncommitted(workspace, Three(base, ours, theirs), flushed, decisions)
     trees = Three(base, ours, theirs)
+    overwritten: list[str] = []
+    auto_resolved: list[AutoResolution] = []
     if decisions.strategy == "force":
         merged, overwritten = overwrite_tree(trees)
     else:
-        merged, overwritten = _merge_and_check(ctx, workspace, trees, decisions, notes), []
+        merged, auto_resolved = _merge_and_check(ctx, workspace, trees, decisions, notes)
+    _check_undone(trees, merged, [one for one in unfit if not passed.covers(one.path)], decisions)
     notes += _check_pulled_commits(workspace, session, opened, decisions, overwritten)
     changes = compare_files(ours.files, merged.files)
     result = sides.build_side(target, merged, changes)
     added = [path for path in selected.added_to_git if session_guards.may_write(session, path)]
     return MergePlan(
-        session, opened, target, target.revision, theirs, result, changes, decisions, overwritten, notes, added
+        session,
+        opened,
+        target,
+        target.revision,
+        theirs,
+        result,
+        changes,
+        decisions,
+        overwritten,
+        notes,
+        added,
+        shared_base,
+        passed,
+        auto_resolved,
     )
 
 
@@ -112,14 +147,24 @@ def list_writes(result: Tree, changes: Iterable[PathChange]) -> list[FileWrite]:
 
 def _merge_and_check(
     ctx: JobContext, workspace: Workspace, trees: Three[Tree], decisions: MergeDecisions, notes: list[str]
-) -> DraftTree:
+) -> tuple[DraftTree, list[AutoResolution]]:
     with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
         merger = ContentMerger(workspace, trees, files, decisions)
         merged = merge_trees(merger)
     notes += merger.warnings
     if not any(file.is_conflicted for file in merged.files):
         check_merged_tree(ctx, workspace, trees, merged, decisions)
-    return merged.tree
+    return merged.tree, merger.auto_resolved
+
+
+def _check_undone(trees: Three[Tree], merged: Tree, undone: list[PathChange], decisions: MergeDecisions) -> None:
+    """Add a conflict for each file in which the result would keep an edit that the session has undone."""
+    known = {conflict.path for conflict in decisions.open + decisions.resolved}
+    for path in sorted({change.path for change in undone if has_edit(merged, change)} - known):
+        reason = "the target has an edit that the session later undid; undo it in the target too, or accept to keep it"
+        decisions.decide(
+            path, "undone", reason, merged.files.get(path), choices=("accept",), **show_files(trees, [path] * 3)
+        )
 
 
 def _drop_ignored_clashes(target: Tree, changes: list[PathChange], decisions: MergeDecisions) -> list[PathChange]:
@@ -185,7 +230,7 @@ def _decide_changes(
         reason = "git does not track this secrets file; change it in the target yourself, or leave it out with ours"
         decisions.decide(change.path, "secret", reason, change, choices=("ours",))
     for change in selected.unreadable:
-        reason = "the file is too large or no longer stored; copy it to the target yourself, or leave it out"
+        reason = "the file is too large or no longer stored; commit it and merge with --commit, or leave it out"
         decisions.decide(change.path, "unreadable", reason, change, choices=("ours",))
     changes, unconfirmed = [], set(sides.list_unconfirmed(workspace, session, trees.tree))
     for change in selected.carried:
@@ -201,14 +246,18 @@ def _decide_changes(
     return changes
 
 
-def _check_git_index(workspace: Workspace, trees: sides.SessionSides, decisions: MergeDecisions) -> None:
+def _check_git_index(
+    workspace: Workspace, trees: sides.SessionSides, passed: PassedPaths, decisions: MergeDecisions
+) -> None:
     """Add conflicts for changes that would alter entries in the target's git index, which may hold staged work."""
     for path, commit in find_changed_submodules(trees).items():
+        if path in passed.submodules:
+            continue
         change = f"set this submodule to {commit[:12]}" if commit else "removed this submodule"
-        reason = f"the session {change}; do the same in the target with git, or leave it out with ours"
+        reason = f"the session {change}; commit that and merge with --commit, or leave it out with ours"
         decisions.decide(path, "submodule", reason, commit, choices=("ours",))
-    for path in list_untracked(workspace, trees):
-        reason = "the session stopped tracking this file; run `git rm --cached` in the target, or keep it with ours"
+    for path in sorted(set(list_untracked(workspace, trees)) - passed.untracked):
+        reason = "the session stopped tracking this file; commit that and merge with --commit, or keep it with ours"
         decisions.decide(path, "untracked", reason, None, choices=("ours",))
 
 
@@ -235,20 +284,22 @@ def _check_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree],
         decisions.decide(path, "stale_read", reason, trees.ours.files.get(path), choices=("accept",), **texts)
 
 
-def _protect_uncommitted(
-    workspace: Workspace, trees: Three[Tree], changes: list[PathChange], decisions: MergeDecisions
-) -> Tree:
-    """Add a conflict for each file in which the session undid uncommitted work of the target.
+def _protect_uncommitted(workspace: Workspace, trees: Three[Tree], started: Tree, decisions: MergeDecisions) -> Tree:
+    """Add a conflict for each file in which the session undid uncommitted work, which the base `started` has.
 
     Return a new base in which that work appears as the target's change, so that the merge keeps it.
     """
     base, committed = DraftTree(trees.base), workspace.trees.open_commit(trees.base.head.commit)
-    discarded = sides.list_discarded(workspace, trees.base, trees.theirs, changes)
-    renamed = find_renames(trees.base, trees.theirs, changes) if discarded else {}
+    changes = compare_files(started.files, trees.theirs.files)
+    discarded = sides.list_discarded(workspace, started, trees.theirs, changes)
+    renamed = find_renames(started, trees.theirs, changes) if discarded else {}
     for path in discarded:
         entries = [tree.files.get(path) for tree in trees]
         if path not in renamed and entries[1] != entries[2]:
-            reason = "the session undid uncommitted work of the target, perhaps by git stash or reset; ours keeps it"
+            reason = (
+                "the session undid uncommitted work that the target has, perhaps by git stash or reset; "
+                "ours keeps that work, and theirs removes it"
+            )
             resolution = decisions.decide(path, "discarded", reason, entries, **show_files(trees, [path] * 3))
             if resolution is None or resolution.choice == "ours":
                 base.take_files(committed, [path])

@@ -101,6 +101,7 @@ def describe_plan(workspace: Workspace, plan: MergePlan, limit: int, top: str = 
         [one if one.path == top else one.abridge(TEXT_CHARS_MAX) for one in group if is_at_or_below(one.path, top)]
         for group in (decisions.open, decisions.resolved)
     )
+    auto_resolved = [one for one in plan.auto_resolved if is_at_or_below(one.path, top)]
     return SessionMerge(
         workspace=workspace.record.name,
         session=plan.session,
@@ -113,8 +114,9 @@ def describe_plan(workspace: Workspace, plan: MergePlan, limit: int, top: str = 
         conflicts=conflicts[:limit],
         open_conflicts=len(decisions.open),
         resolved=resolved[:limit],
+        auto_resolved=auto_resolved[:limit],
         stale=decisions.list_stale()[:limit],
-        omitted=sum(len(items[limit:]) for items in (files, conflicts, resolved)),
+        omitted=sum(len(items[limit:]) for items in (files, conflicts, resolved, auto_resolved)),
         notes=plan.notes + [f"Overwrites the target's changes to {path}." for path in plan.overwritten[:limit]],
     )
 

@@ -5,6 +5,7 @@ from typing import Literal, TypeAlias
 from msgspec import Struct
 
 from cortex.code.answers.results import ChangedUnit
+from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.model import TreeConflict
 from cortex.code.model import (
     CodeSession,
@@ -23,6 +24,7 @@ class SessionDetails(Struct, frozen=True, kw_only=True):
     workspace: str
     session: CodeSession
     merges: list[SessionMergeRecord] = []
+    auto_resolved: list[AutoResolution] = []
     notes: list[str] = []
 
 
@@ -92,6 +94,7 @@ class SessionMerge(Struct, frozen=True, kw_only=True):
 
     `files` are the changes that take the target from `target_revision` to `result_revision`. `conflicts` lists the open
     conflicts. `stale` lists decisions that no longer apply, because a side has since changed those lines.
+    `auto_resolved` has the lines that Cortex merged where git would have stopped.
 
     `warnings` repeats the collisions and notes to read before merging. If `committed`, the work is on `branch` as
     `commits`. `commit_failure` has the output of a git hook or signing program that refused a commit.
@@ -110,6 +113,7 @@ class SessionMerge(Struct, frozen=True, kw_only=True):
     conflicts: list[TreeConflict] = []
     open_conflicts: int = 0
     resolved: list[TreeConflict] = []
+    auto_resolved: list[AutoResolution] = []
     stale: list[ConflictResolution] = []
     collisions: list[SessionCollision] = []
     check: MergeCheck | None = None

@@ -82,14 +82,14 @@ def _list_secrets_files(workspace: Workspace, row: StoredTree, tree: Tree) -> No
     """Add the blob ids of uncommitted secrets files to a snapshot. A merge uses them to see which side changed one."""
     listed = Tree("", "", "virtual", tree.read_blob)
     listed.replace_files(dict(workspace.store.read_listing(row.base)))
-    listed.apply([change for change in compare_files(listed.files, tree.files) if not _is_oversized(tree, change.path)])
+    listed.apply([change for change in compare_files(listed.files, tree.files) if not is_oversized(tree, change.path)])
     store_listing(workspace.work_db, listed)
     # Some of this listing's content is not stored. Clear the origin revision, so that no fork reuses the listing.
     update = "UPDATE tree SET base = ?1, revision = ?1, origin_revision = NULL WHERE id = ?2"
     workspace.work_db.execute(update, (listed.revision, row.id))
 
 
-def _is_oversized(tree: Tree, path: str) -> bool:
+def is_oversized(tree: Tree, path: str) -> bool:
     try:
         tree.read(path)
     except (NotFound, TooLarge) as error:

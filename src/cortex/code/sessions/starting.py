@@ -20,6 +20,7 @@ from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files, select_still_ignored
 from cortex.code.sessions.results import SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
+from cortex.code.sessions.undone_work import continue_base
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.filtered_files import select_checked_out
@@ -182,6 +183,8 @@ def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tr
     base = workspace.merge_base(tree, target)
     if base is None or target is tree:
         raise Invalid(f"{tree.name} did not branch off {target.name}", "choose another target with `into`")
+    if earlier:
+        base = continue_base(workspace, earlier, sides.SessionSides(base, tree, target))
     name = _choose_name(workspace, job.name, re.sub(r"[^A-Za-z0-9_]+", "-", tree.name).strip("-_")[:64])
     draft = _draft_session(ctx, workspace, job, name, target)
     return _insert_with_base(

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from cortex.base.plurals import format_count
 from cortex.base.quoting import flatten, format_label, quote
+from cortex.code.merge.resolution import format_auto_resolved
 from cortex.code.merge.worktree.model import TreeConflict
 from cortex.code.model import CodeSession
 from cortex.code.sessions import results
@@ -43,6 +44,7 @@ def format_details(details: results.SessionDetails) -> Iterator[str]:
             f"    {quote_path(one.path)}: {one.choice}, by {format_label(one.author)}" for one in merge.decisions
         )
         yield from (f"    {quote_path(path)}: overwritten" for path in merge.overwritten)
+    yield from format_auto_resolved(details.auto_resolved)
     yield from map(flatten, details.notes)
 
 
@@ -94,6 +96,7 @@ def format_merge(merge: results.SessionMerge) -> Iterator[str]:
         strategy = " --strategy manual" * (merge.strategy == "manual")
         yield f"Decide each: cortex session resolve {merge.session.name} ID --take CHOICE (or --text LINES){strategy}"
     yield from (f"Resolved {one.id} in {quote_path(one.path)}: {one.resolution}" for one in merge.resolved)
+    yield from format_auto_resolved(merge.auto_resolved)
     yield from (f"The decision on {one.conflict} in {quote_path(one.path)} no longer applies." for one in merge.stale)
     yield from _format_collisions([one for one in merge.collisions if f"{one.message}." not in merge.warnings])
     if merge.commit_failure:
@@ -136,6 +139,7 @@ def shorten_report(report: Report, fits: Callable[[Report], bool]) -> Report:
             lists["conflicts"] = [conflict.abridge(chars) for conflict in report.conflicts]
             lists["resolved"] = [conflict.abridge(0) for conflict in report.resolved]
             lists["warnings"], lists["commits"] = report.warnings, report.commits
+            lists["auto_resolved"] = report.auto_resolved
             if report.commit_failure:
                 shorter = replace(shorter, commit_failure=report.commit_failure[-chars:])
             if report.check:

@@ -1,16 +1,23 @@
 """The effect of new commits on the target's files and git index, which also hold the user's own work."""
 
 import os
+from contextlib import closing
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
+from cortex.code.commands.scratch import export_files
 from cortex.code.journal import targets
 from cortex.code.journal.branch_moves import read_index
+from cortex.code.journal.large_files import LargeFile, read_stamp, sync_file
 from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.sessions.commits.final_files import make_entangled_error
 from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
 from cortex.code.sessions.commits.versions import VersionMerger
+from cortex.code.sessions.folders import have_same_content
+from cortex.code.sessions.passed_paths import select_uncommitted
 from cortex.code.sessions.planning import MergePlan
+from cortex.code.sessions.sides import list_sparse_files
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
@@ -18,13 +25,14 @@ from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import SUBMODULE, FileEntry, PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing.disk import check_destinations
 from cortex.errors import Conflict, TooLarge
 
 REFRESH_INDEX = ("-c", f"core.hooksPath={os.devnull}", "update-index", "-q", "--unmerged", "--refresh")
 
 
 class HookEdit(NamedTuple):
-    """A file that a hook changed in the commits."""
+    """A file that the commits have in another version than planned, because of a hook or of git's replay."""
 
     path: str
     planned: FileEntry | None
@@ -78,7 +86,7 @@ def dismiss_uncommitted_conflicts(workspace: Workspace, plan: MergePlan, checkou
 def add_hook_edits(
     merger: VersionMerger, repository: ScratchRepository, plan: MergePlan, edits: list[HookEdit], tip: str | None
 ) -> MergePlan:
-    """Apply the changes of hooks to the result too, so that the checkout matches the commits."""
+    """Apply the changes of git and its hooks to the result too, so that the checkout matches the commits."""
     checkout = plan.target
     assert isinstance(checkout, DiskTree)
     edits = [edit for edit in edits if edit.path in plan.result.files or not checkout.is_hidden(edit.path)]
@@ -86,7 +94,7 @@ def add_hook_edits(
     merged = {edit.path: merger.merge(edit.path, edit.planned, current[edit.path], edit.committed) for edit in edits}
     if clashing := [path for path, version in merged.items() if not version.is_clean]:
         raise Conflict(
-            f"cannot commit: a git hook changed {name_some(clashing)}, where the target has uncommitted work",
+            f"cannot commit: git or a hook changed {name_some(clashing)}, where the target has uncommitted work",
             "commit or stash that work first; nothing was changed",
         )
     result = DraftTree(plan.result)
@@ -95,15 +103,61 @@ def add_hook_edits(
     return plan._replace(result=result, changes=compare_files(checkout.files, result.files))
 
 
-def build_branch_tree(workspace: Workspace, repository: ScratchRepository, plan: MergePlan, tip: str | None) -> Tree:
-    """Return the files of the commit `tip` as a checkout would have them."""
-    checkout, tree = plan.target, DraftTree(plan.target)
-    committed: dict[str, FileEntry | None] = {change.path: change.old for change in workspace.changes(checkout)}
-    committed |= {change.path: change.new for change in repository.list_changes(checkout.head.commit, str(tip))}
-    files = {path: entry for path, entry in committed.items() if entry is None or entry.mode != SUBMODULE}
-    for path in _put_stored(repository, tree, files, tip):
-        tree.remove_file(path)
-    return tree
+def export_commit(repository: ScratchRepository, plan: MergePlan, tip: str, folder: Path) -> list[str]:
+    """Check out a commit in `folder`, with the submodules that are on this machine. Return the paths left out."""
+    files = {change.path: change.new for change in repository.list_changes(None, tip) if change.new}
+    sparse = list_sparse_files(plan.target) - plan.result.files.keys()
+    repository.export_files(tip, files.keys() - sparse, folder)
+    worktrees = [tree.git for tree in (plan.target, plan.trees.tree) if isinstance(tree, DiskTree) and tree.git]
+    left_out = []
+    for path, entry in files.items():
+        if entry.mode != SUBMODULE or path in sparse:
+            continue
+        clones = (git.open_submodule(path) for git in worktrees)
+        clone = next((one for one in clones if one and one.find_commit(entry.blob)), None)
+        if clone is None:
+            left_out.append(path)
+            continue
+        with closing(clone):
+            inner = Tree("", path, "commit", clone.read_blob)
+            inner.replace_files({f"{path}/{name}": one for name, one in clone.list_commit(entry.blob).items()})
+            left_out += export_files(folder, inner.files, inner.read)
+    return left_out
+
+
+def stage_large_files(
+    workspace: Workspace, repository: ScratchRepository, plan: MergePlan, changes: list[PathChange], tip: str
+) -> list[LargeFile]:
+    """Check out large files in the scratch folder. Raises Conflict if they would replace uncommitted work."""
+    checkout = plan.target
+    assert isinstance(checkout, DiskTree)
+    changes = [one for one in changes if one.path in checkout.files or not checkout.is_hidden(one.path)]
+    if not changes:
+        return []
+    root = checkout.root
+    check_destinations(workspace, root, changes)
+    stamps = {change.path: read_stamp(root, change.path) for change in changes}
+    # This comes after the stamps, so that no edit goes unnoticed by both.
+    entangled = {
+        path
+        for path in stamps.keys() & checkout.files.keys()
+        if targets.read_file(root, path, checkout.algorithm)[0] != checkout.files[path]
+    }
+    entangled |= select_uncommitted(workspace, checkout, stamps)
+    folder = repository.folder / "large"
+    repository.export_files(tip, (change.path for change in changes if change.new), folder)
+    files = []
+    for change in changes:
+        path = change.path
+        if change.new:
+            sync_file(folder / path)
+        is_blocked = change.old is None and targets.find_obstacle(root, path, ())
+        if is_blocked and not have_same_content(root / path, folder / path):
+            entangled.add(path)
+        files.append(LargeFile(path, str(folder / path) if change.new else None, stamps[path]))
+    if entangled:
+        raise make_entangled_error(sorted(entangled), "uncommitted")
+    return files
 
 
 def plan_index(merger: VersionMerger, repository: ScratchRepository, old: str | None, new: str) -> list[PathChange]:

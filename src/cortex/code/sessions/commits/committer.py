@@ -1,13 +1,12 @@
 """The steps of a merge that creates commits: drafting them, running git's hooks, and moving the branch."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
-from functools import partial
-from typing import NamedTuple, TypeAlias
+from pathlib import Path
+from typing import Protocol
 
 from msgspec.structs import replace
 
-from cortex.base.quoting import quote
 from cortex.base.system.invocation import ENVIRON
 from cortex.code.context import JobContext
 from cortex.code.journal import branch_moves
@@ -16,42 +15,26 @@ from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.commits import checkouts, hooks, listing
-from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits
-from cortex.code.sessions.commits.final_files import CommitTrees, compute_final_files, store_sides
-from cortex.code.sessions.commits.listing import OwnCommit
 from cortex.code.sessions.commits.pushing import advise_on_push
 from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
+from cortex.code.sessions.commits.series import Series, SeriesDrafter, name_commit
 from cortex.code.sessions.commits.versions import VersionMerger
 from cortex.code.sessions.jobs import MergeSession
 from cortex.code.sessions.planning import MergePlan, require_target
 from cortex.code.sessions.results import SessionMerge
 from cortex.code.sessions.unfinished import require_finished
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
-from cortex.code.trees.model import SUBMODULE, compare_files, name_some
+from cortex.code.trees.model import SUBMODULE, PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
-from cortex.code.versions.secret_files import is_secret_file
-from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
-from cortex.code.writing.batch import FOLLOW_CAUSE
-from cortex.errors import Conflict, Forbidden, Invalid, TooLarge, Unavailable
+from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
 
-_SUBJECT_CHARS_MAX = 60
-
-_PlanInto: TypeAlias = Callable[[Tree | None], MergePlan]
+_REVISION_CHARS = 16
 
 
-class _Series(NamedTuple):
-    """The commits to create on `start`. `inputs` has everything that they were derived from."""
-
-    inputs: object
-    start: str | None
-    drafts: list[DraftCommit]
-    final: Entries
-    notes: list[str]
-    # True if a commit is left out because an earlier merge or flush wrote its changes without committing them.
-    is_incomplete: bool
+class _PlanInto(Protocol):
+    def __call__(self, into: Tree | None, *, with_commits: bool = False) -> MergePlan: ...
 
 
 def wants_commits(ctx: JobContext, job: MergeSession) -> bool:
@@ -75,7 +58,9 @@ class Committer:
         self._ctx, self._job = ctx, job
         self._environ = hooks.select_environment(ctx.caller.environ or ENVIRON)
         self._repository: ScratchRepository | None = None
-        self._series: _Series | None = None
+        self._series: Series | None = None
+        # Everything that the series was derived from.
+        self._inputs: object = None
         self._created: hooks.CreatedCommits | None = None
         self._undecided: set[str] = set()
         # The plan before pulled commits and the changes of hooks are added to it.
@@ -109,7 +94,7 @@ class Committer:
                 raise Invalid(f"cannot commit: {checkout.name} is not a git worktree", "merge without commits")
             plan = plan_into(into)
             return plan._replace(notes=[*plan.notes, "Nothing is committed, since the target is not a git worktree."])
-        plan = self._plan_with_pulled(workspace, trees.tree, checkout, plan_into) or plan_into(into)
+        plan = self._plan_with_pulled(workspace, trees.tree, checkout, plan_into) or plan_into(into, with_commits=True)
         if self._job.branch:
             self._undecided = checkouts.dismiss_uncommitted_conflicts(workspace, plan, checkout)
         self._own_plan = plan
@@ -123,18 +108,19 @@ class Committer:
         changed = {change.path for change in compare_files(own.trees.base.files, own.offered.files)}
         inputs = (
             (checkout.head, own.target.head, own.trees.tree.head, own.trees.base.revision, own.offered.revision),
-            (own.changes, {path: own.target.files.get(path) for path in changed}, self._undecided),
+            (own.changes, {path: own.target.files.get(path) for path in changed}, self._undecided, own.passed),
         )
         self._open_repository(workspace, checkout)
         with self._open_merger(workspace) as merger:
-            if self._series is None or self._series.inputs != inputs:
+            if self._series is None or self._inputs != inputs:
                 self._series, self._created = None, None
-                self._series = self._draft_series(workspace, merger, own, checkout, inputs)
+                self._series = self._draft_series(workspace, merger, own, checkout)
+                self._inputs = inputs
                 self._created = None if self._series.drafts else hooks.CreatedCommits([])
-            edits = self._list_hook_edits(workspace)
+            edits = self._list_edits(workspace, self._series.planned)
             if edits and self._job.expected_result:
-                message = f"the result is not the expected one: git hooks changed {_name_edits(edits)}"
-                raise Conflict(message, "run the hooks in the session, then preview the merge again")
+                message = f"the result is not the expected one: git or its hooks changed {_name_edits(edits)}"
+                raise Conflict(message, "update the session and run the hooks there, then preview the merge again")
             if self._job.branch or not edits:
                 return plan
             return checkouts.add_hook_edits(merger, self._get_repository(), plan, edits, self.tip)
@@ -155,20 +141,33 @@ class Committer:
         created, notes = self._created, list(self._series.notes)
         if created and created.failure:
             return replace(report, ok=False, commit_failure=created.failure, notes=[*report.notes, str(created.advice)])
-        if edits := self._list_hook_edits(workspace):
+        report = self._describe_passed(replace(report, auto_resolved=report.auto_resolved + self._series.auto_resolved))
+        if edits := self._list_edits(workspace, self._series.final):
             notes.append(f"Changed by git hooks: {_name_edits(edits)}.")
             if self._job.keep_open and not self._job.branch:
                 notes.append("Update the session before you edit those files again, or the next merge may conflict.")
         planned = self._series.drafts[: self._job.limit] if self._job.preview else []
-        notes += [f"Would commit {_name_commit(one.source) if one.source else 'uncommitted work'}." for one in planned]
+        notes += [f"Would commit {name_commit(one.source) if one.source else 'uncommitted work'}." for one in planned]
         return replace(report, notes=report.notes + notes)
 
-    def build_checked_tree(self, workspace: Workspace, plan: MergePlan) -> Tree:
-        """Return the files that a check must pass: those of the target afterwards, or of the new branch."""
-        if not self._job.branch:
-            return plan.result
+    def read_revision(self) -> str:
+        """Return a digest of the files that the branch gets."""
+        if self.tip is None:
+            return "0" * _REVISION_CHARS
+        return self._get_repository().run("rev-parse", f"{self.tip}^{{tree}}")[:_REVISION_CHARS]
+
+    def export_tip(self, plan: MergePlan, folder: Path) -> list[str]:
+        """Write the files that the branch gets, for a check. Return the paths that are left out."""
         with _translate_errors():
-            return checkouts.build_branch_tree(workspace, self._get_repository(), plan, self.tip)
+            return checkouts.export_commit(self._get_repository(), plan, self.tip, folder) if self.tip else []
+
+    def list_passed(self) -> list[PathChange]:
+        """Return the changes of the created commits that are not in the plan."""
+        assert self._own_plan is not None
+        assert self._series is not None
+        opaque = self._own_plan.passed.opaque
+        changes = self._get_repository().list_changes(self._series.start, self.tip) if opaque and self.tip else []
+        return [change for change in changes if change.path in opaque]
 
     @contextmanager
     def move_branch(self, workspace: Workspace, plan: MergePlan) -> Iterator[None]:
@@ -190,6 +189,9 @@ class Committer:
         )
         with self._open_merger(workspace) as merger:
             index = None if name else checkouts.plan_index(merger, repository, move.old, tip)
+            if not name:
+                large = [change for change in self.list_passed() if change.path in plan.passed.large]
+                move = replace(move, large_files=checkouts.stage_large_files(workspace, repository, plan, large, tip))
             repository.export_objects(
                 tip, (one.new.blob for one in index or () if one.new and one.new.mode != SUBMODULE)
             )
@@ -259,53 +261,55 @@ class Committer:
         require_finished(checkout, "merge")
         with _translate_errors():
             ahead = checkouts.build_pulled_tree(workspace, self._open_repository(workspace, checkout), checkout, pulled)
-        plan = plan_into(ahead) if ahead else None
+        plan = plan_into(ahead, with_commits=True) if ahead else None
         # A preview without `commit` shows the result without the pulled commits.
         return plan if plan and self._job.expected_result in {None, plan.result.revision} else None
 
-    def _draft_series(
-        self, workspace: Workspace, merger: VersionMerger, plan: MergePlan, checkout: DiskTree, inputs: object
-    ) -> _Series:
-        start, (base, tree, _) = plan.target.head.commit, plan.trees
-        repository = self._open_repository(workspace, checkout)
+    def _draft_series(self, workspace: Workspace, merger: VersionMerger, plan: MergePlan, checkout: DiskTree) -> Series:
+        repository = self._get_repository()
         if self._job.branch:
             _read_replaced_branch(repository.origin, plan, self._job.branch)
-        repository.reset(self._job.branch or checkout.head.branch, start)
-        own = _list_own_commits(workspace, repository, plan)
-        commits = CommitTrees(*map(workspace.trees.open_commit, (start, base.head.commit, tree.head.commit)))
-        if not plan.session.folder:
-            commits = commits._replace(tip=commits.base)
-        stored = store_sides(merger, plan, checkout, commits, _list_committed_paths(plan, own, commits))
-        _refuse_submodule_files(checkout, [change.path for change in compare_files(base.files, plan.offered.files)])
-        final = compute_final_files(merger, plan, stored, commits.start, self._undecided)
-        is_withheld = partial(_is_withheld, workspace, plan, _list_foreign_paths(workspace, plan, checkout), own)
-        drafts = draft_commits(merger, own, commits, stored, final, is_withheld)
-        kept = [one for one in drafts if one.files or (one.source and not one.source.changes)]
-        dropped = [one.source for one in drafts if one.source and one.source.changes and not one.files]
-        if kept:
+        repository.reset(self._job.branch or checkout.head.branch, plan.target.head.commit)
+        series = SeriesDrafter(workspace, merger, plan, checkout, self._undecided).draft(self._ctx.check_cancelled)
+        if series.drafts:
             hooks.require_identity(repository)
         elif self._job.branch:
             raise Conflict(f"{plan.session.name} has no work for a branch", "end it with `cortex session abandon`")
-        notes = [f"Left out, since none of its changes remain to commit: {_name_commit(one)}." for one in dropped]
-        committed = {path for draft in drafts for path in draft.files}
-        touched = {change.path for commit in own for change in commit.changes} - stored.target_renames.keys()
-        if left_out := sorted(touched - committed):
-            reasons = "your own uncommitted work, a secret, declined, or already committed"
-            notes.append(f"Left out of the commits ({reasons}): {name_some(left_out)}.")
-        if start != checkout.head.commit:
-            notes.append(f"Includes the commits that the session pulled, up to {str(start)[:8]}.")
-        earlier = session_rows.list_merges(workspace.work_db, plan.session)
-        return _Series(inputs, start, kept, final, notes, bool(dropped) and any(not one.commit for one in earlier))
+        return series
 
-    def _list_hook_edits(self, workspace: Workspace) -> list[checkouts.HookEdit]:
+    def _list_edits(self, workspace: Workspace, expected: Entries) -> list[checkouts.HookEdit]:
+        """Return the files that the created commits leave in another version than `expected`."""
+        assert self._own_plan is not None
         assert self._series is not None
         if not (self._created and self._created.commits):
             return []
-        start, final = workspace.trees.open_commit(self._series.start), self._series.final
+        start = workspace.trees.open_commit(self._series.start).files
         changes = self._get_repository().list_changes(self._series.start, self._created.commits[-1].id)
-        actual = {path: start.files.get(path) for path in final} | {change.path: change.new for change in changes}
-        planned = {path: final[path] if path in final else start.files.get(path) for path in actual}
-        return [checkouts.HookEdit(path, planned[path], new) for path, new in actual.items() if new != planned[path]]
+        actual = {path: start.get(path) for path in expected} | {change.path: change.new for change in changes}
+        edits = (checkouts.HookEdit(path, expected.get(path, start.get(path)), new) for path, new in actual.items())
+        opaque = self._own_plan.passed.opaque
+        return [
+            edit
+            for edit in edits
+            if edit.planned != edit.committed and edit.path not in opaque
+            if all(entry is None or entry.mode != SUBMODULE for entry in (edit.planned, edit.committed))
+        ]
+
+    def _describe_passed(self, report: SessionMerge) -> SessionMerge:
+        """Add the changes that only the commits have."""
+        assert self._own_plan is not None
+        assert self._series is not None
+        passed = self._own_plan.passed
+        final = self._series.final
+        remarks = {
+            "Large files in the commits": passed.large,
+            "Submodules that the commits change (`git submodule update --init` checks them out)": passed.submodules,
+            "Removed from git, but left on disk": passed.untracked,
+        }
+        notes = [
+            f"{text}: {name_some(names)}." for text, group in remarks.items() if (names := sorted(group & final.keys()))
+        ]
+        return replace(report, notes=report.notes + notes)
 
 
 @contextmanager
@@ -314,63 +318,6 @@ def _translate_errors() -> Iterator[None]:
         yield
     except OSError as error:
         raise Unavailable(f"cannot create the commits: {error}", "fix that and merge again") from None
-
-
-def _list_own_commits(workspace: Workspace, repository: ScratchRepository, plan: MergePlan) -> list[OwnCommit]:
-    tree, started = plan.trees.tree, sides.get_base_row(workspace, plan.session).commit
-    if not (plan.session.folder and tree.head.commit):
-        return []
-    divided = sides.read_history(workspace, tree, plan.target)
-    settled = [*(divided.settled if divided else ()), *([started] if started else [])]
-    return listing.list_own_commits(repository, tree.head.commit, plan.target.head.commit, settled)
-
-
-def _list_committed_paths(plan: MergePlan, own: list[OwnCommit], commits: CommitTrees) -> set[str]:
-    """Return the files that the commits change. Raises Conflict for a change that the merge could not see."""
-    changes = [change for commit in own for change in commit.changes]
-    submodules = {one.path for one in changes if any(entry and entry.mode == SUBMODULE for entry in (one.old, one.new))}
-    tree, names = plan.trees.tree, {change.path for change in changes} - submodules
-    unseen = [
-        paths.printable(path)
-        for path in names
-        if paths.printable(path) != path
-        or (
-            (isinstance(tree, DiskTree) and path not in tree.files and tree.is_hidden(path))
-            and commits.tip.files.get(path) not in {commits.base.files.get(path), commits.start.files.get(path)}
-        )
-    ]
-    if unseen:
-        raise Conflict(
-            f"cannot commit: Cortex cannot read {name_some(sorted(unseen))}, which the session's commits change",
-            "add it to the session's sparse checkout, or merge the branch with git",
-        )
-    return names
-
-
-def _refuse_submodule_files(checkout: DiskTree, changed: list[str]) -> None:
-    submodules = checkout.walker.repositories[""].tracked.submodules
-    if inside := [path for path in changed if paths.is_below(path, submodules)]:
-        raise Conflict(f"cannot commit {name_some(inside)}: it belongs to a submodule", "merge without commits")
-
-
-def _list_foreign_paths(workspace: Workspace, plan: MergePlan, checkout: DiskTree) -> set[str]:
-    """Return the files whose versions in the session's commits may be the user's, or were declined."""
-    row = workspace.store.find_row(plan.trees.tree)
-    query = "SELECT DISTINCT path FROM version WHERE tree = ? AND cause = ?"
-    followed = {path for (path,) in workspace.work_db.execute(query, (row.id, FOLLOW_CAUSE))} if row else set()
-    dirty = {change.path for change in workspace.changes(checkout)}
-    return followed | dirty | {decision.path for decision in plan.decisions.applied}
-
-
-def _is_withheld(workspace: Workspace, plan: MergePlan, foreign: set[str], own: list[OwnCommit], path: str) -> bool:
-    """Check whether a file that ends up unchanged must also stay out of the commits in between."""
-    if path in foreign or not session_guards.may_write(plan.session, path):
-        return True
-    blobs = (one.new.blob for commit in own for one in commit.changes if one.path == path and one.new)
-    try:
-        return any(is_secret_file(path, workspace.trees.read_blob(blob) or b"") for blob in blobs)
-    except TooLarge:
-        return is_secret_file(path)
 
 
 def _read_replaced_branch(git: Git, plan: MergePlan, name: str) -> str | None:
@@ -390,8 +337,3 @@ def _read_replaced_branch(git: Git, plan: MergePlan, name: str) -> str | None:
 
 def _name_edits(edits: list[checkouts.HookEdit]) -> str:
     return name_some([edit.path for edit in edits])
-
-
-def _name_commit(commit: OwnCommit) -> str:
-    subject = paths.printable(commit.message.partition("\n")[0])
-    return f"{commit.id[:8]} {quote(subject, _SUBJECT_CHARS_MAX)}"

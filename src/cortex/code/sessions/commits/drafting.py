@@ -1,4 +1,4 @@
-"""Dividing the final files among the session's commits, so that each commit keeps its own changes.
+"""Dividing the files that git cannot replay among the session's commits, so that each keeps its own changes.
 
 Each file is replayed forwards from the target's commit. From the first conflict on, its versions are derived backwards
 from the final file instead. A resolution thus lands in the commit that conflicted, and the end is always as planned.
@@ -41,7 +41,7 @@ def draft_commits(
 ) -> list[DraftCommit]:
     """Return a draft for each commit, and one for uncommitted work. A withheld file appears only if it is changed."""
     drafts = [DraftCommit(source, {}) for source in (*own, None)]
-    edits = _list_edits(merger, own, commits, sides)
+    edits = _list_edits(merger, own, commits, sides, final)
     for path, last in final.items():
         current = commits.start.files.get(path)
         if current == last and is_withheld(path):
@@ -54,7 +54,7 @@ def draft_commits(
 
 
 def _list_edits(
-    merger: VersionMerger, own: Sequence[OwnCommit], commits: CommitTrees, sides: StoredSides
+    merger: VersionMerger, own: Sequence[OwnCommit], commits: CommitTrees, sides: StoredSides, final: Entries
 ) -> dict[str, list[_Edit]]:
     raw: dict[str, list[_Edit]] = defaultdict(list)
     for position, commit in enumerate(own):
@@ -68,7 +68,8 @@ def _list_edits(
     for path, steps in raw.items():
         origin = origins.get(path, path)
         place = sides.target_renames.get(path, path)
-        edits[place] += _remove_copied_work(merger, path, steps, commits, sides.base[origin], origin)
+        if place in final:
+            edits[place] += _remove_copied_work(merger, path, steps, commits, sides.base[origin], origin)
     return defaultdict(list, {path: sorted(steps, key=lambda edit: edit.position) for path, steps in edits.items()})
 
 

@@ -27,6 +27,8 @@ class StoredSides(NamedTuple):
     """The files that a merge concerns, as git would store them. The renames map old paths to new ones."""
 
     base: Entries
+    # The base with the session's edits that the target already got.
+    shared: Entries
     session: Entries
     target: Entries
     result: Entries
@@ -35,26 +37,35 @@ class StoredSides(NamedTuple):
 
 
 def store_sides(
-    merger: VersionMerger, plan: MergePlan, checkout: DiskTree, commits: CommitTrees, more: Collection[str]
+    merger: VersionMerger,
+    plan: MergePlan,
+    checkout: DiskTree,
+    commits: CommitTrees,
+    more: Collection[str],
+    opaque: Collection[str],
 ) -> StoredSides:
-    """Convert the files that the session or the merge changes, and those in `more`."""
+    """Convert the files that the session or the merge changes, and those in `more`, except the `opaque` ones."""
     base, start = plan.trees.base, commits.start
     own = compare_files(base.files, plan.offered.files)
     paths = {*more, *(change.path for change in (*own, *plan.changes)), *_list_newly_tracked(plan, start)}
     is_any_gone = any(change.old and change.path not in start.files for change in own)
     target_renames = find_renames(base, start, compare_files(base.files, start.files)) if is_any_gone else {}
     paths.update(new for old, new in target_renames.items() if old in paths)
+    paths.difference_update(opaque)
     attribute_files = [change.path for change in plan.changes if change.path.endswith(".gitattributes")]
     attributes = merger.store(plan.result, attribute_files, commits)
     target = merger.store(plan.target, paths, commits)
     target |= {path: start.files.get(path) for path in paths if not target[path] and checkout.is_hidden(path)}
     tracked = merger.store(plan.trees.tree, _list_newly_tracked(plan, start), commits, attributes)
-    result = merger.store(plan.result, [change.path for change in plan.changes], commits, attributes)
+    result = merger.store(plan.result, paths & {change.path for change in plan.changes}, commits, attributes)
     offered, result = merger.store(plan.offered, paths, commits, attributes) | tracked, target | result | tracked
     if checkout.walker.repositories[""].config.get("core.filemode") == "false":
         offered, result = _take_committed_modes(offered, commits), _take_committed_modes(result, commits)
+    stored_base = merger.store(base, paths, commits)
+    advanced = [path for path in paths if plan.base.files.get(path) != base.files.get(path)]
     return StoredSides(
-        base=merger.store(base, paths, commits),
+        base=stored_base,
+        shared=stored_base | merger.store(plan.base, advanced, commits),
         session=offered,
         target=target,
         result=result,
@@ -104,7 +115,7 @@ def compute_final_files(
         committed = start.files.get(in_target)
         if sides.result.get(sides.session_renames.get(path, "")) and not sides.result[path]:
             continue  # the session moved the file, and its new path is handled on its own
-        own = sides.base[origin], committed, sides.session[sides.session_renames.get(origin, origin)]
+        own = sides.shared[origin], committed, sides.session[sides.session_renames.get(origin, origin)]
         planned = sides.target[in_target], committed, sides.result[path]
         # Apply the session's own change to the commit. If a decision altered that change, apply the planned one.
         ways = [own] * declined.isdisjoint({path, origin}) + [planned] * (path not in undecided)

@@ -78,13 +78,25 @@ def create_commits(
         if hooks:
             repository.check_out(draft.files)
         text = draft.source.message if draft.source else f"{message.strip()}\n"
-        if failure := _run_commit(ctx, repository, draft, text, launchers):
+        staged = repository.run("write-tree") if hooks else None
+        failure = _run_commit(ctx, repository, draft, text, launchers)
+        if failure and staged and _stage_fixes(repository, draft) != staged:
+            failure = _run_commit(ctx, repository, draft, text, launchers)
+        if failure:
             subject = quote(text.partition("\n")[0], _OUTPUT_CHARS_MAX)
             return CreatedCommits([], f"git refused the commit {subject}:\n{failure}", _advise(draft))
         commits.append(_read_commit(repository, draft, parent))
         if hooks:  # as in git, changes that a hook did not stage are not committed
             repository.run("reset", "--quiet", "--hard")
     return CreatedCommits(commits)
+
+
+def _stage_fixes(repository: ScratchRepository, draft: DraftCommit) -> str:
+    """Stage a hook's edits to the commit's own files, as a user would after a formatter fails. Return the new tree."""
+    edited = repository.run("diff-files", "--name-only", "--diff-filter=M", "-z").split("\0")
+    names = "".join(f"{path}\0" for path in edited if path in draft.files)
+    repository.run("update-index", "-z", "--stdin", stdin=os.fsencode(names))
+    return repository.run("write-tree")
 
 
 def _advise(refused: DraftCommit) -> str:

@@ -1,23 +1,28 @@
 """Finding the commits that are a session's own, and the pulled commits that its target can fast-forward to."""
 
-import re
-from collections.abc import Collection
+from collections.abc import Sequence
+from functools import lru_cache
+from itertools import pairwise
 from typing import NamedTuple
 
-from cortex.code.sessions.commits.scratch_repository import ScratchRepository
-from cortex.code.sessions.history import find_shared_commit
+from cortex.code.model import CodeSession
+from cortex.code.sessions import sides
+from cortex.code.sessions.history import REFLOG_ENTRIES_MAX, WorkLine, find_shared_commit, list_commits
+from cortex.code.sessions.landing import read_commit_changes
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.model import PathChange
 from cortex.code.trees.remotes import read_remotes
+from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge
 
 COMMITS_MAX = 1_000
 
-# The target's newest commits that are searched for a copy with a different patch.
+# The target's newest commits that are searched for cherry-picks.
 _COMPARED_COMMITS_MAX = 2_000
 _LOG = ("log", "-z", "--no-show-signature", "--no-notes", "--encoding=UTF-8", "--date=raw", "--no-merges")
-_WORD = re.compile(r"\w+")
-_FORMAT = "--format=%H%n%P%n%an%n%ae%n%ad%n%B"
+_CACHED_LOGS = 4
+_FORMAT = "--format=%m%H%n%P%n%an%n%ae%n%ad%n%B"
 
 
 class OwnCommit(NamedTuple):
@@ -28,19 +33,77 @@ class OwnCommit(NamedTuple):
     author: tuple[str, str, str]
     message: str
     changes: list[PathChange]
+    # True if the target has a commit with the same patch. `git rebase` skips such a commit.
+    is_copied: bool = False
 
 
-def list_own_commits(
-    repository: ScratchRepository, tip: str, start: str | None, settled: Collection[str]
-) -> list[OwnCommit]:
-    """Return the commits up to `tip`, oldest first, without merges, ancestors of `settled` and copies in `start`."""
-    git = repository.origin
-    known = [f"^{commit}" for commit in {*settled, start} if commit and git.find_commit(commit)]
-    listed = _read_log(git, "--topo-order", f"--max-count={COMMITS_MAX + 1}", tip, *known)
-    if len(listed) > COMMITS_MAX:
-        raise TooLarge(f"the session has more than {COMMITS_MAX:,} commits", "merge its branch with git")
-    own = [one._replace(changes=repository.list_changes(one.parent, one.id)) for one in reversed(listed)]
-    return _remove_copies(repository, own, tip, start) if own and start else own
+class SessionLog(NamedTuple):
+    """The commits that the target lacks, oldest first and without merges.
+
+    `plain` has all that were not pulled from a remote. `own` also omits those that were squashed or merged earlier,
+    and those that the session started from.
+    """
+
+    own: list[OwnCommit]
+    plain: list[OwnCommit]
+    has_merges: bool = False
+
+    def require_complete(self) -> None:
+        if len(self.own) > COMMITS_MAX:
+            raise TooLarge(f"the session has more than {COMMITS_MAX:,} commits", "merge its branch with git")
+
+
+def read_session_log(workspace: Workspace, session: CodeSession, tree: Tree, target: Tree) -> SessionLog:
+    git = workspace.trees.git
+    tip = tree.head.commit
+    if not (git and session.folder and tip) or tip == target.head.commit:
+        return SessionLog([], [])
+    divided = sides.read_history(workspace, tree, target)
+    settled = divided.settled if divided else ()
+    started = sides.get_base_row(workspace, session).commit
+    pulled = settled if divided and divided.is_target_behind else ()
+    return _read_session_log(git, tip, target.head.commit, (*settled, started), pulled)
+
+
+def list_missing(git: Git, tip: str, aimed: str | None, excluded: Sequence[str] = ()) -> list[OwnCommit]:
+    """Return the ancestors of `tip` that `aimed` lacks, in the order in which `git rebase` replays them."""
+    span = ("--cherry-mark", "--right-only", f"{aimed}...{tip}") if aimed else (tip,)
+    listed = _read_log(git, "--topo-order", f"--max-count={COMMITS_MAX + 1}", *span, *(f"^{one}" for one in excluded))
+    return _add_changes(git, listed[::-1])
+
+
+def select_picked(git: Git, commits: Sequence[OwnCommit], tip: str, aimed: str) -> set[str]:
+    """Return the commits that the target cherry-picked, unlike those that merely repeat one of its patches."""
+    copied = [commit for commit in commits if commit.is_copied]
+    others = _read_log(git, f"--max-count={_COMPARED_COMMITS_MAX}", aimed, f"^{tip}") if copied else []
+    known = set(map(_identify, others))
+    return {commit.id for commit in copied if _identify(commit) in known}
+
+
+def find_amended(
+    git: Git, line: WorkLine, commits: Sequence[OwnCommit], started: str | None
+) -> dict[str, list[OwnCommit]]:
+    """Map each commit after `started` to the earlier versions that it replaced, oldest first."""
+    ids = [commit.id for commit in commits]
+    commits = commits[ids.index(started) + 1 :] if started in ids else commits
+    if not commits:
+        return {}
+    replaced = _read_amends(git, line)
+    amended = {}
+    for commit in commits:
+        chain = [commit.id]
+        while chain[0] in replaced and replaced[chain[0]] not in chain:
+            chain.insert(0, replaced[chain[0]])
+        if len(chain) > 1:
+            amended[commit.id] = _add_changes(git, _read_log(git, "--no-walk=unsorted", *chain[:-1]))
+    first = commits[0]
+    if started and first.parent != started and first.id not in amended:
+        # A fixup, or a commit after `git reset --soft`, is no amend in the reflog.
+        for old in _add_changes(git, _read_log(git, "--no-walk", "--ignore-missing", started)):
+            is_related = {one.path for one in old.changes} & {one.path for one in first.changes}
+            if is_related and (old.id, old.parent, old.message) == (started, first.parent, first.message):
+                amended[first.id] = [old]
+    return amended
 
 
 def find_pulled_commit(git: Git, target: GitHead, tip: str | None) -> str | None:
@@ -53,39 +116,43 @@ def find_pulled_commit(git: Git, target: GitHead, tip: str | None) -> str | None
     return pulled if is_ahead else None
 
 
-def _remove_copies(repository: ScratchRepository, own: list[OwnCommit], tip: str, start: str) -> list[OwnCommit]:
-    """Drop the commits that were cherry-picked or rebased into the target, even if that changed their patch."""
-    git, others = repository.origin, {}
-    for other in _read_log(git, f"--max-count={_COMPARED_COMMITS_MAX}", start, f"^{tip}"):
-        others[other.author, other.message.strip()] = other
-    if not others:
-        return own
-    marked = git.run("rev-list", "--cherry-mark", "--right-only", "--no-merges", f"{start}...{tip}").split()
-
-    def is_copied(commit: OwnCommit) -> bool:
-        other = others.get((commit.author, commit.message.strip()))
-        if other is None:
-            return bool(commit.changes) and f"={commit.id}" in marked
-        paths = {change.path for change in repository.list_changes(other.parent, other.id)}
-        if paths != {change.path for change in commit.changes}:
-            return False
-        # Two agents can commit in the same second, with the same message and files.
-        ours, theirs = _list_changed_lines(git, commit), _list_changed_lines(git, other)
-        return ours == theirs or not ours.isdisjoint(theirs)
-
-    return [commit for commit in own if not is_copied(commit)]
+@lru_cache(_CACHED_LOGS)
+def _read_session_log(
+    git: Git, tip: str, aimed: str | None, settled: tuple[str | None, ...], pulled: tuple[str, ...]
+) -> SessionLog:
+    plain = list_missing(git, tip, aimed, pulled)
+    lines = list_commits(git, tip, filter(None, (aimed, *settled)), "--parents")
+    parents = {commit: rest for commit, *rest in map(str.split, lines)}
+    own = [commit for commit in plain if commit.id in parents]
+    return SessionLog(own, plain, any(len(each) > 1 for each in parents.values()))
 
 
-def _list_changed_lines(git: Git, commit: OwnCommit) -> set[tuple[str, ...]]:
-    """Return the words of the lines that a commit adds or removes, since a hook may have changed their spacing."""
-    patch = git.run("diff-tree", "--root", "--no-commit-id", "-r", "--unified=0", "--no-renames", commit.id)
-    lines = (line for line in patch.split("\n") if line.startswith(("+", "-")) and not line.startswith(("+++", "---")))
-    return {(line[0], *words) for line in lines if (words := _WORD.findall(line))}
+def _read_amends(git: Git, line: WorkLine) -> dict[str, str]:
+    options = ("--walk-reflogs", "--ignore-missing", f"--max-count={REFLOG_ENTRIES_MAX}", "--format=%H %gs")
+    replaced = {}
+    for reflog in line.reflogs[:1]:
+        lines = git.run("log", "--no-show-signature", *options, reflog, "--").split("\n")[:-1]
+        for (new, _, message), (old, _, _) in pairwise(entry.partition(" ") for entry in lines):
+            if message.startswith("commit (amend)") and new != old:
+                replaced[new] = old
+    return replaced
+
+
+def _identify(commit: OwnCommit) -> tuple[str, ...]:
+    return *commit.author, commit.message.partition("\n")[0]
+
+
+def _add_changes(git: Git, commits: Sequence[OwnCommit]) -> list[OwnCommit]:
+    changes = read_commit_changes(git, [(one.id, one.parent) for one in commits])
+    return [
+        one._replace(changes=changes[one.id]) if changes.get(one.id) else one._replace(is_copied=False)
+        for one in commits
+    ]
 
 
 def _read_log(git: Git, *arguments: str) -> list[OwnCommit]:
     records = (record.split("\n", 5) for record in git.run(*_LOG, _FORMAT, *arguments, "--").split("\0")[:-1])
     return [
-        OwnCommit(commit, parent or None, (name, email, date), message, [])
+        OwnCommit(commit[1:], parent or None, (name, email, date), message, [], commit[0] == "=")
         for commit, parent, name, email, date, message in records
     ]

@@ -14,7 +14,7 @@ from typing import TypeAlias
 from cortex.code.commands.scratch import export_files
 from cortex.code.journal import targets
 from cortex.code.journal.branch_moves import format_index_entries, read_index
-from cortex.code.sessions.landing import read_commit_changes
+from cortex.code.sessions.landing import read_tree_changes
 from cortex.code.trees import blobs
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import GitFolders
@@ -38,8 +38,6 @@ _OPTIONS = {
     "maintenance.auto": "false",
     "i18n.commitEncoding": "UTF-8",
 }
-# The identity of an empty commit that replaces a missing parent.
-_PLACEHOLDER_IDENTITY = {f"GIT_{role}_{part}": "none" for role in ("AUTHOR", "COMMITTER") for part in ("NAME", "EMAIL")}
 _OWN_OPTIONS = re.compile(r"core\.(repositoryformatversion|bare|worktree)$|(extensions|include|includeif)\.")
 # Every other folder in `.git` belongs to a tool, such as Git LFS or git-crypt, and is shared.
 _OWN_FOLDERS = {"objects", "refs", "reftable", "logs", "worktrees", "modules", "info", "rr-cache", "sequencer"}
@@ -128,10 +126,13 @@ class ScratchRepository:
         return self.store_files(draft, [path], {})[path].blob
 
     def list_changes(self, old: str | None, new: str) -> list[PathChange]:
-        if old is None:
-            tree = self.run("mktree").strip()
-            old = self.run("commit-tree", "--no-gpg-sign", tree, variables=_PLACEHOLDER_IDENTITY).strip()
-        return read_commit_changes(self.git, [(new, old)]).get(new, [])
+        return read_tree_changes(self.git, old or self.run("mktree").strip(), new)
+
+    def export_files(self, commit: str, paths: Iterable[str], folder: Path) -> None:
+        """Write files of a commit below `folder`, as a checkout would."""
+        self.clear()
+        self.run("read-tree", commit)
+        self.run("checkout-index", "--force", f"--prefix={folder.as_posix()}/", "-z", "--stdin", stdin=_join(paths))
 
     def export_objects(self, tip: str, more: Iterable[str]) -> None:
         """Copy the new commits, and the blobs in `more`, to the real repository."""
@@ -168,7 +169,7 @@ class ScratchRepository:
         # Git LFS creates its folder on first use, and new files must end up in the real one.
         options.insert(0, ("lfs.storage", str(self.origin.folders.common / "lfs")))
         options += [*_OPTIONS.items(), ("core.repositoryformatversion", "1")]
-        return "".join(_format_option(*option) for option in [*options, ("extensions.objectformat", self.algorithm)])
+        return "".join(format_option(*option) for option in [*options, ("extensions.objectformat", self.algorithm)])
 
 
 def _share_folder(source: Path, destination: Path) -> None:
@@ -183,7 +184,7 @@ def _split_line(item: str) -> tuple[str, str, str]:
     return item.partition("\n")
 
 
-def _format_option(name: str, value: str) -> str:
+def format_option(name: str, value: str) -> str:
     section, _, rest = name.partition(".")
     subsection, has_subsection, key = rest.rpartition(".")
     return f"[{section}{f' {_quote(subsection)}' if has_subsection else ''}]\n\t{key} = {_quote(value)}\n"

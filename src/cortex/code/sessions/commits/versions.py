@@ -3,7 +3,8 @@
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
-from cortex.code.merge.resolution import resolve_all
+from cortex.code.merge.resolution import list_auto_resolved, resolve_all
+from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.merge_orders import MergeOrder
@@ -23,7 +24,8 @@ class VersionMerger:
     """Merges stored versions by their content on disk, so that encrypted and converted files merge as text."""
 
     def __init__(self, repository: ScratchRepository, files: FileMerger) -> None:
-        self._repository = repository
+        self.repository = repository
+        self.auto_resolved: list[AutoResolution] = []
         self._files = files
         self._contents: dict[tuple[str, FileEntry], bytes | None] = {}
 
@@ -37,7 +39,7 @@ class VersionMerger:
             for path, entry in entries.items()
             if entry and all(files.get(path) != entry for files in listings) and read_available(tree, path) is not None
         ]
-        return entries | self._repository.store_files(tree, unknown, attributes or {})
+        return entries | self.repository.store_files(tree, unknown, attributes or {})
 
     def merge(
         self, path: str, base: FileEntry | None, ours: FileEntry | None, theirs: FileEntry | None
@@ -55,13 +57,15 @@ class VersionMerger:
         merge = self._files.merge(MergeOrder(path, old, own, other))
         if merge is None or any(conflict.kind == "binary" for conflict in merge.conflicts):
             return MergedVersion(theirs, is_clean=False)
+        if not merge.conflicts:
+            self.auto_resolved += list_auto_resolved(merge, path)
         content = resolve_all(merge, "theirs").content
         assert content is not None, "every conflict was resolved"
-        entry = FileEntry(self._repository.store_version(path, content), mode)
+        entry = FileEntry(self.repository.store_version(path, content), mode)
         self._contents[path, entry] = content
         return MergedVersion(entry, not merge.conflicts)
 
     def _read(self, path: str, entry: FileEntry) -> bytes | None:
         if (path, entry) not in self._contents:
-            self._contents[path, entry] = self._repository.read_version(path, entry)
+            self._contents[path, entry] = self.repository.read_version(path, entry)
         return self._contents[path, entry]

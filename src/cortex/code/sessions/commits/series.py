@@ -1,0 +1,233 @@
+"""The series of commits that a merge will create, and the guards that apply to every one of them."""
+
+from collections.abc import Callable, Collection
+from functools import cached_property
+from typing import NamedTuple
+
+from cortex.base.quoting import quote
+from cortex.code.merge.results import AutoResolution
+from cortex.code.sessions.commits import listing, rebasing
+from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits
+from cortex.code.sessions.commits.final_files import CommitTrees, compute_final_files, store_sides
+from cortex.code.sessions.commits.listing import OwnCommit
+from cortex.code.sessions.commits.picking import open_picker
+from cortex.code.sessions.commits.rebasing import Rebase, Replay
+from cortex.code.sessions.commits.scratch_repository import Entries
+from cortex.code.sessions.commits.versions import VersionMerger
+from cortex.code.sessions.planning import MergePlan
+from cortex.code.trees import paths
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.model import SUBMODULE, compare_files, name_some
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.workspaces import session_guards, session_rows
+from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing.batch import FOLLOW_CAUSE
+from cortex.errors import Conflict, TooLarge
+
+_SUBJECT_CHARS_MAX = 60
+
+
+class Series(NamedTuple):
+    """The commits to create on `start`. `planned` has the files that the plan expects them to end with."""
+
+    start: str | None
+    drafts: list[DraftCommit]
+    planned: Entries
+    notes: list[str]
+    auto_resolved: list[AutoResolution]
+    # True if a commit is left out because an earlier merge or flush wrote its changes without committing them.
+    is_incomplete: bool
+
+    @property
+    def final(self) -> Entries:
+        return _list_final(self.drafts)
+
+
+class SeriesDrafter:
+    """Drafts the commits of one plan. `undecided` files have an open conflict with the target's uncommitted work."""
+
+    def __init__(
+        self,
+        workspace: Workspace,
+        merger: VersionMerger,
+        plan: MergePlan,
+        checkout: DiskTree,
+        undecided: Collection[str],
+    ) -> None:
+        self._workspace = workspace
+        self._merger = merger
+        self._plan = plan
+        self._checkout = checkout
+        base, tree, _ = plan.trees
+        heads = (plan.target, base, tree if plan.session.folder else base)
+        self._commits = CommitTrees(*(workspace.trees.open_commit(one.head.commit) for one in heads))
+        self._log = listing.read_session_log(workspace, plan.session, tree, plan.target)
+        self._log.require_complete()
+        self._own = [one for one in self._log.own if not one.is_copied]
+        changes = [change for commit in self._log.plain for change in commit.changes]
+        self._touched = {change.path for commit in self._log.own for change in commit.changes}
+        # Only git can deliver these paths, since a plan has no content for them.
+        self._opaque = plan.passed.opaque | {
+            one.path for one in changes if any(entry and entry.mode == SUBMODULE for entry in (one.old, one.new))
+        }
+        self._refuse_unreadable()
+        self._stored = store_sides(merger, plan, checkout, self._commits, self._touched, self._opaque)
+        self._planned = compute_final_files(merger, plan, self._stored, self._commits.start, undecided)
+
+    def draft(self, check_cancelled: Callable[[], None]) -> Series:
+        replay, plain = self._replay(check_cancelled)
+        by_git = replay.final
+        guarded = set(filter(self._is_guarded, {*by_git, *plain.final, *self._planned}))
+        if stuck := sorted(self._list_stuck(replay) - guarded):
+            raise Conflict(
+                f"cannot commit: git cannot replay the session's changes to {name_some(stuck)}",
+                "nothing was changed; resolve that with `git rebase` in the session",
+            )
+        doubtful = self._list_doubtful(by_git)
+        replaced = rebasing.add_renamed(guarded | doubtful | replay.conflicted, replay, self._stored)
+        replaced -= (self._opaque | self._plan.passed.driven) - guarded
+        planned = {path: entry for path, entry in self._planned.items() if path in replaced}
+        self._merger.auto_resolved.clear()
+        drafts = draft_commits(self._merger, self._own, self._commits, self._stored, planned, self._is_withheld)
+        for draft, step in zip(drafts, replay.steps, strict=True):
+            draft.files.update((one.path, one.new) for one in step if one.path not in replaced)
+        if self._log.plain and self._plan.decisions.strategy not in {"theirs", "force"}:
+            excused = rebasing.add_renamed(guarded, plain, self._stored)
+            rebasing.require_agreement(plain, self._commits.start.files, _list_final(drafts), excused)
+        return self._describe(drafts, replay.unmerged - guarded)
+
+    def _replay(self, check_cancelled: Callable[[], None]) -> tuple[Replay, Replay]:
+        """Replay the session's own commits, and those that a plain `git rebase` would choose."""
+        if not self._log.plain:
+            empty = Replay([[]], set(), set())
+            return empty, empty
+        start, _, tip = self._commits
+        uncommitted = {path: entry for path, entry in self._stored.session.items() if entry != tip.files.get(path)}
+        edited = {change.path for change in self._workspace.changes(self._plan.trees.tree)}
+        uncommitted = {path: one for path, one in uncommitted.items() if path in edited and not self._is_guarded(path)}
+        repository = self._merger.repository
+        with open_picker(repository.git, repository.algorithm) as picker:
+            rebase = Rebase(picker, start.head.commit, tip.head.commit, uncommitted, check_cancelled)
+            replay = rebase.replay(self._own)
+            chosen = [one for one in self._log.plain if not one.is_copied]
+            return replay, replay if chosen == self._own else rebase.replay(chosen)
+
+    def _list_stuck(self, replay: Replay) -> set[str]:
+        """Return the paths for which neither git nor the plan has a result."""
+        passed = self._plan.passed
+        stuck = replay.unmerged & (self._opaque | passed.driven)
+        _, base, tip = self._commits
+        changed = {path for path in passed.opaque | passed.driven if base.files.get(path) != tip.files.get(path)}
+        last = {change.path: change.new for commit in self._log.own for change in commit.changes}
+        # A replay skips merge commits, and with them any change that only they make.
+        stuck.update((changed | passed.submodules) - last.keys())
+        stuck.update(path for path in changed & passed.large if last.get(path) != tip.files.get(path))
+        return stuck if self._log.has_merges else stuck & replay.unmerged
+
+    def _list_doubtful(self, by_git: Entries) -> set[str]:
+        """Return the files that differ from the plan because the replayed commits lack some of the session's work."""
+        start = self._commits.start.files
+        differing = {path for path, entry in self._planned.items() if entry != by_git.get(path, start.get(path))}
+        if self._log.has_merges:
+            return differing
+        skipped = {change.path for one in self._log.own if one.is_copied for change in one.changes}
+        skipped.update(change.path for change in compare_files(self._plan.trees.base.files, self._plan.base.files))
+        return {path for path in differing if path in skipped or path not in by_git}
+
+    def _is_guarded(self, path: str) -> bool:
+        """Check whether the session's versions of a file may contain something that must not be committed."""
+        if path in self._decided or path in self._plan.passed.withheld or self._is_forbidden(path):
+            return True
+        if path not in self._planned:
+            return False
+        start, base, _ = self._commits
+        if self._stored.base[path] != base.files.get(path):
+            return True
+        is_unchanged = self._planned[path] == start.files.get(path) and path not in self._plan.passed.driven
+        return is_unchanged and path in self._foreign
+
+    def _is_withheld(self, path: str) -> bool:
+        """Check whether a file that ends up unchanged must also stay out of the commits in between."""
+        return path in self._foreign or path in self._decided or self._is_forbidden(path)
+
+    def _is_forbidden(self, path: str) -> bool:
+        return path in self._secrets or not session_guards.may_write(self._plan.session, path)
+
+    @cached_property
+    def _secrets(self) -> set[str]:
+        """The paths at which any of the commits adds or changes a secrets file."""
+        versions = {(change.path, change.new) for commit in self._own for change in commit.changes if change.new}
+        secrets = set()
+        for path, entry in versions:
+            try:
+                content = self._workspace.trees.read_blob(entry.blob)
+            except TooLarge:
+                content = None
+            if is_secret_file(path, content or b""):
+                secrets.add(path)
+        return secrets
+
+    @cached_property
+    def _decided(self) -> set[str]:
+        return {decision.path for decision in self._plan.decisions.applied if decision.choice != "accept"}
+
+    @cached_property
+    def _foreign(self) -> set[str]:
+        """The files whose versions in the session's commits may be the user's."""
+        workspace = self._workspace
+        row = workspace.store.find_row(self._plan.trees.tree)
+        query = "SELECT DISTINCT path FROM version WHERE tree = ? AND cause = ?"
+        followed = {path for (path,) in workspace.work_db.execute(query, (row.id, FOLLOW_CAUSE))} if row else set()
+        return followed | {change.path for change in workspace.changes(self._checkout)}
+
+    def _refuse_unreadable(self) -> None:
+        """Raise Conflict for a change that the plan could not see, or that belongs in another repository."""
+        base, tree, _ = self._plan.trees
+        start, started, tip = (commit.files for commit in self._commits)
+        unseen = [
+            paths.printable(path)
+            for path in self._touched - self._opaque
+            if paths.printable(path) != path
+            or (
+                (isinstance(tree, DiskTree) and path not in tree.files and tree.is_hidden(path))
+                and tip.get(path) not in {started.get(path), start.get(path)}
+            )
+        ]
+        if unseen:
+            raise Conflict(
+                f"cannot commit: Cortex cannot read {name_some(sorted(unseen))}, which the session's commits change",
+                "add it to the session's sparse checkout, or merge the branch with git",
+            )
+        submodules = self._checkout.walker.repositories[""].tracked.submodules
+        changed = (change.path for change in compare_files(base.files, self._plan.offered.files))
+        if inside := [path for path in changed if paths.is_below(path, submodules)]:
+            raise Conflict(f"cannot commit {name_some(inside)}: it belongs to a submodule", "merge without commits")
+
+    def _describe(self, drafts: list[DraftCommit], conflicted: set[str]) -> Series:
+        start = self._commits.start.head.commit
+        kept = [one for one in drafts if one.files or (one.source and not one.source.changes)]
+        dropped = [one.source for one in drafts if one.source and one.source.changes and not one.files]
+        notes = [f"Left out, since none of its changes remain to commit: {name_commit(one)}." for one in dropped]
+        touched = {change.path for one in self._own for change in one.changes} - self._stored.target_renames.keys()
+        final = _list_final(drafts)
+        if left_out := sorted(touched - final.keys()):
+            reasons = "your own uncommitted work, a secret, declined, or already committed"
+            notes.append(f"Left out of the commits ({reasons}): {name_some(left_out)}.")
+        if start != self._checkout.head.commit:
+            notes.append(f"Includes the commits that the session pulled, up to {str(start)[:8]}.")
+        unreported = conflicted.intersection(final) - {one.path for one in self._plan.auto_resolved}
+        resolved = {one.path: one for one in self._merger.auto_resolved if one.path in unreported}
+        if rest := sorted(unreported - resolved.keys()):
+            notes.append(f"Git could not replay every commit, so Cortex merged the last versions of {name_some(rest)}.")
+        earlier = session_rows.list_merges(self._workspace.work_db, self._plan.session)
+        is_incomplete = bool(dropped) and any(not one.commit for one in earlier)
+        return Series(start, kept, self._planned, notes, list(resolved.values()), is_incomplete)
+
+
+def name_commit(commit: OwnCommit) -> str:
+    subject = paths.printable(commit.message.partition("\n")[0])
+    return f"{commit.id[:8]} {quote(subject, _SUBJECT_CHARS_MAX)}"
+
+
+def _list_final(drafts: list[DraftCommit]) -> Entries:
+    return {path: entry for draft in drafts for path, entry in draft.files.items()}

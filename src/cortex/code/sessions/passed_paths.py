@@ -1,0 +1,103 @@
+"""Committed changes that a merge of files cannot carry, and that a merge with commits leaves to git."""
+
+import os
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+from cortex.code.model import CodeSession
+from cortex.code.sessions import sides
+from cortex.code.sessions.landing import read_tree_changes
+from cortex.code.sessions.selection import is_copy_of_target
+from cortex.code.sessions.submodules import find_changed_submodules
+from cortex.code.sessions.tracking import list_untracked
+from cortex.code.trees import paths
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.filtered_files import select_checked_out
+from cortex.code.trees.git import Git
+from cortex.code.trees.model import SUBMODULE, PathChange
+from cortex.code.trees.tree import Tree
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.workspaces import session_guards, session_rows
+from cortex.code.workspaces.workspace import Workspace
+
+
+class PassedPaths(NamedTuple):
+    """The paths whose git objects pass through a merge, by the reason for it."""
+
+    large: frozenset[str] = frozenset()
+    submodules: frozenset[str] = frozenset()
+    # Removed with `git rm --cached`.
+    untracked: frozenset[str] = frozenset()
+    # Both sides changed these files, and their `merge` attribute never lets git stop at a conflict.
+    driven: frozenset[str] = frozenset()
+    # Large files that must stay out of the commits, since they are the user's uncommitted work.
+    withheld: frozenset[str] = frozenset()
+
+    @property
+    def opaque(self) -> frozenset[str]:
+        return self.large | self.submodules | self.untracked
+
+    def covers(self, path: str) -> bool:
+        """Check whether the plan leaves a file's content to git."""
+        return path in self.large or path in self.driven or paths.is_below(path, self.submodules)
+
+
+def find_passed_paths(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> PassedPaths:
+    """Find the paths to leave to git. One with uncommitted changes or a stored decision remains part of the plan."""
+    base, tree, target = trees
+    git = workspace.trees.git
+    if not (git and session.folder and target and base.head.commit and tree.head.commit):
+        return PassedPaths()
+    decided = {one.path for one in session_rows.list_resolutions(workspace.work_db, session)}
+    committed = {change.path: change for change in read_tree_changes(git, base.head.commit, tree.head.commit)}
+    refused = decided | {path for path in committed if not session_guards.may_write(session, path)}
+    changes = [change for path, change in committed.items() if path not in refused]
+    untracked = {one.path for one in changes if one.new is None}.intersection(list_untracked(workspace, trees))
+    differing = {change.path for change in sides.list_changes(workspace, base, tree)}
+    large = {
+        path
+        for path in differing.union(committed) - refused - untracked
+        if (sides.is_oversized(tree, path) or sides.is_oversized(target, path)) and not is_secret_file(path)
+    }
+    large -= select_uncommitted(workspace, tree, large)
+    withheld = {path for path in select_uncommitted(workspace, target, large) if is_copy_of_target(trees, path)}
+    aimed = workspace.trees.open_commit(target.head.commit).files
+    both = (one.path for one in changes if one.old and one.new and aimed.get(one.path) not in {None, one.old, one.new})
+    driven = select_driven(git, (path for path in both if not is_secret_file(path)))
+    for side in (base, tree):
+        driven -= select_uncommitted(workspace, side, driven)
+    submodules = _select_submodules(trees, changes)
+    return PassedPaths(*map(frozenset, (large, submodules, untracked, driven, withheld)))
+
+
+def select_uncommitted(workspace: Workspace, tree: Tree, candidates: Collection[str]) -> set[str]:
+    """Return the paths at which a tree differs from its commit, other than by git's conversions and filters."""
+    if not candidates:
+        return set()
+    committed = workspace.trees.open_commit(tree.head.commit)
+    changed = {change.path for change in workspace.changes(tree, committed) if change.path in candidates}
+    return changed - select_checked_out(tree, committed, changed)
+
+
+def select_driven(git: Git, candidates: Iterable[str]) -> set[str]:
+    """Return the files that git merges with `union`, or with a driver that keeps the target's version."""
+    names = os.fsencode("".join(f"{path}\0" for path in candidates))
+    fields = git.run("check-attr", "-z", "--stdin", "merge", stdin=names).split("\0") if names else []
+    drivers = {path: name for path, name in zip(fields[:-1:3], fields[2::3], strict=True) if name != "unspecified"}
+    config = git.read_config() if drivers else {}
+    return {path for path, name in drivers.items() if name == "union" or config.get(f"merge.{name}.driver") == "true"}
+
+
+def _select_submodules(trees: sides.SessionSides, changes: list[PathChange]) -> set[str]:
+    """Return the submodules that the commits change, unless the session has changed them further."""
+    links = [one for one in changes if all(entry is None or entry.mode == SUBMODULE for entry in (one.old, one.new))]
+    current = find_changed_submodules(trees) if links else {}
+    git = trees.tree.git if isinstance(trees.tree, DiskTree) else None
+    selected = set()
+    for change in links:
+        commit = change.new.blob if change.new else None
+        inner = git.open_submodule(change.path) if git else None
+        is_edited = inner and {path for path, _ in inner.list_dirty()} - inner.list_tracked().submodules
+        if current.get(change.path, commit) == commit and not is_edited:
+            selected.add(change.path)
+    return selected

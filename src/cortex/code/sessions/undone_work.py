@@ -1,0 +1,168 @@
+"""Work that reached the target and that the session then undid.
+
+A line that was added and removed again is no change against the base, so a merge would leave it in the target. Adding
+the work to the base makes its removal a change like any other.
+"""
+
+from contextlib import suppress
+from typing import NamedTuple
+
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.drafts import DraftTree, read_available
+from cortex.code.model import CodeSession
+from cortex.code.sessions import sides
+from cortex.code.sessions.commits import listing
+from cortex.code.sessions.history import find_shared_commit
+from cortex.code.sessions.line_merges import includes_lines, try_merge_lines
+from cortex.code.trees import paths
+from cortex.code.trees.model import SUBMODULE, FileEntry, PathChange, compare_files, name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.versions import rows as tree_rows
+from cortex.code.workspaces import session_rows
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import TooLarge
+
+
+class SharedEdits(NamedTuple):
+    """The edits that both sides have had. Each is paired with whether the session has undone it."""
+
+    edits: list[tuple[PathChange, bool]]
+    warnings: list[str]
+
+    def add_to(self, workspace: Workspace, base: Tree) -> tuple[Tree, list[PathChange]]:
+        """Return the base with these edits, and the undone edits that do not fit into it."""
+        if not self.edits:
+            return base, []
+        advanced = DraftTree(base)
+        unfit = []
+        for change, is_undone in self.edits:
+            if not _apply_edit(workspace, advanced, change) and is_undone:
+                unfit.append(change)
+        return advanced, unfit
+
+
+def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> SharedEdits:
+    """Find the session's edits that the target got by a cherry-pick, by an earlier merge, or before an amend."""
+    base, tree, target = trees
+    git = workspace.trees.git
+    started = sides.get_base_row(workspace, session).commit
+    tip = tree.head.commit
+    shared = SharedEdits([], [])
+    if not (git and session.folder and target and target.head.commit and tip) or tip == started:
+        return shared
+    aimed = target.head.commit
+    if base.revision == target.revision and base.head.commit == aimed:
+        return shared
+    log = listing.read_session_log(workspace, session, tree, target)
+    line = sides.make_work_line(tree.root, tree.head.branch or session.branch)
+    amended = listing.find_amended(git, line, log.plain, started)
+    picked = listing.select_picked(git, log.own, tip, aimed)
+    picked.update(one.id for each in amended.values() for one in each if is_ancestor(workspace, one.id, aimed))
+    own = {commit.id for commit in log.own}
+    for commit in log.plain:
+        versions = amended.get(commit.id, []) + [commit] * (commit.id in own)
+        for version in versions:
+            for change in filter(_is_file, version.changes):
+                is_in_target = target.files.get(change.path) != base.files.get(change.path)
+                is_undone = is_in_target and has_edit(target, change) and not has_edit(tree, change)
+                if is_undone or version.id in picked:
+                    shared.edits.append((change, is_undone))
+    if undone := sorted({change.path for change, is_undone in shared.edits if is_undone}):
+        shared.warnings.append(
+            f"The session changed or undid earlier edits that the target has too: {name_some(undone)}."
+        )
+    is_shared = started and started not in picked and is_ancestor(workspace, started, aimed)
+    if started and is_shared and not is_ancestor(workspace, started, tip):
+        shared.warnings.append(
+            f"The session dropped the commit {started[:8]}, from which it started. The target keeps its changes; "
+            "use `git revert` to undo them."
+        )
+    return shared
+
+
+def continue_base(workspace: Workspace, earlier: CodeSession, trees: sides.SessionSides) -> Tree:
+    """Return the base for a worktree that is adopted again: its merge base, plus the work that it has delivered."""
+    base, tree, target = trees
+    assert target is not None
+    merges = session_rows.list_merges(workspace.work_db, earlier)
+    row = tree_rows.find_tree(workspace.work_db, sides.name_snapshot(earlier, "last"))
+    if not (earlier.state == "merged" and merges and row and row.branch == tree.head.branch):
+        return base
+    if not (
+        is_ancestor(workspace, base.head.commit, row.commit) and is_ancestor(workspace, row.commit, tree.head.commit)
+    ):
+        return base
+    last = workspace.store.open_tree(row)
+    committed = workspace.trees.open_commit(row.commit)
+    declined = {one.path for merge in merges for one in merge.decisions if one.choice in {"ours", "base"}}
+    is_kept = merges[-1].merged_commit and is_ancestor(workspace, merges[-1].commit, target.head.commit)
+    continued = DraftTree(committed if is_kept and not declined else base)
+    for change in compare_files(committed.files, last.files):
+        is_delivered = (is_kept and change.path not in declined) or has_edit(target, change)
+        is_stored = read_available(last, change.path) is not None if change.new else change.path not in target.files
+        if is_delivered and is_stored:
+            _apply_edit(workspace, continued, change)
+    return continued
+
+
+def is_ancestor(workspace: Workspace, commit: str | None, other: str | None) -> bool:
+    git = workspace.trees.git
+    return bool(git and commit and other and find_shared_commit(git, commit, other) == commit)
+
+
+def has_edit(tree: Tree, change: PathChange) -> bool:
+    """Check whether a tree's version of a file includes a change, whatever its line endings."""
+    entry = tree.files.get(change.path)
+    if entry == change.new:
+        return True
+    if entry is None or change.new is None or entry == change.old:
+        return False
+    if change.old and change.new.mode not in {change.old.mode, entry.mode}:
+        return False
+    old, current, new = _read_versions(tree, change)
+    if old is None or current is None or new is None:
+        return False
+    return includes_lines(Three(old, current, new).map(_use_line_feeds), may_border=True)
+
+
+def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bool:
+    """Apply a change to a tree, and return whether the tree now has it."""
+    if has_edit(tree, change):
+        return True
+    source = Tree("", "", "virtual", workspace.trees.read_blob)
+    source.apply([change])
+    entry = tree.files.get(change.path)
+    if entry == change.old:
+        tree.take_files(source, [change.path])
+        return True
+    old, current, new = _read_versions(tree, change)
+    if old is None or current is None or new is None or change.new is None:
+        return False
+    if b"\r\n" in current and b"\r" not in old + new:  # git converted the line endings at checkout
+        old, new = (text.replace(b"\n", b"\r\n") for text in (old, new))
+    if includes_lines(Three(old, new, current), may_border=True):
+        merged: bytes | None = new
+    else:
+        merged = try_merge_lines(Three(old, current, new))
+    if merged is not None:
+        tree.replace_content(change.path, merged, workspace.trees.algorithm)
+    return merged is not None
+
+
+def _read_versions(tree: Tree, change: PathChange) -> Three[bytes | None]:
+    return Three(_read_entry(tree, change.old), read_available(tree, change.path), _read_entry(tree, change.new))
+
+
+def _read_entry(tree: Tree, entry: FileEntry | None) -> bytes | None:
+    with suppress(TooLarge):
+        return tree.read_blob(entry.blob) if entry else b""
+    return None
+
+
+def _use_line_feeds(text: bytes) -> bytes:
+    return text.replace(b"\r\n", b"\n")
+
+
+def _is_file(change: PathChange) -> bool:
+    is_submodule = any(entry and entry.mode == SUBMODULE for entry in (change.old, change.new))
+    return not is_submodule and paths.printable(change.path) == change.path
