@@ -132,6 +132,17 @@ def test_guards_apply_to_files_that_a_later_commit_removes(shop: Repository) -> 
     assert "hidden" not in shop.git("log", "-p", "new")
 
 
+def test_private_key_that_a_later_commit_replaces_is_in_no_commit(shop: Repository) -> None:
+    task = start(shop)
+    label = "PRIVATE KEY"
+    commit(
+        task, "First", {"a.txt": "a\n", "deploy": f"-----BEGIN {label}-----\n{'hidden' * 12}\n-----END {label}-----\n"}
+    )
+    commit(task, "Second", {"deploy": "ask for the key\n"})
+    assert merge(shop, commit=True).merged
+    assert "hidden" not in shop.git("log", "-p")
+
+
 def test_check_sees_only_what_is_committed(shop: Repository) -> None:
     task = start(shop.write({"helper.txt": "mine\n"}))
     commit(task, "Use it", {"a.txt": "a\n"})
@@ -153,7 +164,7 @@ def test_fixes_of_a_failing_hook_are_accepted_once(shop: Repository) -> None:
     assert read_status(shop) == []
 
 
-@pytest.mark.parametrize("storage", ["plain", "lfs"])
+@pytest.mark.parametrize("storage", ["plain", pytest.param("lfs", marks=pytest.mark.soak)])
 def test_large_file_is_added_updated_and_removed(shop: Repository, storage: str) -> None:
     if storage == "lfs":
         if not shutil.which("git-lfs"):
@@ -189,6 +200,14 @@ def test_large_uncommitted_file_of_the_user_is_in_no_commit(shop: Repository) ->
     commit(start(shop.write({"large.bin": make_large("m")})), "Everything", {"a.txt": "a\n"})
     assert merge(shop, commit=True).merged
     assert read_status(shop) == ["?? large.bin"]
+
+
+def test_large_file_that_the_user_discarded_is_in_no_commit(shop: Repository) -> None:
+    commit(start(shop.write({"large.bin": make_large("m")})), "Everything", {"a.txt": "a\n"})
+    shop.write({"large.bin": None})
+    assert list_conflicts(merge(shop, branch="new")) == [("large.bin", "unreadable")]
+    merge(shop, branch="new", strategy="ours")
+    assert shop.git("diff", "--name-only", "main", "new") == "a.txt"
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs fork")

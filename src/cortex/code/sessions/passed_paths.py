@@ -2,11 +2,16 @@
 
 import os
 from collections.abc import Collection, Iterable
+from datetime import datetime
 from typing import NamedTuple
 
+from cortex.code.journal import targets
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.landing import read_tree_changes
+from cortex.code.sessions.line_merges import try_git_merge
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
@@ -14,11 +19,12 @@ from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.filtered_files import select_checked_out
 from cortex.code.trees.git import Git
-from cortex.code.trees.model import SUBMODULE, PathChange
+from cortex.code.trees.model import SUBMODULE, PathChange, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Conflict
 
 
 class PassedPaths(NamedTuple):
@@ -28,7 +34,7 @@ class PassedPaths(NamedTuple):
     submodules: frozenset[str] = frozenset()
     # Removed with `git rm --cached`.
     untracked: frozenset[str] = frozenset()
-    # Both sides changed these files, and their `merge` attribute never lets git stop at a conflict.
+    # The lines of these files conflict, but their `merge` attribute tells git how to resolve that.
     driven: frozenset[str] = frozenset()
     # Large files that must stay out of the commits, since they are the user's uncommitted work.
     withheld: frozenset[str] = frozenset()
@@ -60,10 +66,20 @@ def find_passed_paths(workspace: Workspace, session: CodeSession, trees: sides.S
         if (sides.is_oversized(tree, path) or sides.is_oversized(target, path)) and not is_secret_file(path)
     }
     large -= select_uncommitted(workspace, tree, large)
-    withheld = {path for path in select_uncommitted(workspace, target, large) if is_copy_of_target(trees, path)}
+    dirty = select_uncommitted(workspace, target, large & committed.keys())
+    withheld = {path for path in dirty if is_copy_of_target(trees, path)}
+    if entangled := sorted(dirty - withheld):
+        raise Conflict(
+            f"cannot commit: the target has uncommitted changes to {name_some(entangled)}, which is too large to merge",
+            "commit or discard them first; nothing was changed",
+        )
     aimed = workspace.trees.open_commit(target.head.commit).files
+    written = (one.path for one in changes if one.path in large and one.new != aimed.get(one.path))
+    large -= {path for path in written if path not in withheld and _was_copied_at_start(session, tree, path)}
     both = (one.path for one in changes if one.old and one.new and aimed.get(one.path) not in {None, one.old, one.new})
-    driven = select_driven(git, (path for path in both if not is_secret_file(path)))
+    driven = _select_driven(git, (path for path in both if not is_secret_file(path)))
+    versions = Three(base, target, tree)
+    driven = {path for path in driven if try_git_merge(Three(*map(read_available, versions, [path] * 3))) is None}
     for side in (base, tree):
         driven -= select_uncommitted(workspace, side, driven)
     submodules = _select_submodules(trees, changes)
@@ -79,13 +95,20 @@ def select_uncommitted(workspace: Workspace, tree: Tree, candidates: Collection[
     return changed - select_checked_out(tree, committed, changed)
 
 
-def select_driven(git: Git, candidates: Iterable[str]) -> set[str]:
+def _select_driven(git: Git, candidates: Iterable[str]) -> set[str]:
     """Return the files that git merges with `union`, or with a driver that keeps the target's version."""
     names = os.fsencode("".join(f"{path}\0" for path in candidates))
     fields = git.run("check-attr", "-z", "--stdin", "merge", stdin=names).split("\0") if names else []
     drivers = {path: name for path, name in zip(fields[:-1:3], fields[2::3], strict=True) if name != "unspecified"}
     config = git.read_config() if drivers else {}
     return {path for path, name in drivers.items() if name == "union" or config.get(f"merge.{name}.driver") == "true"}
+
+
+def _was_copied_at_start(session: CodeSession, tree: Tree, path: str) -> bool:
+    """Check whether a large file is older than its session, and so is the user's. The base does not list such files."""
+    status = targets.read_status(tree.root / path) if tree.root and session.kind == "folder" else None
+    started = datetime.fromisoformat(session.started_at).timestamp()
+    return status is not None and max(status.st_ctime, status.st_mtime) <= started
 
 
 def _select_submodules(trees: sides.SessionSides, changes: list[PathChange]) -> set[str]:

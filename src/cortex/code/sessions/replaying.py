@@ -144,7 +144,7 @@ class CommitWriter:
         if not (mode and {modes.ours, modes.theirs} <= {REGULAR, EXECUTABLE}) or paths.printable(path) != path:
             return None
         try:
-            base, ours, theirs = (self._git.read_blob(entry.blob) if entry else b"" for entry in versions)
+            base, ours, theirs = (self._workspace.trees.read_blob(entry.blob) if entry else b"" for entry in versions)
         except TooLarge:
             return None
         if base is None or ours is None or theirs is None:

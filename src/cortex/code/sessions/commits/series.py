@@ -17,7 +17,7 @@ from cortex.code.sessions.commits.versions import VersionMerger
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import SUBMODULE, compare_files, name_some
+from cortex.code.trees.model import SUBMODULE, FileEntry, compare_files, name_some
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
@@ -91,6 +91,7 @@ class SeriesDrafter:
         drafts = draft_commits(self._merger, self._own, self._commits, self._stored, planned, self._is_withheld)
         for draft, step in zip(drafts, replay.steps, strict=True):
             draft.files.update((one.path, one.new) for one in step if one.path not in replaced)
+        self._drop_replaced_keys(drafts)
         if self._log.plain and self._plan.decisions.strategy not in {"theirs", "force"}:
             excused = rebasing.add_renamed(guarded, plain, self._stored)
             rebasing.require_agreement(plain, self._commits.start.files, _list_final(drafts), excused)
@@ -111,6 +112,16 @@ class SeriesDrafter:
             replay = rebase.replay(self._own)
             chosen = [one for one in self._log.plain if not one.is_copied]
             return replay, replay if chosen == self._own else rebase.replay(chosen)
+
+    def _drop_replaced_keys(self, drafts: list[DraftCommit]) -> None:
+        """Leave out the versions of an ordinary file that hold a private key, if a later commit takes the key out."""
+        final = _list_final(drafts)
+        for path, versions in self._secrets.items():
+            if is_secret_file(path) or final.get(path) in versions:
+                continue
+            for draft in drafts:
+                if draft.files.get(path) in versions:
+                    del draft.files[path]
 
     def _list_stuck(self, replay: Replay) -> set[str]:
         """Return the paths for which neither git nor the plan has a result."""
@@ -154,17 +165,17 @@ class SeriesDrafter:
         return path in self._secrets or not session_guards.may_write(self._plan.session, path)
 
     @cached_property
-    def _secrets(self) -> set[str]:
-        """The paths at which any of the commits adds or changes a secrets file."""
+    def _secrets(self) -> dict[str, set[FileEntry]]:
+        """The versions in the session's commits that are secrets files, by path."""
         versions = {(change.path, change.new) for commit in self._own for change in commit.changes if change.new}
-        secrets = set()
+        secrets: dict[str, set[FileEntry]] = {}
         for path, entry in versions:
             try:
                 content = self._workspace.trees.read_blob(entry.blob)
             except TooLarge:
                 content = None
             if is_secret_file(path, content or b""):
-                secrets.add(path)
+                secrets.setdefault(path, set()).add(entry)
         return secrets
 
     @cached_property
