@@ -3,9 +3,9 @@
 import re
 from collections import Counter
 from collections.abc import Callable
-from fnmatch import fnmatchcase
 from typing import NamedTuple
 
+from cortex.code.merge.file_names import match_name
 from cortex.code.merge.tree.entries.expressions import fold_spelling, normalize
 from cortex.code.merge.tree.entries.items import read_item, read_package
 from cortex.code.merge.tree.entries.model import ListEntry, UrlPattern, warns_of_order
@@ -277,6 +277,6 @@ _FORMATS = {
 def find_line_format(path: str) -> LineFormat | None:
     parts = path.replace("\\", "/").lower().split("/")
     for patterns, line_format in _FORMATS.items():
-        if any(fnmatchcase("/".join(parts[-1 - each.count("/") :]), each) for each in patterns.split()):
+        if any(match_name("/".join(parts[-1 - each.count("/") :]), each) for each in patterns.split()):
             return line_format
     return None

@@ -1,6 +1,6 @@
 """Generated lock files. Their entries depend on each other, so they are never merged by syntax."""
 
-from fnmatch import fnmatchcase
+from cortex.code.merge.file_names import match_name
 
 _COMMANDS = {
     "package-lock.json npm-shrinkwrap.json .package-lock.json": "npm install --package-lock-only",
@@ -42,7 +42,7 @@ def list_lock_file_patterns() -> list[str]:
 def advise_on_lock_file(path: str) -> str | None:
     name = path.replace("\\", "/").rpartition("/")[2].lower()
     for patterns, command in _COMMANDS.items():
-        if any(fnmatchcase(name, pattern) for pattern in patterns.split()):
+        if any(match_name(name, pattern) for pattern in patterns.split()):
             how = f"`{command}`" if command else "the tool that wrote it"
             return f"this lock file is generated: merge its manifest, take either side, and regenerate it with {how}"
     return None
