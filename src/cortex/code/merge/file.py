@@ -26,7 +26,13 @@ from cortex.code.merge.results import FileMerge, LineSpan, MergeMethod, MergeWar
 from cortex.code.merge.text_formats import decode_result, decode_versions, is_misencoded
 from cortex.code.merge.tree.merger import TreeMerger
 from cortex.code.merge.tree.nodes import MergeNode, parse_root
-from cortex.code.merge.variants import MergeVariants, build_line_variants, build_placement_variants, build_variants
+from cortex.code.merge.variants import (
+    MergeVariants,
+    build_line_variants,
+    build_placement_variants,
+    build_rival_variants,
+    build_variants,
+)
 from cortex.code.merge.versions import Three, Unmergeable
 from cortex.code.syntax.detection import detect_language
 from cortex.errors import ParseError
@@ -37,6 +43,7 @@ SYNTAX_BYTES_MAX = 1024 * 1024
 TEXT_BYTES_MAX = 16 * 1024 * 1024
 # The extra time allowed after a timeout, to narrow the conflict down to the changed lines.
 _NARROWING_SECONDS_MAX = 2.0
+_AMBIGUOUS = "repeated lines make the position of an edit ambiguous"
 _CONFLICT_MARKER = re.compile(rb"^<{3,} ", re.MULTILINE)
 
 
@@ -126,8 +133,13 @@ def _merge_texts(
     by_git = git_results[0] if git_results else None
     if (merged := texts.merge_trivially()) is not None:  # One side changed only the encoding or line endings.
         return FileMerge(parts=(merged.decode(),), method="trivial")
-    if is_ambiguous(texts) if git_results is None else len(git_results) > 1:
-        return _merge_by_lines(texts, Unmergeable("order", "repeated lines make the position of an edit ambiguous"))
+    if git_results is None and is_ambiguous(texts):
+        return _merge_by_lines(texts, Unmergeable("order", _AMBIGUOUS))
+    if git_results and len(git_results) > 1:
+        reason = f"{_AMBIGUOUS}: ours is the result of `git merge`, and theirs that of `git merge-file`"
+        variants = build_rival_variants(git_results[0], git_results[1], Unmergeable("order", reason))
+        if variants:
+            return FileMerge(parts=describe_conflicts(variants, texts), method="lines")
     if advice := advise_on_lock_file(path):
         if by_git is not None:
             return _accept_lines(by_git)

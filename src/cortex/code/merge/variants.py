@@ -64,6 +64,11 @@ def build_placement_variants(roots: Three[MergeNode], ours: bytes, refusal: Unme
         theirs, _ = merge_cleanly(Three(roots.base, roots.theirs, roots.ours), TreeMerger())
     except Unmergeable:
         return None
+    return build_rival_variants(ours, theirs, refusal)
+
+
+def build_rival_variants(ours: bytes, theirs: bytes, refusal: Unmergeable) -> MergeVariants | None:
+    """Build the variants that offer a choice between two complete merges. Return None if they are equal."""
     if ours == theirs:
         return None
     lines = split_lines(ours)
