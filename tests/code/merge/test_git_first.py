@@ -113,3 +113,15 @@ def test_a_refused_duplicate_leaves_the_other_edits_merged() -> None:
 
     assert {"duplicate"} == {conflict.kind for conflict in merge.conflicts}
     assert b"import y" in (resolve_all(merge, "ours").content or b"")
+
+
+@pytest.mark.parametrize(
+    ("path", "case"),
+    [
+        ("a.java", "package own;\n\n«import own.B;\n¦¦import own.B;\n»\nclass A {\n  B a;\n«¦¦  B b;\n»}\n"),
+        ("a.php", "<?php\nnamespace own;\n\n«use own\\B;\n¦¦use own\\B;\n»\nnew B(1);\n«¦¦new B(2);\n»"),
+    ],
+)
+def test_only_an_import_from_the_files_own_package_may_go(path: str, case: str) -> None:
+    assert expand(case)[3] == merge_case(case, path).content
+    assert merge_case(case.replace("own;", "other;"), path).conflicts

@@ -8,7 +8,7 @@ from typing import Literal
 from tree_sitter import Node
 
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.gates.imports import list_imports
+from cortex.code.merge.gates.imports import list_imports, map_imported_names
 from cortex.code.merge.results import Side
 from cortex.code.merge.tokens import compile_word, quote_code
 from cortex.code.merge.tree.kinds import LANGUAGES_WITHOUT_BINDINGS, parse_kinds
@@ -27,6 +27,7 @@ _SELF = frozenset({"self", "this", "cls", "Self", "static"})
 _QUALIFIER = re.compile(rb"(?<![\w.>])(\w+)(?:\??\.|->|::)$")
 _QUALIFIER_BYTES_MAX = 100
 _RECEIVER = re.compile(rb"\(\s*(\w+)")
+_PACKAGE = re.compile(rb"^(?:package|namespace) ([\w.\\]+);?$", re.MULTILINE)
 _EXPORTS = re.compile(rb"^__all__\b[^=\n]*= *[\[(][^\])]*", re.MULTILINE)
 
 _MEMBER_ACCESSES = parse_kinds("attribute member_expression field_expression selector_expression")
@@ -129,8 +130,19 @@ def _is_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: Mer
     before = Counter(_list_roles(base, name))
     if not before["binding"] or _count_wildcards(remover) > _count_wildcards(base):
         return False
+    if _is_imported_from_own_package(name, base, remover):
+        return False
     after = Counter(_list_roles(user, name))
     return after["use"] > before["use"] and after["binding"] <= before["binding"]
+
+
+def _is_imported_from_own_package(name: bytes, base: MergeNode, remover: MergeNode) -> bool:
+    """Check whether the removed import was redundant, as it can be in Java, Kotlin and PHP."""
+    package = _PACKAGE.search(remover.source)
+    if package is None:
+        return False
+    paths = {target.removeprefix(b"import").rstrip(b";") for target in map_imported_names(base).get(name, ())}
+    return not paths.isdisjoint(package[1] + separator + name for separator in (b".", b"\\"))
 
 
 def _is_local_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
