@@ -169,6 +169,14 @@ def test_callers_notice_an_edited_template(repository: Repository) -> None:
     assert "item.jinja" in ask_for_text(repository, ask.FindCallers(name="member"))
 
 
+def test_callers_count_the_files_that_they_do_not_search(repository: Repository) -> None:
+    templates = {f"{n}.html": "{{ item.member }}" for n in range(45)}
+    repository.write({"web/models.py": FILES["web/models.py"], **templates})
+
+    assert "5 more files may have the name" in ask_for_text(repository, ask.FindCallers(name="member"))
+    assert 45 == len(repository.ask(ask.FindReferences(name="member")).text_matches)
+
+
 @pytest.mark.parametrize("limit", [3, 60, 120])
 def test_mcp_text_follows_the_limit(client: Client, limit: int) -> None:
     assert limit == len(list_places(client.text("cortex_code_callers", {"name": "charge", "limit": limit})))

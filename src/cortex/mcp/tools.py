@@ -91,13 +91,14 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
     assert len(f"{NAME}{operation.tool_name}") <= MCP_NAME_CHARS_MAX, f"the name of {operation.name} is too long"
     reads = operation.effect == "read"
     text = TOOL_TEXTS.get(operation.tool_name)
+    arguments = json_schema.build_request_schema(operation.request, operation.mcp.hidden)
+    if "next_offset" in operation.response.__struct_fields__:  # the budget decides where a page ends
+        arguments["properties"].setdefault("max_tokens", _MAX_TOKENS)
     return Tool(
         name=format_tool_name(operation.tool_name, settings),
         title=operation.mcp.title,
         description=text.description if text else operation.about,
-        input_schema=_build_input_schema(
-            json_schema.build_request_schema(operation.request, operation.mcp.hidden), text
-        ),
+        input_schema=_build_input_schema(arguments, text),
         output_schema=json_schema.build_response_schema(operation.response),
         annotations=ToolAnnotations(
             title=operation.mcp.title,

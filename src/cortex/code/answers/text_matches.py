@@ -112,12 +112,15 @@ class _NameSearch:
         names = self._names | self._properties
         if not names:
             return matches, 0
-        indexed = sorted(filter(self._is_searched, text_search.find_files(inquiry, names)), key=self._rank_file)
-        unread = max(0, len(indexed) - _QUICK_FILES_MAX) if self._is_quick else 0
-        paths = indexed[: len(indexed) - unread]
+        paths = sorted(filter(self._is_searched, text_search.find_files(inquiry, names)), key=self._rank_file)
+        unread = 0
         if self._is_quick:
-            texts, skipped = self._read_some_unindexed()
-            unread += skipped
+            # The result already names the files with known uses, so the others are searched first.
+            named = {path for path, _ in self._known}
+            paths.sort(key=lambda path: path in named)
+            texts, unread = self._read_some_unindexed()
+            unread += len(set(paths[_QUICK_FILES_MAX:]) - named)
+            del paths[_QUICK_FILES_MAX:]
         else:
             unindexed = inquiry.iterate_until_deadline(text_search.list_unindexed_files(inquiry))
             texts = ((path, text_search.read_unindexed_file(inquiry, path)) for path in unindexed)
