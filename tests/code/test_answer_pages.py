@@ -169,6 +169,13 @@ def test_callers_notice_an_edited_template(repository: Repository) -> None:
     assert "item.jinja" in ask_for_text(repository, ask.FindCallers(name="member"))
 
 
+def test_callers_include_a_call_through_a_library_object(repository: Repository) -> None:
+    models = "class Project:\n    def import_bills(self): pass\nProject().import_bills()"
+    repository.write({"models.py": models, "web.py": "from flask import g\ng.project.import_bills()"})
+
+    assert "web.py:2" in list_places(ask_for_text(repository, ask.FindCallers(name="import_bills")))
+
+
 def test_callers_count_the_files_that_they_do_not_search(repository: Repository) -> None:
     templates = {f"{n}.html": "{{ item.member }}" for n in range(45)}
     repository.write({"web/models.py": FILES["web/models.py"], **templates})

@@ -65,12 +65,13 @@ def _format_title(report: CallReport) -> Iterator[str]:
 def _list_sections(report: CallReport, role: CodeRole) -> Iterator[tuple[str, list[str]]]:
     """Yield the heading and the lines of each group of items with this role."""
     uses = "Uses, other than calls, of" if report.mode == "callers" else "Uses of"
-    summaries = {(one.listed_in, one.via + one.via_overload): one for one in report.guesses if one.role == role}
+    guesses = [summary for summary in report.guesses if summary.role == role]
     for name, heading in (("callers", "Callers of"), ("callees", "Callees of"), ("references", uses)):
+        summaries = {one.via + one.via_overload: one for one in guesses if one.listed_in == name}
         defined = name == "callees"
         units = [unit for unit in getattr(report, name) or () if (unit.role or "production") == role]
         for via, members in group_by_origin(units).items():
-            summary = summaries.get((name, via))
+            summary = summaries.get(via)
             lines = [format_related(unit, defined=defined) for unit in members if not (summary and unit.is_guess)]
             if summary:
                 lines += _format_guesses(summary, [unit for unit in members if unit.is_guess], defined=defined)

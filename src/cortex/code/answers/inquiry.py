@@ -46,10 +46,10 @@ class Inquiry:
         self.edges: Counter[str] = Counter()
         self.unparsed: dict[str, str] = {}
         self.notes: list[str] = []
-        self.read_lines = lru_cache(_CACHED_FILES_MAX)(partial(_read_lines, opened.view))
+        self._texts: dict[str, str] = {}
+        self.read_lines = lru_cache(_CACHED_FILES_MAX)(partial(_read_lines, opened.view, self._texts))
         self.find_blobs_with_term = lru_cache(_CACHED_TERMS_MAX)(partial(search_rows.find_blobs, opened.view.db))
         self.check_cancelled = check_cancelled
-        self._texts: dict[str, str] = {}
         self._text_chars = 0
         # A graph walk visits more files than the view caches, and keeps returning to a few symbols in each.
         self._units: dict[UnitId, Unit] = {}
@@ -100,7 +100,8 @@ class Inquiry:
         """Return a file's text, or "" if it cannot be read."""
         if path not in self._texts:
             if self._text_chars > _CACHED_TEXT_CHARS_MAX:
-                self._texts, self._text_chars = {}, 0
+                self._texts.clear()
+                self._text_chars = 0
             self._texts[path] = decode_source(self.view.read_file(path) or b"")
             self._text_chars += len(self._texts[path])
         return self._texts[path]
@@ -207,7 +208,9 @@ def _get_stem(path: str) -> str:
     return posixpath.basename(path).partition(".")[0]
 
 
-def _read_lines(view: IndexedTree, path: str) -> list[str]:
+def _read_lines(view: IndexedTree, texts: dict[str, str], path: str) -> list[str]:
+    if path in view.sources and texts.get(path):
+        return texts[path].removesuffix("\n").split("\n")
     content = view.read(path)
     if is_binary(content):
         raise Invalid(f"{path} is a binary file", "name a source file")

@@ -22,8 +22,8 @@ _QUICK_FILES_MAX = 40
 _QUICK_UNINDEXED_FILES_MAX = 300
 _QUICK_UNINDEXED_CHARS_MAX = 500_000
 _CACHED_TREES_MAX = 4
-_CACHED_SEARCHES_MAX = 64
-_CACHED_MATCHES_MAX = 500
+_CACHED_SEARCHES_MAX = 512
+_CACHED_MATCHES_MAX = 200
 # The number of characters before a name that are examined and quoted.
 _CONTEXT_CHARS = 60
 
@@ -192,12 +192,14 @@ class _NameSearch:
             return not self._is_quick or _COMPOUND_NAME.search(name) is not None
         if name not in self._names and not path.endswith(".kt") and "${" not in context and "#{" not in context:
             return None
+        is_member_or_call = before.endswith((".", "::", "->")) or after.startswith(("(", "="))
+        is_likely = is_member_or_call and _COMPOUND_NAME.search(name) is not None
         if self._is_quick:
-            return False
+            # Uses of another symbol of this name look the same, and resolving them would double the query's time.
+            return is_likely and set(self._inquiry.find_named(name, len(self._symbols) + 1)) <= set(self._symbols)
         if (path, number) in self._unrelated_lines and name not in before:
             return None
-        is_member_or_call = before.endswith((".", "::", "->")) or after.startswith(("(", "="))
-        return is_member_or_call and _COMPOUND_NAME.search(name) is not None
+        return is_likely
 
     @cached_property
     def _unrelated_lines(self) -> set[tuple[str, int]]:

@@ -17,7 +17,7 @@ from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.syntax.detection import detect_indexed_language
-from cortex.code.trees.model import FileEntry, SkippedPath, TreeInfo, name_some
+from cortex.code.trees.model import LINK, FileEntry, SkippedPath, TreeInfo, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.errors import Invalid, NotFound, TooLarge
@@ -203,8 +203,10 @@ class IndexedTree:
         return blob_rows.read_form(self.db, self.sources[path]) if path in self.sources else b""
 
     def read_file(self, path: str) -> bytes | None:
+        # Resolving a path takes as long as reading the file, and a regular file's own path needs none.
+        is_resolved = path in self.files and self.files[path].mode != LINK
         with suppress(Invalid, NotFound, TooLarge):
-            return self.read(self.locate(path))
+            return self.read(path if is_resolved else self.locate(path))
         return None
 
     @property

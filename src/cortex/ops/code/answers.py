@@ -9,7 +9,6 @@ from cortex.ops.code.anchored_facts import show_with_facts
 from cortex.ops.code_jobs import declare
 from cortex.ops.operation import Operation, Output, Tool
 
-_SOURCE = Output(text=format_answer, shorten=shorten_answer)
 _TEXT = Output(text=format_answer, shorten=shorten_answer, shortens_text_separately=True)
 _GRAPH = Output(text=format_graph, notes=format_footer, json=select_graph_json, shorten=shorten_answer)
 
@@ -31,7 +30,7 @@ def _declare_query(
 
 OPERATIONS = (
     _declare_query("map [PATH]", questions.DrawCodeMap, "Map the code"),
-    _declare_query("show NAME", questions.ShowCode, "Show code", "code", _SOURCE, answer=show_with_facts),
+    _declare_query("show NAME", questions.ShowCode, "Show code", "code", answer=show_with_facts),
     _declare_query("outline [NAME]", questions.OutlineCode, "Outline code"),
     _declare_query("callers [NAME]", questions.FindCallers, "Callers, callees and impact", "code"),
     _declare_query("callees NAME", questions.FindCallees, "List callees"),
