@@ -79,6 +79,7 @@ class Statement:
     # The replacement that was written to this statement's team file.
     file_heir: "Statement | None" = None
     replaced_id: str | None = None
+    replaces_private: bool = False
     # Other acceptable results of the last action. The next check adopts the one that it finds.
     alternatives: list[State] = field(default_factory=list)
 

@@ -1,9 +1,16 @@
 """Sequences in which the model test has found a fault."""
 
+from contextlib import closing
+
 import pytest
-from tests.model.sequences import replay
+from tests.model.invariants import sync_and_check
+from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "a share is recognized although its file had vanished briefly": """
+        start(sources=('tracked', 'diary'), has_hub=True); back_up(); remove_file_briefly(pick=1)
+        share_private(pick=8); restore_deleted_database(pick=5)
+    """,
     "a rewritten episode is current again if a restore drops its replacement": """
         start(); end_session(has_lesson=True); back_up(); replace(pick=1); forget(pick=2); restore()
         start(); end_session(has_lesson=True); back_up(); replace(pick=1, is_private=True); forget(pick=2); restore()
@@ -158,3 +165,20 @@ SCRIPTS = {
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_sequence_keeps_the_promises(name: str) -> None:
     replay(SCRIPTS[name])
+
+
+def test_sync_fails_until_a_forgotten_lesson_has_left_its_private_episode() -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay("start(has_hub=True); end_session(has_lesson=True); share_private()")
+        world = sequence.world
+        (lesson,) = (each for each in world.expected.statements if each.origin == "lesson")
+        world.close_memory()
+        world.colleague.forget(lesson.id)
+        world.expected.forget(lesson)
+        aside = world.private_db.rename(world.name_file(".private"))
+
+        _, output = world.run_command("hub", "sync", exit_codes=(1,))
+        assert "may still hold forgotten" in output
+
+        aside.rename(world.private_db)
+        sync_and_check(world)

@@ -10,7 +10,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from cortex.backup.sides import Side, Version, list_revisions, read_version, select_ids
+from cortex.backup.sides import Side, Version, list_revisions, list_unretracted, read_version, select_ids
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import CONTINUED_BY
@@ -170,15 +170,19 @@ class LaterChanges:
         return undone
 
     def _infer_shares(self) -> dict[str, str]:
-        """Find shares without the private database, by their text and the microsecond at which they start."""
+        """Find shares without the private database, by their text and either their start or their file."""
         if self.private.backup is None or not self.private.is_restored:
             return {}
-        rows: Any = self.private.backup.execute(
-            "SELECT fact_id, valid_from, content FROM revision AS r WHERE retired_at IS NULL"
-            " AND valid_from NOT GLOB '*.000000Z'"  # two facts can have the same given date
-        )
-        stored = {one: self._newer_shared.get((start, import_marks.hash_text(text))) for one, start, text in rows}
-        return {one: shared[0] for one, shared in stored.items() if shared is not None}
+        newer: dict[tuple[str, str], str] = {}
+        for version in self.shared.list_newer():
+            for identity in version.list_identities():
+                newer.setdefault(identity, version.id)
+        shares: dict[str, str] = {}
+        for version in list_unretracted(self.private.backup):
+            for identity in version.list_identities():
+                if identity in newer and 1 not in self.shared.list_imported_numbers(newer[identity]):
+                    shares.setdefault(version.id, newer[identity])
+        return shares
 
     def _find_unlinked_share(self, private: Tx, old: Version) -> str | None:
         """Find a share by an earlier version, which recorded no link.

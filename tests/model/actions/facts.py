@@ -53,6 +53,7 @@ def replace(world: World, old: Statement, *, is_private: bool) -> None:
     new.change(is_pinned=old.state.is_pinned)
     new.replaces = old
     new.replaced_id = old.id
+    new.replaces_private = old.state.is_private
     old.change(status="replaced")
 
 

@@ -63,6 +63,8 @@ def _expect_backup(world: World, backup: Backup, *, is_private_lost: bool) -> No
     # A replacement is never undone by half: if one of its two sides survives, so does the other.
     replacements = _list_replacements(world, backup)
     for new in replacements:
+        if new.replaces_private and not new.replaces.state.is_private:
+            continue  # The hub has only a later version, which nothing replaced.
         if new.replaces in survivors and new.state.is_private and not is_private_lost:
             survivors.add(new)
             new.change(ids=new.state.ids[-1:])  # only its last version is copied

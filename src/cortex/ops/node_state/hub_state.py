@@ -16,6 +16,8 @@ from cortex.settings import Settings
 REFUSAL = "refusal"
 # The row that a restore writes on a device. It is deleted once the device has received the hub's newer facts.
 RESTORED = "restored"
+# The row that a received erasure writes. It is deleted once the private episodes no longer quote the erased facts.
+UNCHECKED_QUOTES = "unchecked quotes"
 
 
 class HubInfo(Struct, frozen=True, kw_only=True):

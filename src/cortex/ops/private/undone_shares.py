@@ -4,19 +4,17 @@ A restore cannot know whether that node will ever sync again, so it brings back 
 delivers the shared fact, the share is completed a second time. So is the replacement of a private fact by a shared one.
 """
 
-import logging
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx, query_value
-from cortex.errors import Conflict, CortexError, NotFound
+from cortex.errors import Conflict, NotFound
 from cortex.memory import histories, lookup, replacements
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
 from cortex.ops.node_state import hub_state
-
-logger = logging.getLogger(__name__)
 
 _PREFIX = "undone "
 _RECORDS = f"SELECT name, value FROM hub_state WHERE name GLOB '{_PREFIX}*'"
@@ -41,13 +39,8 @@ async def complete_shares(ctx: Context) -> None:
     for name, at in await ctx.database.read(_list_arrived):
         kind, private_id, shared_id = name.removeprefix(_PREFIX).split()
         complete = _complete_share if kind == "share" else _complete_replacement
-        try:
+        with suppress(Conflict, NotFound):  # The private fact has a newer version, or is gone.
             await complete(ctx, private_id, shared_id, at)
-        except (Conflict, NotFound):
-            pass  # The private fact has a newer version, or is gone.
-        except CortexError as error:  # A lost or damaged private database must not stop the sync.
-            logger.warning("cannot remove the private copy of fact %s: %s", shared_id, error.message)
-            return
         await ctx.database.write(partial(hub_state.delete_value, name=name))
 
 

@@ -1,7 +1,6 @@
 """One side of a sync exchange: it receives the peer's message and composes the next. Both sides run this code."""
 
 import asyncio
-import logging
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -13,7 +12,7 @@ from cortex.base import metrics
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Invalid, Unavailable
+from cortex.errors import Invalid, Unavailable
 from cortex.ledger.exchange import heads, messages
 from cortex.ledger.exchange.foreign_log import CheckedRange
 from cortex.ledger.exchange.heads import Comparison
@@ -22,8 +21,7 @@ from cortex.memory.erasure import Sample, list_unscrubbed
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
-from cortex.ops.private import undone_shares
-from cortex.ops.sync import compression, follow_ups
+from cortex.ops.sync import compression, follow_ups, private_changes
 from cortex.ops.sync_handle import RoundResult
 
 SCRUB_ATTEMPTS_MAX = 3
@@ -36,8 +34,6 @@ _CAUSE_CHARS_MAX = 256
 INLINE_BYTES = 16 << 10
 
 _DECODER = msgspec.json.Decoder(SyncMessage)
-
-_log = logging.getLogger(__name__)
 
 
 async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessage:
@@ -159,6 +155,8 @@ class ExchangeSide:
             if await self._complete_follow_ups():
                 ctx.semantic_index.on_commit()
                 await _scrub_received(ctx, samples)
+                await ctx.database.write(partial(private_changes.record_erasure, ctx=ctx))
+                await private_changes.attempt_changes(ctx)
             return forks
         # Erasures free space, so they are accepted even when the disk is nearly full.
         if ctx.resource_guard is not None and any(one.texts for one in ranges):
@@ -186,14 +184,15 @@ class ExchangeSide:
         ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx, samples)
-            await _remove_private_quotes(ctx)
-        await undone_shares.complete_shares(ctx)
+        await private_changes.attempt_changes(ctx)
         return forks
 
     def _take_slice(self, tx: Tx, ranges: list[CheckedRange], at: str) -> intake.SliceResult:
         taken = intake.take_slice(tx, ranges, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key)
         if self._follows_up:
             follow_ups.record_slice(tx, self._ctx, self._peer, taken)
+        if taken.erased:
+            private_changes.record_erasure(tx, self._ctx)
         return taken
 
     async def _complete_follow_ups(self) -> int:
@@ -228,17 +227,6 @@ async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
             return
         if cleanup.residue:
             await asyncio.to_thread(ctx.database.rewrite)
-
-
-async def _remove_private_quotes(ctx: Context) -> None:
-    if not ctx.private.exists():
-        return
-    from cortex.ops.private import lesson_quotes  # few syncs bring an erasure
-
-    try:
-        await lesson_quotes.remove_synced_erasures(ctx)
-    except CortexError as error:  # A damaged private database must not stop the sync. The next erasure tries again.
-        _log.warning("cannot remove forgotten lessons from the private episodes: %s", error.message)
 
 
 async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:

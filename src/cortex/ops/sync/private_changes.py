@@ -1,0 +1,50 @@
+"""Applies to the private database what follows from the entries that a sync received."""
+
+import logging
+from functools import partial
+
+from cortex.db.connect import Tx
+from cortex.errors import CortexError
+from cortex.ops.context import Context
+from cortex.ops.node_state import hub_state
+from cortex.ops.private import undone_shares
+
+_log = logging.getLogger(__name__)
+
+
+def record_erasure(tx: Tx, ctx: Context) -> None:
+    """Record that a private episode may quote a fact that has just been erased."""
+    if ctx.private.exists() or ctx.private.find_loss():
+        hub_state.write_value(tx, hub_state.UNCHECKED_QUOTES, ctx.now())
+
+
+async def complete_changes(ctx: Context) -> None:
+    """Update the private database, or raise. The changes stay pending until they succeed."""
+    try:
+        await _remove_quotes(ctx)
+        await undone_shares.complete_shares(ctx)
+    except CortexError as error:
+        error.message = f"synced, but the private database may still hold forgotten or shared text: {error.message}"
+        raise
+
+
+async def attempt_changes(ctx: Context) -> None:
+    """Update the private database during an exchange, which a lost or damaged one must not stop."""
+    try:
+        await complete_changes(ctx)
+    except CortexError as error:
+        _log.warning("%s", error.message)
+
+
+async def _remove_quotes(ctx: Context) -> None:
+    recorded_at = await ctx.database.read(partial(hub_state.read_value, name=hub_state.UNCHECKED_QUOTES))
+    if recorded_at is None:
+        return
+    from cortex.ops.private import lesson_quotes  # few syncs bring an erasure
+
+    def clear(tx: Tx) -> None:
+        if hub_state.read_value(tx, hub_state.UNCHECKED_QUOTES) == recorded_at:  # or another erasure has arrived
+            hub_state.delete_value(tx, hub_state.UNCHECKED_QUOTES)
+
+    await lesson_quotes.remove_synced_erasures(ctx)
+    await ctx.database.write(clear)
