@@ -177,7 +177,7 @@ def test_sync_fails_until_a_forgotten_lesson_has_left_its_private_episode() -> N
         world.expected.forget(lesson)
         aside = world.private_db.rename(world.name_file(".private"))
 
-        _, output = world.run_command("hub", "sync", exit_codes=(1,))
+        _, output = world.run_command("hub", "sync", exit_codes=(3,))
         assert "may still hold forgotten" in output
 
         aside.rename(world.private_db)

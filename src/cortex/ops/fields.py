@@ -218,13 +218,16 @@ def check_bytes(name: str, text: str, max_bytes: int) -> None:
         raise TooLarge(f"{name} is too long: {size} bytes", f"at most {max_bytes} are accepted")
 
 
+_META_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
 def encode_meta(meta: dict[str, Any] | None) -> str | None:
     """Encode `meta` as JSON for storage. Raises Invalid for NaN, infinity or deep nesting."""
     if meta is None:
         return None
     _check_depth(meta, limits.META_DEPTH_MAX)
     try:
-        text = json.dumps(meta, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        text = _META_ENCODER.encode(meta)
     except (ValueError, TypeError) as error:
         raise Invalid(f"meta is not JSON ({error})", "pass an object of strings, numbers, lists and objects") from None
     check_bytes("meta", text, limits.META_BYTES_MAX)

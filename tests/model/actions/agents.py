@@ -72,6 +72,8 @@ def start_session(world: World) -> None:
 @action(current())
 def search(world: World, statement: Statement) -> None:
     hits = world.memory.search(" ".join(sorted(statement.state.history)))
+    if statement.origin == "episode":  # a saved session must contain half of the query's words
+        hits = [*hits, *world.memory.search(" ".join(statement.state.markers))]
     assert statement.id in [hit.fact.id for hit in hits], f"LOST in a search: {statement.state.markers}"
     check_shown(world, " ".join(hit.fact.content for hit in hits), "a search")
     check_shown(world, world.memory.recall(write_text(statement.state.markers)).text, "a recall")

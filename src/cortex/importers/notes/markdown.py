@@ -330,7 +330,9 @@ class _Note:
         if len(key) > limits.KEY_CHARS_MAX:
             key = f"{key[: max(limits.KEY_CHARS_MAX - _SUFFIX_CHARS, len(self._name) + 1)]}~{_hash_text(key)}"
         relations = [{"subject": self._subject, "predicate": name, "object": target} for name, target in part.links]
-        properties = self._front.meta | NoteProperties(section.details.properties).meta
+        properties = dict(self._front.meta)
+        if section.details.properties:
+            properties |= NoteProperties(section.details.properties).meta
         label = self._build_label(section.path, record.title if record and record.title else part.title)
         date = section.details.date or self._outline.date
         if record is not None:

@@ -26,12 +26,12 @@ from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
 
 # A moved entry is looked for among this many of the project's latest revisions.
 MOVED_REVISIONS_MAX = 5_000
-_TAIL_CHARS = 8
+_TAIL_CHARS_MIN = 8
 _RECENT = (
     f"SELECT r.fact_id, r.recorded_at, {import_marks.COLUMNS} FROM (SELECT id FROM revision"
     f" WHERE project_id = (SELECT id FROM project WHERE name = :project) ORDER BY id DESC LIMIT {MOVED_REVISIONS_MAX})"
     f" AS recent CROSS JOIN revision AS r ON r.id = recent.id WHERE r.recorded_at > :since AND r.key IS NOT NULL"
-    f" AND substr(r.content, -{_TAIL_CHARS}) IN (SELECT value FROM json_each(:tails))"
+    f" AND substr(r.content, -:chars) IN (SELECT value FROM json_each(:tails))"
 )
 
 
@@ -97,11 +97,16 @@ def _must_stay(tx: Tx, fact: Fact, now: str) -> bool:
 
 def _find_moved(tx: Tx, gone: list[Fact], now: str) -> dict[str, str]:
     """Find the entries that were imported from their new file before they were missed in the old one."""
-    wanted = {statements.to_part(fact).identify(): fact for fact in gone if fact.key is not None}
+    parts = {statements.to_part(fact): fact for fact in gone if fact.key is not None}
+    wanted = {part.identify(): fact for part, fact in parts.items()}
     if not wanted:
         return {}
     visible, bindings = TimeView(now).to_sql()
-    tails = msgspec.json.encode([fact.content[-_TAIL_CHARS:] for fact in wanted.values()]).decode()
+    # A moved section may get other headings, so only the end of its text can be looked up.
+    shortest = min(len(part.split_label()[1]) for part in parts)
+    chars = max(shortest, _TAIL_CHARS_MIN)
+    bindings = {**bindings, "chars": chars}
+    tails = msgspec.json.encode([fact.content[-chars:] for fact in wanted.values()]).decode()
     bindings |= {"project": gone[0].project, "since": min(fact.recorded_at for fact in gone), "tails": tails}
     rows: list[Any] = tx.execute(f"{_RECENT} AND {visible}", bindings).fetchall()
     moved: dict[str, str] = {}

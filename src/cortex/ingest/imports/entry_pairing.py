@@ -145,6 +145,8 @@ class EntryPairing:
             chars = min(sum(len(one.body) for one in side) for side in (new, old))
             if is_linked and 2 * sum(len(ours.body) for ours, _ in alike) >= chars:
                 best = max(best, pairs, key=_rate_pairs)
+            if _rate_pairs(best) == (len(new), len(new)):  # no other file can match better
+                break
         return best
 
     def _read_vanished(self, name: str) -> list[OldEntry]:
@@ -158,6 +160,8 @@ class EntryPairing:
 
     def _pair_outlived(self, new: list[NewEntry], taken: Pairs) -> Pairs:
         """Pair entries with the decisions that have outlived their files. A held entry leaves no fact where it goes."""
+        if not new:
+            return {}
         past = self._task.decisions.read_past(self._tx, self._task.project)
         found = (past.list_outlived(self._tx, entry.body, self._now)[-_CANDIDATES_MAX:] for entry in new)
         ids = set(itertools.chain.from_iterable(found)) - self._task.decisions.claimed
@@ -178,6 +182,8 @@ class _Matcher:
     def match_by(
         self, identify: Callable[[_Side], Hashable], fits: Callable[[NewEntry, OldEntry], bool] | None = None
     ) -> None:
+        if not self._new:
+            return
         index: dict[Hashable, deque[OldEntry]] = defaultdict(deque)
         for old in self._old:
             if identity := identify(old):
@@ -192,6 +198,8 @@ class _Matcher:
 
     def match_values(self) -> None:
         """Pair a row with one that has all its values, whatever happened to the columns."""
+        if not self._new:
+            return
         rows = [old for old in self._old if old.part.is_record]
         cells = {new: record_values.collect_cells(new.body) for new in self._new if rows and new.part.is_record}
         holders: dict[Words, list[NewEntry]] = defaultdict(list)
@@ -207,9 +215,11 @@ class _Matcher:
                     break
 
     def match_entries(self, name: str, kept_threads: set[str | None]) -> None:
+        if not (self._new and self._old):
+            return
         entries = NewEntries()
         by_item: dict[int, NewEntry] = {}
-        for new in self._new if self._old else ():
+        for new in self._new:
             item = structs.replace(new.item, content=new.part.content)
             by_item[id(item)] = new
             entries.add(item)
