@@ -84,6 +84,7 @@ def test_a_placeholder_passes(value):
     [
         "The --password option is deprecated.",
         "password: string",
+        "export BACKUP_PASSPHRASE='choose a long passphrase'",
         "connect(password=entered)",
         "Rows are identified by 'name'.",
         "mysql -h db -P3306 -p shop",

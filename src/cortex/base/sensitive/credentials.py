@@ -124,7 +124,7 @@ def find(text: str) -> tuple[Match, ...]:
         matches += _find_named_values(text, lowered)
     if password_sentences.mentions_password(lowered):
         matches += password_sentences.find_passwords(text, lowered)
-    if _contains_any(lowered, password_syntax.STEMS):
+    if password_syntax.may_have_password(lowered):
         matches += password_syntax.find_passwords(text, lowered)
     if "@" in text:
         matches += _find_before_addresses(text)

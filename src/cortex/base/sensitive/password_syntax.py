@@ -11,12 +11,14 @@ from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sensitive.match import Match
 from cortex.base.sensitive.password_words import DEFAULT_PASSWORDS, ORDINARY_WORDS, TYPE_NAMES
 
-# Every pattern contains one of these substrings. Checking them first clears most texts.
-STEMS = (
+# Most patterns contain one of these substrings.
+_STEMS = (
     *("passw", "passphrase", "_pass", "-pass", ".pass", "sshpass", "requirepass", "pwd", "identified "),
-    *(" -p", " -u", " -a ", " --user"),
     *("storepass", "keypass", "securestring", "add_user", "net user", "setuser", ".login(", "auth=(", "basicauth("),
 )
+# The other patterns need one of these commands with one of these options.
+_COMMANDS = ("curl ", "mysql", "mariadb ", "redis-cli ", " login ", "mongo", "sqlcmd ")
+_SHORT_OPTIONS = (" -p", " -u", " -a ", " --user")
 _VALUE_CHARS_MIN = 4
 
 _QUOTED = r"""(?:'((?:[^'\n]|''|(?!)){1,256}+)'|"([^"\n]{1,256}+)"|\\"([^"\\\n]{1,256}+)\\")(?!\w)"""
@@ -78,8 +80,16 @@ _SETTING = compile_lazily(
 )
 # Interpolations, paths, masks, redactions, and the code between two string literals.
 _NOT_A_LITERAL = compile_lazily(r"\A(?:[\s/<\[{(%,)+]|[.~]/|\$[A-Za-z_])|\{\w*\}|\$\{|\A\W+\Z|\Apass\Z")
+_INSTRUCTION = compile_lazily(r"(?:choose|enter|pick|use) (?:an?|your) .*pass(?:word|phrase)")
 # Three words are a passphrase even if one of them is "secret" or "token".
 _PASSPHRASE = compile_lazily(r"(?!.*(?:your|passw|change|example|here|xxx))[a-z]{3,}(?:[- ][a-z]{3,}){2,}")
+
+
+def may_have_password(lowered: str) -> bool:
+    """Clear most texts without compiling the patterns, which takes longer than a hook's own work."""
+    if any(map(lowered.__contains__, _STEMS)):
+        return True
+    return any(map(lowered.__contains__, _SHORT_OPTIONS)) and any(map(lowered.__contains__, _COMMANDS))
 
 
 def find_passwords(text: str, lowered: str) -> Iterator[Match]:
@@ -101,6 +111,6 @@ def is_literal(value: str) -> bool:
     word = value.lower()
     if word in ORDINARY_WORDS or word in DEFAULT_PASSWORDS or word in TYPE_NAMES:
         return False
-    if _NOT_A_LITERAL().search(word):
+    if _NOT_A_LITERAL().search(word) or _INSTRUCTION().fullmatch(word):
         return False
     return _PASSPHRASE().fullmatch(word) is not None or not secret_values.is_placeholder(value)

@@ -93,10 +93,14 @@ def count_unrelated(pairs: Pairs, unchanged: int) -> int:
     records = [
         (new, old) for new, old in pairs.items() if new.item.record_id is not None and not old.statement.has_lapsed
     ]
-    if unchanged >= RELATED_SHARE_MIN * (unchanged + len(records)):
-        return 0
-    unrelated = sum(not _are_related(new, old) for new, old in records)
-    return unrelated if unrelated > (1 - RELATED_SHARE_MIN) * (unchanged + len(records)) else 0
+    total = unchanged + len(records)
+    enough = RELATED_SHARE_MIN * total
+    related = unchanged
+    for new, old in records:
+        if related >= enough:
+            break
+        related += _are_related(new, old)
+    return 0 if related >= enough else total - related
 
 
 def _are_related(new: NewEntry, old: OldEntry) -> bool:

@@ -3,7 +3,7 @@
 import math
 import re
 from difflib import SequenceMatcher
-from functools import cached_property
+from functools import cached_property, lru_cache
 
 from cortex.memory.language_share import is_foreign
 from cortex.memory.nearest import subjects
@@ -68,7 +68,7 @@ class Wording:
 
     @cached_property
     def words(self) -> list[str]:
-        return _WORD.findall(_CAMEL_CASE.sub(" ", self.text).lower())
+        return _list_words(self.text)
 
     @cached_property
     def is_foreign(self) -> bool:
@@ -77,16 +77,7 @@ class Wording:
     @cached_property
     def terms(self) -> frozenset[str]:
         """The stems of the content words. Numbers are left out, because an update changes them."""
-        words, pairs = self.words, []
-        if unspaced.contains_any(self.text):
-            words, pairs = (
-                unspaced.list_spaced_parts(words),
-                unspaced.list_significant_pairs(unspaced.find_runs(self.text)),
-            )
-        latin = languages.detect_latin(words, full_text.STOP_WORDS)
-        skipped = _SKIPPED if latin is None else _SKIPPED | latin.stop_words
-        content_words = set(words).difference(skipped).difference(statement_words.NUMBERS)
-        return frozenset([_stem(word) for word in content_words if len(word) > 1 and not word.isdigit()] + pairs)
+        return _find_terms(self.text)
 
     @cached_property
     def tools(self) -> frozenset[str]:
@@ -129,6 +120,24 @@ class Wording:
         return parse_statement(self.text)
 
 
+def _list_words(text: str) -> list[str]:
+    return _WORD.findall(_CAMEL_CASE.sub(" ", text).lower())
+
+
+@lru_cache(maxsize=1_024)  # after an import, every round of linking meets the same neighbours
+def _find_terms(text: str) -> frozenset[str]:
+    words = _list_words(text)
+    pairs: list[str] = []
+    if unspaced.contains_any(text):
+        words = unspaced.list_spaced_parts(words)
+        pairs = unspaced.list_significant_pairs(unspaced.find_runs(text))
+    latin = languages.detect_latin(words, full_text.STOP_WORDS)
+    skipped = _SKIPPED if latin is None else _SKIPPED | latin.stop_words
+    content_words = set(words).difference(skipped).difference(statement_words.NUMBERS)
+    return frozenset([_stem(word) for word in content_words if len(word) > 1 and not word.isdigit()] + pairs)
+
+
+@lru_cache(maxsize=4_096)
 def _stem(word: str) -> str:
     word = statement_words.SPELLINGS.get(word) or subjects.get_canonical_name(word)
     if word.endswith(_ENDINGS):
