@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Mapping
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -146,16 +147,20 @@ async def _build_result(
     if (cached := _recent.get(key, second)) is not None:
         return cached
     rendered = text.render(response, now)
-    if token_budget.is_within_budget(rendered, tokens_max) and _fits_as_json(response, form):
+    does_text_fit = token_budget.is_within_budget(rendered, tokens_max)
+    if does_text_fit and _fits_as_json(response, form):
         result = _pack_result(response, rendered, form)
         _recent.put(key, second, result)
         return result
     output = BY_REQUEST[type(request)].output
     if output and output.shortens_text_separately and form.structured:
         # JSON takes several times the tokens of the text, so a shared cut would leave most of the text's budget unused.
-        result = await _build_result(session, calling, request, response, structs.replace(form, structured=False))
-        data = _fit(output.shorten(response, lambda part: _fits(part, now, form)), now, form).response
-        result = _pack_result(data, result["content"][0]["text"], form)
+        if not does_text_fit:
+            plain = await _build_result(session, calling, request, response, structs.replace(form, structured=False))
+            rendered = plain["content"][0]["text"]
+        fits = partial(_fits_as_json, form=form)
+        data = token_budget.fit(output.shorten(response, fits), fits, tokens_max).response
+        result = _pack_result(data, rendered, form)
         _recent.put(key, second, result)
         return result
     if output:

@@ -2,7 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from typing import TypeVar, cast
 
 from msgspec import Struct
@@ -75,16 +75,24 @@ def _shorten_page(report: CallReport, fits: Callable[[CallReport], bool]) -> Cal
         page = _cut_list(cut_page(report, items, count), "outside", count)
         return cut_file_names(page, production_files, other_files)
 
-    # Name no more omitted files than there are listed items, so that the names cannot take the whole budget.
+    @cache
+    def fits_cut(count: int, production_files: int, other_files: int) -> bool:
+        return fits(cut(count, production_files, other_files))
+
+    def find_file_count(fits_files: Callable[[int], bool]) -> int:
+        return COUNTED_FILES_MAX if fits_files(COUNTED_FILES_MAX) else _find_largest(COUNTED_FILES_MAX, fits_files)
+
     needed = max(1, production)
-    if not fits(cut(needed, 0, 0)):
-        needed = max(1, _find_largest(production, lambda count: fits(cut(count, min(count, COUNTED_FILES_MAX), 0))))
-    files = _find_largest(COUNTED_FILES_MAX, lambda count: fits(cut(needed, count, 0)))
-    others = _find_largest(COUNTED_FILES_MAX, lambda count: fits(cut(needed, files, count)))
-    if not fits(cut(needed, files, others)):
-        return cut(0, 0, 0)
+    files = others = COUNTED_FILES_MAX
+    if not fits_cut(needed, files, others):
+        if not fits_cut(needed, 0, 0):
+            # Name no more omitted files than there are listed items, so that the names cannot take the whole budget.
+            listed = _find_largest(production, lambda count: fits_cut(count, min(count, COUNTED_FILES_MAX), 0))
+            return cut(listed or int(fits_cut(1, 0, 0)), min(listed, COUNTED_FILES_MAX), 0)
+        files = find_file_count(lambda count: fits_cut(needed, count, 0))
+        others = find_file_count(lambda count: fits_cut(needed, files, count))
     spare = max(len(items), len(report.outside or ())) - needed
-    return cut(needed + _find_largest(spare, lambda count: fits(cut(needed + count, files, others))), files, others)
+    return cut(needed + _find_largest(spare, lambda count: fits_cut(needed + count, files, others)), files, others)
 
 
 def _shorten_impact(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:
