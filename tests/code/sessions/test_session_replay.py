@@ -57,6 +57,44 @@ def test_revert_of_a_picked_commit_arrives(shop: Repository, way: str) -> None:
     assert way == "files" or read_status(shop) == []
 
 
+def test_revert_follows_a_renamed_file_with_uncommitted_work(shop: Repository) -> None:
+    task = start(shop)
+    commit(task, "Other", {"other.txt": "other\n"})
+    commit(task, "Debug", DEBUG)
+    commit(task, "Undo", UNDONE)
+    commit(shop, "Copy and move", {"notes.txt": None, "moved.txt": DEBUG["notes.txt"]})
+    shop.write({"moved.txt": DEBUG["notes.txt"] + "mine\n"})
+
+    merge(shop, commit=True)
+
+    assert shop.git("show", "HEAD:moved.txt") == NOTES.strip()
+    assert read(shop, "moved.txt") == f"{NOTES}mine\n"
+
+
+def test_revert_of_a_commit_that_was_picked_with_edits_is_a_conflict(shop: Repository) -> None:
+    task = start(shop)
+    shop.write({"notes.txt": f"DEBUG=1\n{NOTES}"}).git("commit", "-qaC", commit(task, "Debug", DEBUG))
+    commit(task, "Undo", UNDONE)
+    assert list_conflicts(merge(shop, commit=True)) == [("notes.txt", "undone")]
+
+
+def test_temporary_file_never_displaces_a_folder_of_the_target(shop: Repository) -> None:
+    task = start(shop)
+    commit(task, "Add", {"docs": "text\n"})
+    commit(task, "Move", {"docs": None, "manual": "text\n"})
+    commit(shop, "Folder", {"docs/index.txt": "index\n"})
+    with pytest.raises(Conflict, match="both a file and a folder"):
+        merge(shop, commit=True)
+
+
+def test_second_merge_still_leaves_out_copied_work(shop: Repository) -> None:
+    task = start(shop.write({"draft.txt": "mine\n"}))
+    for files in (DEBUG, UNDONE):
+        commit(task, "Everything", files)
+        assert merge(shop, commit=True, keep_open=True).merged
+    assert read_status(shop) == ["?? draft.txt"]
+
+
 def test_reused_worktree_undoes_a_commit_that_a_hook_changed(shop: Repository) -> None:
     task = shop.add_worktree("task")
     adopt(task)

@@ -164,7 +164,7 @@ def _choose_picks(
     tip = str(tree.head.commit)
     aimed = workspace.trees.open_commit(target.head.commit)
     missing = listing.list_missing(git, tip, aimed.head.commit)
-    picked = listing.select_picked(git, missing, tip, str(aimed.head.commit))
+    picked = listing.find_twins(git, [one for one in missing if one.is_copied], tip, str(aimed.head.commit))
     started = sides.get_base_row(workspace, session).commit
     parents = {commit: parent for commit, parent in pairs if commit not in picked}
     amended = listing.find_amended(git, sides.make_work_line(tree.root, tree.head.branch), missing, started)

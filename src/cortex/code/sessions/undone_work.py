@@ -9,9 +9,11 @@ from typing import NamedTuple
 
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
+from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.commits import listing
+from cortex.code.sessions.commits.listing import OwnCommit
 from cortex.code.sessions.history import find_shared_commit
 from cortex.code.sessions.line_merges import includes_lines, try_merge_lines
 from cortex.code.trees import paths
@@ -27,14 +29,16 @@ class SharedEdits(NamedTuple):
     """The edits that both sides have had. Each is paired with whether the session has undone it."""
 
     edits: list[tuple[PathChange, bool]]
+    # The target's versions of undone edits, if it changed them while it copied them.
+    altered: list[PathChange]
     warnings: list[str]
 
     def add_to(self, workspace: Workspace, base: Tree) -> tuple[Tree, list[PathChange]]:
         """Return the base with these edits, and the undone edits that do not fit into it."""
         if not self.edits:
-            return base, []
+            return base, self.altered
         advanced = DraftTree(base)
-        unfit = []
+        unfit = list(self.altered)
         for change, is_undone in self.edits:
             if not _apply_edit(workspace, advanced, change) and is_undone:
                 unfit.append(change)
@@ -47,7 +51,7 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
     git = workspace.trees.git
     started = sides.get_base_row(workspace, session).commit
     tip = tree.head.commit
-    shared = SharedEdits([], [])
+    shared = SharedEdits([], [], [])
     if not (git and session.folder and target and target.head.commit and tip) or tip == started:
         return shared
     aimed = target.head.commit
@@ -56,7 +60,12 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
     log = listing.read_session_log(workspace, session, tree, target)
     line = sides.make_work_line(tree.root, tree.head.branch or session.branch)
     amended = listing.find_amended(git, line, log.plain, started)
-    picked = listing.select_picked(git, log.own, tip, aimed)
+    twins = listing.find_twins(git, log.own, tip, aimed)
+    picked = {one.id for one in log.own if one.is_copied and one.id in twins}
+    for commit in log.own:
+        if commit.id in twins and not commit.is_copied:
+            shared.altered.extend(_list_altered(tree, target, commit, twins[commit.id]))
+    renames = _find_target_renames(base, target, log.plain)
     picked.update(one.id for each in amended.values() for one in each if is_ancestor(workspace, one.id, aimed))
     own = {commit.id for commit in log.own}
     for commit in log.plain:
@@ -64,7 +73,8 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
         for version in versions:
             for change in filter(_is_file, version.changes):
                 is_in_target = target.files.get(change.path) != base.files.get(change.path)
-                is_undone = is_in_target and has_edit(target, change) and not has_edit(tree, change)
+                moved = PathChange(renames.get(change.path, change.path), change.old, change.new)
+                is_undone = is_in_target and has_edit(target, moved) and not has_edit(tree, change)
                 if is_undone or version.id in picked:
                     shared.edits.append((change, is_undone))
     if undone := sorted({change.path for change, is_undone in shared.edits if is_undone}):
@@ -123,6 +133,24 @@ def has_edit(tree: Tree, change: PathChange) -> bool:
     if old is None or current is None or new is None:
         return False
     return includes_lines(Three(old, current, new).map(_use_line_feeds), may_border=True)
+
+
+def _list_altered(tree: Tree, target: Tree, commit: OwnCommit, twin: OwnCommit) -> list[PathChange]:
+    """Return the changes of a commit's edited copy in the files where the session has undone that commit."""
+    undone = {
+        change.path
+        for change in filter(_is_file, commit.changes)
+        if not (has_edit(tree, change) or has_edit(target, change))
+        if has_edit(tree, PathChange(change.path, change.new, change.old))
+    }
+    return [one for one in twin.changes if one.path in undone and has_edit(target, one) and not has_edit(tree, one)]
+
+
+def _find_target_renames(base: Tree, target: Tree, commits: list[OwnCommit]) -> dict[str, str]:
+    edited = {change.path for commit in commits for change in commit.changes}
+    if all(path in target.files or path not in base.files for path in edited):
+        return {}
+    return find_renames(base, target, compare_files(base.files, target.files))
 
 
 def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bool:

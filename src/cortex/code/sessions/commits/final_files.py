@@ -48,8 +48,11 @@ def store_sides(
     base, start = plan.trees.base, commits.start
     own = compare_files(base.files, plan.offered.files)
     paths = {*more, *(change.path for change in (*own, *plan.changes)), *_list_newly_tracked(plan, start)}
-    is_any_gone = any(change.old and change.path not in start.files for change in own)
-    target_renames = find_renames(base, start, compare_files(base.files, start.files)) if is_any_gone else {}
+    shared = plan.base
+    edited = compare_files(shared.files, plan.offered.files)
+    is_any_gone = any(change.old and change.path not in start.files for change in edited)
+    target_renames = find_renames(shared, start, compare_files(shared.files, start.files)) if is_any_gone else {}
+    paths.update(change.path for change in edited)
     paths.update(new for old, new in target_renames.items() if old in paths)
     paths.difference_update(opaque)
     attribute_files = [change.path for change in plan.changes if change.path.endswith(".gitattributes")]

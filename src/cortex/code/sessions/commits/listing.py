@@ -72,12 +72,12 @@ def list_missing(git: Git, tip: str, aimed: str | None, excluded: Sequence[str] 
     return _add_changes(git, listed[::-1])
 
 
-def select_picked(git: Git, commits: Sequence[OwnCommit], tip: str, aimed: str) -> set[str]:
-    """Return the commits that the target cherry-picked, unlike those that merely repeat one of its patches."""
-    copied = [commit for commit in commits if commit.is_copied]
-    others = _read_log(git, f"--max-count={_COMPARED_COMMITS_MAX}", aimed, f"^{tip}") if copied else []
-    known = set(map(_identify, others))
-    return {commit.id for commit in copied if _identify(commit) in known}
+def find_twins(git: Git, commits: Sequence[OwnCommit], tip: str, aimed: str) -> dict[str, OwnCommit]:
+    """Map commits to those of the target with the same author, date and subject. Their patches may differ."""
+    others = _read_log(git, f"--max-count={_COMPARED_COMMITS_MAX}", aimed, f"^{tip}") if commits else []
+    wanted = set(map(_identify, commits))
+    twins = {_identify(one): one for one in _add_changes(git, [one for one in others if _identify(one) in wanted])}
+    return {commit.id: twins[_identify(commit)] for commit in commits if _identify(commit) in twins}
 
 
 def find_amended(
@@ -100,8 +100,7 @@ def find_amended(
     if started and first.parent != started and first.id not in amended:
         # A fixup, or a commit after `git reset --soft`, is no amend in the reflog.
         for old in _add_changes(git, _read_log(git, "--no-walk", "--ignore-missing", started)):
-            is_related = {one.path for one in old.changes} & {one.path for one in first.changes}
-            if is_related and (old.id, old.parent, old.message) == (started, first.parent, first.message):
+            if old.parent == first.parent and _is_rewrite(git, old, first):
                 amended[first.id] = [old]
     return amended
 
@@ -136,6 +135,20 @@ def _read_amends(git: Git, line: WorkLine) -> dict[str, str]:
             if message.startswith("commit (amend)") and new != old:
                 replaced[new] = old
     return replaced
+
+
+def _is_rewrite(git: Git, old: OwnCommit, new: OwnCommit) -> bool:
+    """Check whether a commit repeats at least half of another's lines, or its message and one of its files."""
+    if {one.path for one in old.changes}.isdisjoint(one.path for one in new.changes):
+        return False
+    before, after = (_list_changed_lines(git, one) for one in (old, new))
+    return old.message == new.message or 2 * len(before & after) >= len(before) > 0
+
+
+def _list_changed_lines(git: Git, commit: OwnCommit) -> set[str]:
+    patch = git.run("diff-tree", "--root", "--no-commit-id", "-r", "--unified=0", "--no-renames", commit.id)
+    lines = (line for line in patch.split("\n") if line.startswith(("+", "-")) and not line.startswith(("+++", "---")))
+    return {line for line in lines if any(map(str.isalnum, line))}
 
 
 def _identify(commit: OwnCommit) -> tuple[str, ...]:

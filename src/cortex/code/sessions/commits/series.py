@@ -83,7 +83,7 @@ class SeriesDrafter:
                 f"cannot commit: git cannot replay the session's changes to {name_some(stuck)}",
                 "nothing was changed; resolve that with `git rebase` in the session",
             )
-        doubtful = self._list_doubtful(by_git)
+        doubtful = self._list_doubtful(by_git) | self._list_transient()
         replaced = rebasing.add_renamed(guarded | doubtful | replay.conflicted, replay, self._stored)
         replaced -= (self._opaque | self._plan.passed.driven) - guarded
         planned = {path: entry for path, entry in self._planned.items() if path in replaced}
@@ -92,8 +92,9 @@ class SeriesDrafter:
         for draft, step in zip(drafts, replay.steps, strict=True):
             draft.files.update((one.path, one.new) for one in step if one.path not in replaced)
         self._drop_replaced_keys(drafts)
+        _refuse_displacement(self._commits.start.files, drafts)
         if self._log.plain and self._plan.decisions.strategy not in {"theirs", "force"}:
-            excused = rebasing.add_renamed(guarded, plain, self._stored)
+            excused = rebasing.add_renamed(guarded | self._list_held_back(), plain, self._stored)
             rebasing.require_agreement(plain, self._commits.start.files, _list_final(drafts), excused)
         return self._describe(drafts, replay.unmerged - guarded)
 
@@ -151,11 +152,20 @@ class SeriesDrafter:
             return True
         if path not in self._planned:
             return False
-        start, base, _ = self._commits
-        if self._stored.base[path] != base.files.get(path):
-            return True
-        is_unchanged = self._planned[path] == start.files.get(path) and path not in self._plan.passed.driven
-        return is_unchanged and path in self._foreign
+        return self._stored.base[path] != self._commits.base.files.get(path)
+
+    def _list_transient(self) -> set[str]:
+        """Return the files that end up unchanged, but may have the user's work in the commits in between."""
+        unchanged = {path for path, entry in self._planned.items() if entry == self._commits.start.files.get(path)}
+        return unchanged & self._foreign
+
+    def _list_held_back(self) -> set[str]:
+        """Return the files that an earlier merge may have left out on purpose, and that a plain rebase brings back."""
+        own = {commit.id for commit in self._log.own}
+        earlier = {change.path for one in self._log.plain if one.id not in own for change in one.changes}
+        merges = session_rows.list_merges(self._workspace.work_db, self._plan.session)
+        decided = {decision.path for merge in merges for decision in merge.decisions}
+        return {path for path in earlier if path in decided or path in self._foreign or is_secret_file(path)}
 
     def _is_withheld(self, path: str) -> bool:
         """Check whether a file that ends up unchanged must also stay out of the commits in between."""
@@ -238,6 +248,20 @@ class SeriesDrafter:
 def name_commit(commit: OwnCommit) -> str:
     subject = paths.printable(commit.message.partition("\n")[0])
     return f"{commit.id[:8]} {quote(subject, _SUBJECT_CHARS_MAX)}"
+
+
+def _refuse_displacement(start: Entries, drafts: list[DraftCommit]) -> None:
+    """Raise Conflict if a commit has a file and a folder at one path. Git's index would silently drop one of them."""
+    files = set(start)
+    for draft in drafts:
+        added = {path for path, entry in draft.files.items() if entry and entry.mode != SUBMODULE} - files
+        files -= {path for path, entry in draft.files.items() if entry is None}
+        files |= added
+        if added and (clashes := sorted(files & paths.list_folders(files))):
+            raise Conflict(
+                f"cannot commit: {name_some(clashes)} would be both a file and a folder in one of the commits",
+                "nothing was changed; squash the session's commits, or run `git rebase` there",
+            )
 
 
 def _list_final(drafts: list[DraftCommit]) -> Entries:
