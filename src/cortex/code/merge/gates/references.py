@@ -141,8 +141,9 @@ def _is_imported_from_own_package(name: bytes, base: MergeNode, remover: MergeNo
     package = _PACKAGE.search(remover.source)
     if package is None:
         return False
-    paths = {target.removeprefix(b"import").rstrip(b";") for target in map_imported_names(base).get(name, ())}
-    return not paths.isdisjoint(package[1] + separator + name for separator in (b".", b"\\"))
+    targets = map_imported_names(base).get(name, ())
+    path = [*_IDENTIFIER.findall(package[1]), name]
+    return any(_IDENTIFIER.findall(target) in (path, [b"import", *path]) for target in targets)
 
 
 def _is_local_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
