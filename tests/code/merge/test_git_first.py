@@ -125,3 +125,17 @@ def test_a_refused_duplicate_leaves_the_other_edits_merged() -> None:
 def test_only_an_import_from_the_files_own_package_may_go(path: str, case: str) -> None:
     assert expand(case)[3] == merge_case(case, path).content
     assert merge_case(case.replace("own;", "other;"), path).conflicts
+
+
+def test_a_php_property_is_no_definition_of_a_variable() -> None:
+    case = "<?php\n«$a->size;\n¦¦$a->size;\n»\nf();\n«¦¦function g($size) { return $size; }\n»"
+
+    assert expand(case)[3] == merge_case(case, "a.php").content
+
+
+@pytest.mark.parametrize("call", ["", "    stop()\n"])
+def test_a_new_function_may_share_the_other_sides_lines_unless_it_is_called(call: str) -> None:
+    lines = "".join(f"    check_the_response_status({number})\n" for number in range(4))
+    case = f"def start():\n«¦{lines}¦»    a()\n«¦¦{call}»    b()\n«¦¦\n\ndef stop():\n{lines}»"
+
+    assert bool(call) == bool(merge_case(case).conflicts)

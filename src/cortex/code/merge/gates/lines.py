@@ -47,7 +47,10 @@ def check_runs(roots: Three[MergeNode], merged: MergeNode) -> None:
         if len(base.get(run, ())) < min(counts) and max(counts) < len(places):
             check_deadline()
             excused = sum(any(_is_in_new_unit(units, offset, roots) for offset in place) for place in places)
-            if excused < 2 * (len(places) - max(counts)):
+            # A new function that the file does not call cannot repeat what the other side added to existing code.
+            unrelated = sum(_is_new_and_uncalled(units.find_function(place[0]), roots) for place in places)
+            surplus = len(places) - max(counts)
+            if unrelated < surplus and excused < 2 * surplus:
                 reason = f"both sides added the same lines in different places, starting at {quote_code(run[0])}"
                 raise Unmergeable("duplicate", reason, max(run, key=len))
 
@@ -75,6 +78,11 @@ def _is_new(function: MergeNode | None, roots: Three[MergeNode]) -> bool:
     """Check whether the function's name appears in only one of the three versions."""
     name = (read_name(function) or b"").rpartition(b".")[2]
     return bool(name) and sum(bool(compile_word(name).search(root.source)) for root in roots) == 1
+
+
+def _is_new_and_uncalled(function: MergeNode | None, roots: Three[MergeNode]) -> bool:
+    name = (read_name(function) or b"").rpartition(b".")[2]
+    return bool(name) and sum(len(compile_word(name).findall(root.source)) for root in roots) == 1
 
 
 def _list_significant_lines(text: bytes) -> list[bytes]:

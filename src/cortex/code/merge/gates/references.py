@@ -30,7 +30,9 @@ _RECEIVER = re.compile(rb"\(\s*(\w+)")
 _PACKAGE = re.compile(rb"^(?:package|namespace) ([\w.\\]+);?$", re.MULTILINE)
 _EXPORTS = re.compile(rb"^__all__\b[^=\n]*= *[\[(][^\])]*", re.MULTILINE)
 
-_MEMBER_ACCESSES = parse_kinds("attribute member_expression field_expression selector_expression")
+_MEMBER_ACCESSES = parse_kinds(
+    "attribute member_expression member_access_expression field_expression selector_expression"
+)
 # In these nodes, the `name` or `left` field reads a name instead of binding it.
 _USES = _MEMBER_ACCESSES | parse_kinds("""
     keyword_argument call call_expression method_invocation pair keyed_element field_initializer
