@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from tests.model.invariants import sync_and_check
+from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
@@ -182,3 +182,20 @@ def test_sync_fails_until_a_forgotten_lesson_has_left_its_private_episode() -> N
 
         aside.rename(world.private_db)
         sync_and_check(world)
+
+
+@pytest.mark.parametrize("source", ["diary", "memory"])
+@pytest.mark.parametrize("change", ["add_entry()", "edit_entry(); move_file()"])
+def test_entry_shared_after_the_backup_stays_single_without_the_private_database(source: str, change: str) -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay(f"start(sources=('{source}',), has_hub=True); back_up(); {change}; share_private()")
+        world = sequence.world
+        before = list_facts(world.memory).keys()
+        world.close_memory()
+        world.private_db.unlink()
+
+        world.run_command("restore", world.backup.path, exit_codes=(0, 1))
+        world.memory.sync_hub()
+        world.sources[source].publish()
+
+        assert before == list_facts(world.memory).keys()

@@ -106,6 +106,7 @@ class CarryOver:
         self._removals: list[Removal] = []
         self._halves: list[str] = []
         self._dismissed: list[str] = []
+        self._unrecorded_shares: list[Fact] = []
         self.changes: list[CarriedChange] = []
         self.dropped: Dropped | None = Dropped()
         # Each warning explains why the restore has, or may have, brought back revoked or forgotten data.
@@ -138,6 +139,8 @@ class CarryOver:
         if self._side is self._later.shared:
             self._dismissed += sorted(self._later.dismissed_shares.difference(self._dismissed))
             self._warn_of_split_projects()
+        else:
+            self._unrecorded_shares = self._later.list_unrecorded_shares()
         self._warn_of_lost_decisions()
         if stranded := self._later.list_stranded(self._side):
             self.warnings.append(
@@ -168,6 +171,8 @@ class CarryOver:
             self.changes += [self._remove_fact(tx, removal) for removal in self._removals]
             for fact_id in self._dismissed:
                 self._keep_dismissed_entry(tx, fact_id)
+            for fact in self._unrecorded_shares:
+                self._record_share(tx, fact)
         if self._side is self._later.shared:
             self._record_undone_shares(tx)
 
@@ -351,6 +356,18 @@ class CarryOver:
             hub_state.drop_forgotten(tx)
             full_text.sweep_leftovers(tx)
             erasure.mark_scrubbed(tx, erased, times.now())
+
+    def _record_share(self, tx: Tx, shared: Fact) -> None:
+        """Record a share under a new, erased private id. Otherwise the next import would store its entry again."""
+        private_id = ids.uuid7(times.to_micros(times.now()))
+        project = self._former_projects.get(shared.project, shared.project)
+        tx.execute(facts.INSERT_FACT, (private_id, projects.find_or_create(tx, project)))
+        self._record_change(tx, partial(facts.erase, fact_id=private_id))
+        erasure.mark_scrubbed(tx, [private_id], times.now())
+        link = partial(histories.record_share, private_id=private_id, shared_id=shared.id, project=project)
+        self._record_change(tx, link)
+        key = NodeKey(self._settings.node_key_path)
+        forgotten_lines.mark_shared_entries(tx, key, [(private_id, _build_revision(shared))])
 
     def _keep_records_of_erasures(self, tx: Tx) -> None:
         """Copy the marks of forgotten and shared entries, and the links from shared lessons to their episodes."""

@@ -13,17 +13,20 @@ from typing import Any, NamedTuple
 from cortex.backup.sides import Side, Version, list_revisions, list_unretracted, read_version, select_ids
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
+from cortex.ingest.imports import statements
 from cortex.ledger.mark_entries import CONTINUED_BY
 from cortex.memory import (
     captured,
     histories,
     import_marks,
+    lookup,
     private_record,
     projects,
     replacements,
     slots,
     team,
 )
+from cortex.memory.model import Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import undo_log
 from cortex.settings.project_detection import USER
@@ -171,7 +174,8 @@ class LaterChanges:
 
     def _infer_shares(self) -> dict[str, str]:
         """Find shares without the private database, by their text and either their start or their file."""
-        if self.private.backup is None or not self.private.is_restored:
+        current = self.shared.current
+        if current is None or self.private.backup is None or not self.private.is_restored:
             return {}
         newer: dict[tuple[str, str], str] = {}
         for version in self.shared.list_newer():
@@ -180,9 +184,28 @@ class LaterChanges:
         shares: dict[str, str] = {}
         for version in list_unretracted(self.private.backup):
             for identity in version.list_identities():
-                if identity in newer and 1 not in self.shared.list_imported_numbers(newer[identity]):
+                if identity in newer and not statements.is_from_import(current, newer[identity]):
                     shares.setdefault(version.id, newer[identity])
         return shares
+
+    def list_unrecorded_shares(self) -> list[Fact]:
+        """List the shared entries whose private versions were newer than the backup, and were lost with their database.
+
+        Each is returned as it was shared: a file's entry that no import wrote and that continues no other fact.
+        """
+        current = self.shared.current
+        if current is None or not (self.private.is_gone or self.private.is_unreadable):
+            return []
+        newer = self.shared.list_newer()
+        # A memory note loses its path when it is shared, but keeps its client.
+        entries = {one.id for one in newer if one.list_documents() or one.source in captured.FOLLOWED_CLIENTS}
+        unrecorded = []
+        for fact_id in sorted(entries.difference(self.shares.values())):
+            if statements.is_from_import(current, fact_id) or histories.list_earlier(current, fact_id):
+                continue
+            if self._survives(self.shared, fact_id):
+                unrecorded += lookup.read_history(current, fact_id)[:1]
+        return unrecorded
 
     def _find_unlinked_share(self, private: Tx, old: Version) -> str | None:
         """Find a share by an earlier version, which recorded no link.
