@@ -71,6 +71,7 @@ ALIASES = {
     "code.search.embedding": "code.worker.embedding",
     "code.search.rows": "code.index.search_rows",
     "code.search.terms": "code.index.terms",
+    "code.sessions.commits.listing": "code.sessions.own_commits",
     "code.sessions.environments": "code.commands.environments",
     "code.sessions.flushed": "code.sessions.flush_marks",
     "code.sessions.guards": "code.workspaces.session_guards",

@@ -13,8 +13,7 @@ from cortex.code.journal.large_files import LargeFile, read_stamp
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
 from cortex.code.model import CodeSession
-from cortex.code.sessions import history, sides
-from cortex.code.sessions.commits import listing
+from cortex.code.sessions import history, own_commits, sides
 from cortex.code.sessions.copied_work import CommittedCopies
 from cortex.code.sessions.landing import OWN_COMMITS_MAX, read_commit_changes
 from cortex.code.sessions.passed_paths import select_uncommitted
@@ -163,11 +162,11 @@ def _choose_picks(
     assert git is not None
     tip = str(tree.head.commit)
     aimed = workspace.trees.open_commit(target.head.commit)
-    missing = listing.list_missing(git, tip, aimed.head.commit)
-    picked = listing.find_twins(git, [one for one in missing if one.is_copied], tip, str(aimed.head.commit))
+    missing = own_commits.list_missing(git, tip, aimed.head.commit)
+    picked = own_commits.find_twins(git, [one for one in missing if one.is_copied], tip, str(aimed.head.commit))
     started = sides.get_base_row(workspace, session).commit
     parents = {commit: parent for commit, parent in pairs if commit not in picked}
-    amended = listing.find_amended(git, sides.make_work_line(tree.root, tree.head.branch), missing, started)
+    amended = own_commits.find_amended(git, sides.make_work_line(tree.root, tree.head.branch), missing, started)
     for commit, versions in amended.items():
         for version in versions:
             is_contained = version.changes and all(has_edit(aimed, change) for change in version.changes)

@@ -11,11 +11,10 @@ from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
-from cortex.code.sessions import sides
-from cortex.code.sessions.commits import listing
-from cortex.code.sessions.commits.listing import OwnCommit
+from cortex.code.sessions import own_commits, sides
 from cortex.code.sessions.history import find_shared_commit
 from cortex.code.sessions.line_merges import includes_lines, try_merge_lines
+from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.trees import paths
 from cortex.code.trees.model import SUBMODULE, FileEntry, PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
@@ -57,10 +56,10 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
     aimed = target.head.commit
     if base.revision == target.revision and base.head.commit == aimed:
         return shared
-    log = listing.read_session_log(workspace, session, tree, target)
+    log = own_commits.read_session_log(workspace, session, tree, target)
     line = sides.make_work_line(tree.root, tree.head.branch or session.branch)
-    amended = listing.find_amended(git, line, log.plain, started)
-    twins = listing.find_twins(git, log.own, tip, aimed)
+    amended = own_commits.find_amended(git, line, log.plain, started)
+    twins = own_commits.find_twins(git, log.own, tip, aimed)
     picked = {one.id for one in log.own if one.is_copied and one.id in twins}
     for commit in log.own:
         if commit.id in twins and not commit.is_copied:

@@ -13,8 +13,8 @@ from cortex.code.journal import branch_moves
 from cortex.code.journal.branch_moves import JournaledMove
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.model import CodeSession
-from cortex.code.sessions import sides
-from cortex.code.sessions.commits import checkouts, hooks, listing
+from cortex.code.sessions import own_commits, sides
+from cortex.code.sessions.commits import checkouts, hooks
 from cortex.code.sessions.commits.pushing import advise_on_push
 from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
 from cortex.code.sessions.commits.series import Series, SeriesDrafter, name_commit
@@ -255,7 +255,7 @@ class Committer:
     ) -> MergePlan | None:
         """Plan as if the target had pulled what the session did. Otherwise it would diverge from its remote."""
         git = workspace.trees.git
-        pulled = listing.find_pulled_commit(git, checkout.head, tree.head.commit) if git else None
+        pulled = own_commits.find_pulled_commit(git, checkout.head, tree.head.commit) if git else None
         if pulled is None or tree is checkout:
             return None
         require_finished(checkout, "merge")

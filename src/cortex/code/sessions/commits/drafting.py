@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from cortex.code.sessions.commits.final_files import CommitTrees, StoredSides
-from cortex.code.sessions.commits.listing import OwnCommit
 from cortex.code.sessions.commits.scratch_repository import Entries
 from cortex.code.sessions.commits.versions import VersionMerger
+from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.trees.model import FileEntry
 
 

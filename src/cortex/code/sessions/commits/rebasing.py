@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 from cortex.code.merge.versions import Three
 from cortex.code.sessions.commits.final_files import StoredSides
-from cortex.code.sessions.commits.listing import OwnCommit
 from cortex.code.sessions.commits.picking import CherryPicker
 from cortex.code.sessions.commits.scratch_repository import Entries
+from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.trees.model import FileEntry, PathChange, name_some
 from cortex.errors import Conflict
 

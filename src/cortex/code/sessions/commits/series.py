@@ -6,14 +6,15 @@ from typing import NamedTuple
 
 from cortex.base.quoting import quote
 from cortex.code.merge.results import AutoResolution
-from cortex.code.sessions.commits import listing, rebasing
+from cortex.code.sessions import own_commits
+from cortex.code.sessions.commits import rebasing
 from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits
 from cortex.code.sessions.commits.final_files import CommitTrees, compute_final_files, store_sides
-from cortex.code.sessions.commits.listing import OwnCommit
 from cortex.code.sessions.commits.picking import open_picker
 from cortex.code.sessions.commits.rebasing import Rebase, Replay
 from cortex.code.sessions.commits.scratch_repository import Entries
 from cortex.code.sessions.commits.versions import VersionMerger
+from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
@@ -61,7 +62,7 @@ class SeriesDrafter:
         base, tree, _ = plan.trees
         heads = (plan.target, base, tree if plan.session.folder else base)
         self._commits = CommitTrees(*(workspace.trees.open_commit(one.head.commit) for one in heads))
-        self._log = listing.read_session_log(workspace, plan.session, tree, plan.target)
+        self._log = own_commits.read_session_log(workspace, plan.session, tree, plan.target)
         self._log.require_complete()
         self._own = [one for one in self._log.own if not one.is_copied]
         changes = [change for commit in self._log.plain for change in commit.changes]

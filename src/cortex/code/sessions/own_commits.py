@@ -37,7 +37,7 @@ class OwnCommit(NamedTuple):
     is_copied: bool = False
 
 
-class SessionLog(NamedTuple):
+class PendingCommits(NamedTuple):
     """The commits that the target lacks, oldest first and without merges.
 
     `plain` has all that were not pulled from a remote. `own` also omits those that were squashed or merged earlier,
@@ -53,11 +53,11 @@ class SessionLog(NamedTuple):
             raise TooLarge(f"the session has more than {COMMITS_MAX:,} commits", "merge its branch with git")
 
 
-def read_session_log(workspace: Workspace, session: CodeSession, tree: Tree, target: Tree) -> SessionLog:
+def read_session_log(workspace: Workspace, session: CodeSession, tree: Tree, target: Tree) -> PendingCommits:
     git = workspace.trees.git
     tip = tree.head.commit
     if not (git and session.folder and tip) or tip == target.head.commit:
-        return SessionLog([], [])
+        return PendingCommits([], [])
     divided = sides.read_history(workspace, tree, target)
     settled = divided.settled if divided else ()
     started = sides.get_base_row(workspace, session).commit
@@ -118,12 +118,12 @@ def find_pulled_commit(git: Git, target: GitHead, tip: str | None) -> str | None
 @lru_cache(_CACHED_LOGS)
 def _read_session_log(
     git: Git, tip: str, aimed: str | None, settled: tuple[str | None, ...], pulled: tuple[str, ...]
-) -> SessionLog:
+) -> PendingCommits:
     plain = list_missing(git, tip, aimed, pulled)
     lines = list_commits(git, tip, filter(None, (aimed, *settled)), "--parents")
     parents = {commit: rest for commit, *rest in map(str.split, lines)}
     own = [commit for commit in plain if commit.id in parents]
-    return SessionLog(own, plain, any(len(each) > 1 for each in parents.values()))
+    return PendingCommits(own, plain, any(len(each) > 1 for each in parents.values()))
 
 
 def _read_amends(git: Git, line: WorkLine) -> dict[str, str]:
