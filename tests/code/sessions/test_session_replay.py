@@ -181,6 +181,28 @@ def test_private_key_that_a_later_commit_replaces_is_in_no_commit(shop: Reposito
     assert "hidden" not in shop.git("log", "-p")
 
 
+def test_guards_apply_to_files_that_end_up_untracked(shop: Repository) -> None:
+    commit(shop, "Settings", {".env.local": "KEY=old\n"})
+    task = start(shop.write({"notes.txt": f"hidden\n{NOTES}"}))
+    commit(task, "Everything", {".env.local": "KEY=hidden\n", "a.txt": "a\n"})
+    task.git("rm", "-q", "--cached", "notes.txt", ".env.local")
+    commit(task, "Untrack", {".gitignore": "notes.txt\n.env.local\n"})
+
+    assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert shop.git("ls-files", "notes.txt", ".env.local") == ""
+    assert read(shop, "notes.txt") == f"hidden\n{NOTES}"
+
+
+def test_force_commits_the_version_of_the_session(shop: Repository) -> None:
+    commit(start(shop), "Debug", DEBUG)
+    commit(shop, "Meanwhile", {"notes.txt": f"{NOTES}end\n"})
+    merge(shop, commit=True, strategy="force")
+    assert read(shop, "notes.txt") == DEBUG["notes.txt"]
+    assert read_status(shop) == []
+
+
 def test_check_sees_only_what_is_committed(shop: Repository) -> None:
     task = start(shop.write({"helper.txt": "mine\n"}))
     commit(task, "Use it", {"a.txt": "a\n"})

@@ -6,10 +6,11 @@ from typing import NamedTuple
 
 from cortex.base.quoting import quote
 from cortex.code.merge.results import AutoResolution
+from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.sessions import own_commits
 from cortex.code.sessions.commits import rebasing
 from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits
-from cortex.code.sessions.commits.final_files import CommitTrees, compute_final_files, store_sides
+from cortex.code.sessions.commits.final_files import CommitTrees, compute_final_files, make_entangled_error, store_sides
 from cortex.code.sessions.commits.picking import open_picker
 from cortex.code.sessions.commits.rebasing import Rebase, Replay
 from cortex.code.sessions.commits.scratch_repository import Entries
@@ -78,7 +79,7 @@ class SeriesDrafter:
     def draft(self, check_cancelled: Callable[[], None]) -> Series:
         replay, plain = self._replay(check_cancelled)
         by_git = replay.final
-        guarded = set(filter(self._is_guarded, {*by_git, *plain.final, *self._planned}))
+        guarded = set(filter(self._is_guarded, {*by_git, *plain.final, *self._planned})) - self._plan.passed.untracked
         if stuck := sorted(self._list_stuck(replay) - guarded):
             raise Conflict(
                 f"cannot commit: git cannot replay the session's changes to {name_some(stuck)}",
@@ -93,6 +94,7 @@ class SeriesDrafter:
         for draft, step in zip(drafts, replay.steps, strict=True):
             draft.files.update((one.path, one.new) for one in step if one.path not in replaced)
         self._drop_replaced_keys(drafts)
+        self._guard_opaque_files(drafts)
         _refuse_displacement(self._commits.start.files, drafts)
         if self._log.plain and self._plan.decisions.strategy not in {"theirs", "force"}:
             excused = rebasing.add_renamed(guarded | self._list_held_back(), plain, self._stored)
@@ -124,6 +126,21 @@ class SeriesDrafter:
             for draft in drafts:
                 if draft.files.get(path) in versions:
                     del draft.files[path]
+
+    def _guard_opaque_files(self, drafts: list[DraftCommit]) -> None:
+        """Keep secrets and the user's work out of the files that the plan has no content for."""
+        passed = self._plan.passed
+        base = self._plan.trees.base
+        names = (passed.large | passed.untracked) & _list_final(drafts).keys()
+        stored = self._merger.store(base, names & base.files.keys(), self._commits)
+        copied = {path for path, entry in stored.items() if entry != self._commits.base.files.get(path)}
+        if entangled := sorted(path for path in copied & passed.large if read_available(base, path) is not None):
+            raise make_entangled_error(entangled, "uncommitted")
+        for path in passed.untracked:
+            if path in copied or self._is_withheld(path):
+                for draft in drafts:
+                    if draft.files.get(path):  # only the removal is committed
+                        del draft.files[path]
 
     def _list_stuck(self, replay: Replay) -> set[str]:
         """Return the paths for which neither git nor the plan has a result."""
@@ -191,7 +208,8 @@ class SeriesDrafter:
 
     @cached_property
     def _decided(self) -> set[str]:
-        return {decision.path for decision in self._plan.decisions.applied if decision.choice != "accept"}
+        decided = {decision.path for decision in self._plan.decisions.applied if decision.choice != "accept"}
+        return decided.union(self._plan.overwritten)
 
     @cached_property
     def _foreign(self) -> set[str]:
