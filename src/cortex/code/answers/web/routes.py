@@ -46,7 +46,7 @@ _MOUNT_DEPTH_MAX = 12
 
 
 class WebRoute(NamedTuple):
-    """A route. `lines` of the file `path` name its view, or are the decorator of the view. No `methods` means all."""
+    """A route. `lines` of the file `path` have the call or decorator that registers it. No `methods` means all."""
 
     path: str
     lines: range
@@ -175,7 +175,7 @@ class _RouteReader:
         methods = read_methods(source.spell(call.keywords.get("methods")))
         for rule in rules:
             pattern = convert_rule(self._read_string(source, rule))
-            self._add_route(source, call, WebRoute(source.path, list_lines(view), pattern, name, methods))
+            self._add_route(source, call, WebRoute(source.path, list_lines(call.node), pattern, name, methods))
 
     def _read_entry(self, source: PythonSource, call: SourceCall) -> None:
         """Read an item of a list of routes, such as `path("cart/", views.cart, name="cart")`."""
@@ -196,7 +196,7 @@ class _RouteReader:
         if is_regex and not rule.endswith(("$", r"\Z")):
             pattern += HOLE
         name = self._read_string(source, call.get_argument(3, "name"))
-        self._routes.append((router, WebRoute(source.path, list_lines(view), pattern, name)))
+        self._routes.append((router, WebRoute(source.path, list_lines(call.node), pattern, name)))
 
     def _mount_all(self, source: PythonSource, value: Node, mount: _Mount) -> None:
         """Mount the modules, routers and lists that an expression names."""
@@ -251,7 +251,7 @@ class _RouteReader:
         name = name or self._find_model_name(self._sources.resolve(source.path, source.spell(view)))
         for role, suffix in (("list", ""), ("detail", f"/{PARAMETER}"), ("action", f"/{HOLE}")):
             route_name = f"{name}-{HOLE if role == 'action' else role}"
-            route = WebRoute(source.path, list_lines(view), convert_regex(prefix) + suffix, route_name, role=role)
+            route = WebRoute(source.path, list_lines(call.node), convert_regex(prefix) + suffix, route_name, role=role)
             self._routes.append((router, route))
 
     def _find_model_name(self, view: ModuleMember) -> str:

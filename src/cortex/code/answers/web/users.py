@@ -135,6 +135,11 @@ class WebUsers:
         # Models and fixtures are rarely typed, so their methods have many callers that match only by name.
         if is_specific:
             steps = [step._replace(relation="name") if step.is_guess else step for step in steps]
+        elif not inquiry.get_unit(unit_id).parent:
+            # `reader.parse()` is hardly a call of a top-level function `parse`, unless the file names its module.
+            module = _name_module(unit_id.path)
+            imported = re.compile(rf"import.*\b{re.escape(module)}\b")
+            steps = [step for step in steps if not step.is_guess or imported.search(inquiry.read_text(step.site))]
         return steps + [step._replace(relation="route") for step in merge_edges(address, registrations)]
 
     def _is_own_wrapper(self, unit_id: UnitId, edge: CodeEdge) -> bool:
@@ -204,7 +209,7 @@ class WebUsers:
         if _HOOK.fullmatch(unit.name) or f").{unit.name}(" in read_code(inquiry, unit_id):
             return True
         is_model = any(base.endswith(("Model", "Base")) for base in bases)
-        return not is_model and all(step.is_guess or is_test_code(step.site) for step in callers)
+        return not is_model and all(step.certainty == "possible" or is_test_code(step.site) for step in callers)
 
     def _search_code(self, origin: UnitId, word: str, pattern: str, relation: str) -> Iterator[UnitStep]:
         """Yield a step to each match of a pattern in the Python files that have a word."""
@@ -238,7 +243,7 @@ class WebUsers:
             fields = (step for step in steps if inquiry.get_unit(step.unit).kind not in (*CALLABLE_KINDS, "module"))
             users.steps.extend(step for step in fields if not is_test_code(step.site))
         elif not unit.parent:
-            module = re.escape(posixpath.basename(unit_id.path.removesuffix(".py").removesuffix("/__init__")))
+            module = re.escape(_name_module(unit_id.path))
             steps = self._search_code(unit_id, unit.name, rf"""{module}[.:]{name}["']""", "name")
             places = [f"{step.site}:{step.lines[0]}" for step in steps if not is_test_file(step.site)]
             users.entries.extend(OpenEntry("setting", place, is_ambient=True) for place in places)
@@ -251,7 +256,7 @@ class WebUsers:
             names = self._list_public_names(unit_id)
             for name in names:
                 steps += self._search_code(unit_id, name, rf"(?:\{{%|\|) ?{re.escape(name)}\b", "template")
-        elif unit.kind in ("method", "property", "field", "variable") and unit.parent:
+        elif unit.kind in ("method", "property"):
             names = [f".{unit.name}"]
         else:
             return False
@@ -268,6 +273,10 @@ class WebUsers:
             steps += renderers
         users.steps.extend(steps)
         return bool(steps)
+
+
+def _name_module(path: str) -> str:
+    return posixpath.basename(path.removesuffix(".py").removesuffix("/__init__"))
 
 
 def _is_imported(inquiry: Inquiry, package: str) -> bool:
