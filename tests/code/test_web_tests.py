@@ -115,7 +115,7 @@ def create_app():
     def health(): pass
     return app
 """,
-    "app/users.py": """from flask import Blueprint
+    "app/users.py": """from flask import Blueprint, g
 from flask.views import MethodView
 bp = Blueprint("users", __name__, url_prefix="/users")
 def guarded(view):
@@ -128,7 +128,9 @@ def show(name): pass
 @guarded
 def rename(name): pass
 @bp.get("/me")
-def profile(): pass
+def profile(): g.account.describe()
+class Account:
+    def describe(self): pass
 @bp.before_request
 def load_user(): pass
 @bp.cli.command("add-user")
@@ -219,6 +221,7 @@ def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sites]:
         ("flask", "show", "show"),
         ("flask", "rename", "rename"),
         ("flask", "profile", "me named"),
+        ("flask", "describe", "me named"),
         ("flask", "guarded.check", "rename show"),
         ("flask", "Notes.post", "write"),
         ("flask", "Tags.put", "tags"),

@@ -33,6 +33,7 @@ _IMPACT_LISTS = (
     ("tests", 1),
     ("affected", 0),
     ("tests", 0),
+    ("wider_commands", 0),
     ("commands", 0),
 )
 
@@ -117,7 +118,7 @@ def _cut_list(report: CallReport, name: str, count: int) -> CallReport:
     items = getattr(report, name) or []
     if len(items) <= count:
         return report
-    notes = [f"Left out {format_count(len(items) - count, 'command')} to fit the token budget."] * (name == "commands")
+    notes = [f"Left out {format_count(len(items) - count, 'command')} to fit the token budget."] * ("commands" in name)
     omitted = report.omitted + len(items) - count
     return replace(report, omitted=omitted, notes=[*notes, *report.notes], **{name: items[:count]})
 

@@ -47,6 +47,9 @@ class CodeQuestion(TreeJob[R], frozen=True, kw_only=True):
 
     deadline_ms: Deadline | None = None
 
+    def get_deadline_factor(self) -> int:
+        return self.deadline_factor
+
 
 class ShowCode(CodeQuestion[results.UnitListing], frozen=True, kw_only=True):
     """Show a function, class or file: its source, its definition or its outline.
@@ -90,6 +93,9 @@ class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     path: ResultPath | None = None
     offset: Offset = 0
 
+    def get_deadline_factor(self) -> int:
+        return FindTests.deadline_factor if self.mode in ("impact", "tests") else self.deadline_factor
+
     def check(self) -> None:
         if self.name is None and self.mode not in ("impact", "tests"):
             raise Invalid("name is missing", f"name the function, class or file whose {self.mode} you want")
@@ -126,6 +132,8 @@ class AssessImpact(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     limit.
     """
 
+    deadline_factor: ClassVar[int] = 3
+
     name: UnitName | None = None
     depth: Depth = IMPACT_DEPTH
     limit: Limit = ITEMS_DEFAULT
@@ -136,6 +144,8 @@ class FindTests(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
 
     Without a name, it lists the tests for the uncommitted changes.
     """
+
+    deadline_factor: ClassVar[int] = 3
 
     name: UnitName | None = None
     depth: Depth = TESTS_DEPTH

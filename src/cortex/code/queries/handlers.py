@@ -35,7 +35,7 @@ def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobC
         def run_query(opened: OpenedTree) -> CodeAnswer:
             if follow_target(ctx, opened.workspace, opened.view.tree):
                 opened.view.catch_up(ctx.progress, deadline)
-            default = time.monotonic() + ctx.settings.deadline_ms * job.deadline_factor / 1000
+            default = time.monotonic() + ctx.settings.deadline_ms * job.get_deadline_factor() / 1000
             return answer(Inquiry(opened, deadline or default, ctx.check_cancelled), job)
 
         return ask_tree(ctx, job, run_query, deadline)

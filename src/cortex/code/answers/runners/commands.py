@@ -16,7 +16,7 @@ from cortex.code.answers.runners.project import (
     group_tests,
     protect_path,
 )
-from cortex.code.answers.testing import is_script, is_test_case, is_test_file
+from cortex.code.answers.testing import is_script, is_test_case, is_test_code, is_test_file
 from cortex.code.trees.model import name_some
 from cortex.code.trees.paths import ancestors
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit, UnitId
@@ -64,19 +64,33 @@ def build_commands(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[str]:
 def build_suite_commands(inquiry: Inquiry, changed: Collection[str], tests: Collection[UnitId] = ()) -> list[str]:
     """Build the commands for the whole suites of the projects that have the changed files, and for `tests`."""
     files = ProjectFiles(inquiry.view)
-    test_files = [path for path in inquiry.view.sources if is_test_file(path) and inquiry.has_edges(path)]
-    selected = set(tests)
+    test_files = [path for path in inquiry.view.sources if is_test_code(path) and inquiry.has_edges(path)]
+    selected: dict[_Planner, set[str]] = defaultdict(set)
+    for test in tests:
+        selected[_choose_planner(inquiry, test.path)].add(test.path)
+    plans: list[Plan] = []
     projects = {(_choose_planner(inquiry, path), files.find_folder(path, *_PROJECT_FILES) or "") for path in changed}
     for planner, folder in projects:
+        if planner is rust.plan_commands and files.find_in(folder, "Cargo.toml"):  # any Rust file may have tests
+            plans.append(RunnerCommand(folder, ["cargo", "test"]))
+            continue
         candidates = [path for path in test_files if _choose_planner(inquiry, path) is planner]
-        inside = [path for path in candidates if folder in ancestors(path)]
-        selected.update(UnitId(path, MODULE_UNIT) for path in inside or candidates)
-    in_python = {test.path for test in selected if _choose_planner(inquiry, test.path) is python.plan_commands}
-    plans = list(python.plan_suites(files, sorted(in_python)))
-    inquiry.notes += [plan.note for plan in plans if plan.note]
-    commands = [_format_command(plan) for plan in plans]
-    commands += build_commands(inquiry, sorted(test for test in selected if test.path not in in_python))
-    return sorted({command for command in commands if command.isprintable()})
+        candidates = [path for path in candidates if is_test_file(path) or _has_script_tests(inquiry, path)]
+        selected[planner].update([path for path in candidates if folder in ancestors(path)] or candidates)
+    for planner, paths in selected.items():
+        if planner is python.plan_commands:
+            plans += python.plan_suites(files, sorted(paths))
+        elif paths:
+            cases = (case for path in sorted(paths) for case in _list_cases(inquiry, UnitId(path, MODULE_UNIT)))
+            plans += planner(files, [SelectedTest(case.path, inquiry.get_unit(case)) for case in cases])
+    commands = [plan for plan in plans if isinstance(plan, RunnerCommand)]
+    inquiry.notes += [command.note for command in commands if command.note]
+    return sorted(set(filter(str.isprintable, map(_format_command, commands))))
+
+
+def _has_script_tests(inquiry: Inquiry, path: str) -> bool:
+    """Check a file's content, because Mocha runs the files of a folder whatever their names."""
+    return is_script(path) and any(unit.kind == "test" for unit in inquiry.view.units(path))
 
 
 def _choose_planner(inquiry: Inquiry, path: str) -> _Planner:

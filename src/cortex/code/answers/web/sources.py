@@ -22,6 +22,7 @@ _REVERSERS = frozenset({"reverse", "reverse_lazy", "resolve_url", "url_for", "ur
 _VALUES_MAX = 32
 _VALUE_CHARS_MAX = 500
 _NESTING_MAX = 10
+_ANCESTORS_MAX = 50
 _PARSED_FILES_MAX = 16
 _PERCENT_FIELD = re.compile(r"%(?:\((\w+)\))?\d*[sdir]")
 _BRACE_FIELD = re.compile(r"\{(\w*)[^{}]*\}")
@@ -236,7 +237,10 @@ def list_children(node: Node | None) -> list[Node]:
 
 
 def list_ancestors(node: Node) -> Iterator[Node]:
-    while parent := node.parent:
+    for _ in range(_ANCESTORS_MAX):
+        parent = node.parent
+        if parent is None:
+            return
         yield parent
         node = parent
 

@@ -17,16 +17,19 @@ from cortex.code.answers.web.routes import WebRoute
 from cortex.code.answers.web.templates import TemplateTable, name_template
 from cortex.code.answers.web.views import ViewFinder, find_unit_at, read_code
 from cortex.code.resolve.edges import CodeEdge
-from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
+from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, VARIABLE_KINDS, UnitId
 
 _FRAMEWORKS = ("django", "flask", "fastapi", "starlette", "quart")
 _SETUP = re.compile(r"(?i)(async)?(set_?up|tear_?down)_?(class|method|testdata)?")
 # Methods that frameworks call, even if the project calls them too.
 _HOOK = re.compile(
-    r"(clean|validate|perform|has|to|form|filter|process)(_\w+)?|save|create|update|delete|dispatch|handle|render"
+    r"(clean|validate|perform|to|form|filter|process)(_\w+)?|has_\w*permission|dispatch|handle|render"
     r"|get_(queryset|object|context\w*|form\w*|serializer\w*|initial|\w+_url)"
 )
 _HOOK_DECORATOR = re.compile(r"\.setter|validat|serializer|computed_field|(pre|post)_(load|dump)")
+_DJANGO_HOOKS = frozenset({"save", "create", "update", "delete"})
+_CONTEXT_OBJECT = r"\b(?:current_user|objects|query|(?:g|request|state|current_app)\.\w+)(?:\.\w+)?"
+_FORM_MEMBER = re.compile(r"(Form|Serializer|Schema|Filter|View|ViewSet|Meta)\.\w+$")
 _PLAIN_BASES = frozenset({"object", "ABC", "Generic", "Protocol", "NamedTuple", "Enum", "Exception"})
 
 
@@ -70,6 +73,7 @@ class WebUsers:
         else:
             is_followed = self._add_template_users(unit_id, kind, users) and kind == "template tag"
             self._add_string_users(unit_id, users)
+            users.steps.extend(self._find_context_users(unit_id))
             if (is_common and unit.parent) or self._is_run_by_owner(unit_id, users.steps):
                 users.steps.append(self._make_owner_step(unit_id))
             if is_common:
@@ -132,6 +136,9 @@ class WebUsers:
         if is_test_code(unit_id.path):
             steps = [step for step in steps if is_test_code(step.site) or not step.is_guess]
             is_specific = True
+        if inquiry.get_unit(unit_id).kind in VARIABLE_KINDS and _FORM_MEMBER.search(address):
+            # A form repeats the names of its model's fields. Its own users are found through its class.
+            steps = [step for step in steps if not step.is_guess]
         # Models and fixtures are rarely typed, so their methods have many callers that match only by name.
         if is_specific:
             steps = [step._replace(relation="name") if step.is_guess else step for step in steps]
@@ -206,9 +213,11 @@ class WebUsers:
         bases = {edge.name.rpartition(".")[2] for edge in self._list_bases(owner) if edge.target is None}
         if not bases - _PLAIN_BASES and not inquiry.get_unit(owner).name.endswith("Mixin"):
             return False
+        if unit.name in _DJANGO_HOOKS and "django" in self._frameworks:
+            return True
         if _HOOK.fullmatch(unit.name) or f").{unit.name}(" in read_code(inquiry, unit_id):
             return True
-        is_model = any(base.endswith(("Model", "Base")) for base in bases)
+        is_model = any(base.endswith(("Model", "Base", "Query", "QuerySet")) for base in bases)
         return not is_model and all(step.certainty == "possible" or is_test_code(step.site) for step in callers)
 
     def _search_code(self, origin: UnitId, word: str, pattern: str, relation: str) -> Iterator[UnitStep]:
@@ -232,6 +241,15 @@ class WebUsers:
         for name in sorted({*names, names[0].replace("_", "-")}):
             pattern = rf"""(?:command|invoke)\([^()]*["']{re.escape(name)}["' ]"""
             yield from self._search_code(command, name, pattern, "command")
+
+    def _find_context_users(self, unit_id: UnitId) -> Iterator[UnitStep]:
+        """Find the uses of a method on an object that a library provides, as in `g.user.name`. They have no edge."""
+        unit = self._inquiry.get_unit(unit_id)
+        if unit.kind not in ("method", "property") or unit.name in dir(dict) or _HOOK.fullmatch(unit.name):
+            return
+        is_unique = "_" in unit.name.strip("_") and len(self._inquiry.find_named(unit.name, 2)) == 1
+        receiver = "" if is_unique else _CONTEXT_OBJECT
+        yield from self._search_code(unit_id, unit.name, rf"{receiver}\.{re.escape(unit.name)}\b", "name")
 
     def _add_string_users(self, unit_id: UnitId, users: SymbolUsers) -> None:
         """Add the settings that have a symbol's dotted path, and the lists of fields that name a member."""
