@@ -133,6 +133,7 @@ def main() -> None:
     parser.add_argument("--trace", type=Path, required=True)
     parser.add_argument("--count", type=int, default=40)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--function", action="append", help="break this PATH:NAME instead of drawing functions")
     parser.add_argument("--predict", action="store_true")
     parser.add_argument("--cortex", default=str(Path(sys.executable).with_name("cortex")))
     options = parser.parse_args()
@@ -140,7 +141,7 @@ def main() -> None:
         options.trace.write_text(json.dumps(trace_suite(options.clone, options.suite)), encoding="utf-8")
     trace = json.loads(options.trace.read_text(encoding="utf-8"))
     suite = trace.pop("")
-    drawn = random.Random(options.seed).sample(sorted(trace), min(options.count, len(trace)))
+    drawn = options.function or random.Random(options.seed).sample(sorted(trace), min(options.count, len(trace)))
     caught = narrow = 0
     for address in drawn:
         answer = run_shell(options.clone, shlex.join([options.cortex, "code", "tests", address, "--json"]))

@@ -306,6 +306,18 @@ class Confirms(Checks, TestCase):
     assert ["python manage.py test shop.test_more.Confirms"] == report.commands
 
 
+def test_helper_class_does_not_make_django_tests_need_pytest(repository: Repository) -> None:
+    tests = """from django.test import TestCase
+class TestBase:
+    class PageTestCase(TestCase):
+        def test_opens(self): self.client.get("/shop/confirm/abc/")
+class Confirms(TestBase.PageTestCase): pass
+"""
+    report = repository.write(DJANGO | {"shop/tests.py": tests}).ask(FindTests(name="confirm"))
+
+    assert ["python manage.py test shop.tests"] == report.commands
+
+
 def test_django_command_has_the_options_of_the_projects_scripts(repository: Repository) -> None:
     script = "test:\n\tpython manage.py test --settings=config.ci \\\n --exclude-tag browser\n"
     report = repository.write(DJANGO | {"Makefile": script, "config/ci.py": ""}).ask(FindTests(name="on_save"))

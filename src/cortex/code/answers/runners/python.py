@@ -105,15 +105,18 @@ def _find_suite(files: ProjectFiles, list_packages: Callable[[str], set[str]], p
     packages = set().union(*map(list_packages, paths.ancestors(path)))
     tests = [unit for unit in files.view.units(path) if unit.name.startswith("test") and unit.kind != "variable"]
     classes = [unit for unit in files.view.units(path) if unit.kind == "class" and unit.parent == MODULE_UNIT]
+    owners = [files.view.units(path)[unit.parent] for unit in tests if unit.parent]
     # Only pytest collects plain functions, and classes without a base.
     needs_pytest = (
         "pytest" in imports
         or any(unit.parent == MODULE_UNIT for unit in tests)
-        or any(unit.name.startswith("Test") and "(" not in unit.signature for unit in classes)
+        or any(unit.name.startswith("Test") and "(" not in unit.signature for unit in owners)
     )
     site = files.find_folder(path, "manage.py")
     if site is not None and "django" in files.read_text(paths.join(site, "manage.py")):
-        if "pytest-django" not in packages and not needs_pytest:
+        if "pytest-django" not in packages and not (
+            needs_pytest and (packages or not _has_test_case(classes, imports))
+        ):
             return _Suite("django", site)
         folder = max(folder, site, key=len) if not list_packages(folder) else folder
     is_unittest = "unittest" in imports or any(
@@ -124,6 +127,11 @@ def _find_suite(files: ProjectFiles, list_packages: Callable[[str], set[str]], p
         return _Suite("pytest", folder)
     # Django's tests need settings, which only the project's own script provides.
     return _Suite("unittest", folder) if is_unittest and "django" not in imports else None
+
+
+def _has_test_case(classes: Sequence[Unit], imports: set[str]) -> bool:
+    """Check whether a file is written for unittest, so that a plain `test_` function or `Test` class is a helper."""
+    return "pytest" not in imports and any("TestCase" in unit.signature for unit in classes)
 
 
 def _list_pytest_packages(files: ProjectFiles, folder: str) -> set[str]:

@@ -75,6 +75,8 @@ class WebUsers:
             self._add_string_users(unit_id, users)
             users.steps.extend(self._find_context_users(unit_id))
             if (is_common and unit.parent) or self._is_run_by_owner(unit_id, users.steps):
+                # If a `super()` call really reaches the method, the walk finds that through the subclasses.
+                users.steps[:] = [step for step in users.steps if not self._is_guessed_super_call(step)]
                 users.steps.append(self._make_owner_step(unit_id))
             if is_common:
                 users.entries.append(OpenEntry("common name", address))
@@ -154,6 +156,11 @@ class WebUsers:
         decorators = {text.partition("(")[0].rpartition(".")[2] for text in self._inquiry.get_unit(unit_id).decorators}
         scopes = self._inquiry.get_unit(edge.source).qualified_name.split(".")
         return edge.certainty != "certain" and not decorators.isdisjoint(scopes)
+
+    def _is_guessed_super_call(self, step: UnitStep) -> bool:
+        if step.certainty != "possible":
+            return False
+        return all("super(" in "".join(self._inquiry.read_lines(step.site)[line - 1 : line]) for line in step.lines)
 
     def _make_step(self, origin: UnitId, path: str, line: int, relation: str, certainty: Sureness) -> UnitStep:
         via = self._inquiry.locate(origin).address
