@@ -176,6 +176,39 @@ def test_callers_include_a_call_through_a_library_object(repository: Repository)
     assert "web.py:2" in list_places(ask_for_text(repository, ask.FindCallers(name="import_bills")))
 
 
+@pytest.mark.parametrize("mode", ["callers", "references"])
+def test_templates_are_searched_whatever_their_name(repository: Repository, mode: str) -> None:
+    templates = [
+        "templates/demo/item.html",
+        "demo/item.jinja",
+        "templates/test_results/item.html",
+        "templates/change_password.txt",
+        "templates/baseline.html",
+        "templates/export.csv",
+        "templates/badge.svg",
+        "emails/welcome.txt",
+        "emails/notice.txt",
+        "prompts/summary.md",
+    ]
+    repository.write({"web/models.py": FILES["web/models.py"], **dict.fromkeys(templates, "{{ item.member }}")})
+    matches = repository.ask(ask.FindCallers(name="member", mode=mode)).text_matches
+
+    assert set(templates) == {match.path for match in matches}
+
+
+def test_callers_count_unsearched_examples(repository: Repository) -> None:
+    repository.write({"web/models.py": FILES["web/models.py"], "demo/admin.py": FILES["web/admin.py"]})
+
+    assert "1 more file may have the name" in ask_for_text(repository, ask.FindCallers(name="member"))
+
+
+def test_continued_python_expression_is_not_a_comment(repository: Repository) -> None:
+    code = "from flask import g\nx = (\n    2\n    * g.item.member()\n)"
+    repository.write({"web/models.py": FILES["web/models.py"], "price.py": code})
+
+    assert "price.py" in ask_for_text(repository, ask.FindReferences(name="member"))
+
+
 def test_callers_count_the_files_that_they_do_not_search(repository: Repository) -> None:
     templates = {f"{n}.html": "{{ item.member }}" for n in range(45)}
     repository.write({"web/models.py": FILES["web/models.py"], **templates})

@@ -14,8 +14,8 @@ _TEST_SUPPORT = re.compile(
     r"|(^|/)src/(\w+Test|testFixtures)/"
 )
 _EXAMPLE_FOLDER = re.compile(r"(?i)(^|/)_?(examples?|samples?|demos?|benchmarks?|benches|playground)/|^docs?(_src)?/")
-# Below these folders, `example` and `samples` are names of packages, as in `com.example.shop`.
-_PACKAGE_ROOT = re.compile(r"(?<![^/])(src|app|lib|com|org)/")
+# Below these folders, `example` and `samples` are names of packages, as in `com.example.shop`, or of pages.
+_PACKAGE_ROOT = re.compile(r"(?<![^/])(src|app|lib|com|org|templates)/")
 
 
 @lru_cache(_CACHED_PATHS_MAX)

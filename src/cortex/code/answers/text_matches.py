@@ -64,7 +64,7 @@ _recent_texts: dict[int, _Texts] = {}
 def find_text_matches(
     inquiry: Inquiry, units: Sequence[UnitId], known: frozenset[tuple[str, int]], *, is_quick: bool
 ) -> NameMatches:
-    """Find the symbols' names outside the `known` lines. A quick search skips tests and resolves no other symbol."""
+    """Find the symbols' names outside the `known` lines. A quick search skips test code and resolves no symbol."""
     cache = inquiry.view.memo.setdefault(find_text_matches, {})
     key = tuple(units), hash(known), is_quick
     matches, unread = cache.get(key) or _NameSearch(inquiry, units, known, is_quick=is_quick).run()
@@ -117,9 +117,10 @@ class _NameSearch:
         if self._is_quick:
             # The result already names the files with known uses, so the others are searched first.
             named = {path for path, _ in self._known}
-            paths.sort(key=lambda path: path in named)
+            examples = {path for path in paths if inquiry.has_edges(path) and classify_file(path) == "example"}
+            paths = sorted((path for path in paths if path not in examples), key=lambda path: path in named)
             texts, unread = self._read_some_unindexed()
-            unread += len(set(paths[_QUICK_FILES_MAX:]) - named)
+            unread += len(examples.union(paths[_QUICK_FILES_MAX:]) - named)
             del paths[_QUICK_FILES_MAX:]
         else:
             unindexed = inquiry.iterate_until_deadline(text_search.list_unindexed_files(inquiry))
@@ -142,7 +143,7 @@ class _NameSearch:
 
     def _read_until_limit(self) -> _Texts:
         paths = list(filter(self._is_searched, text_search.list_unindexed_files(self._inquiry)))
-        paths.sort(key=lambda path: not _TEMPLATE.search(path))
+        paths.sort(key=lambda path: (classify_file(path) != "production", not _is_template(path)))
         texts = []
         chars = 0
         for path in paths[:_QUICK_UNINDEXED_FILES_MAX]:
@@ -153,11 +154,14 @@ class _NameSearch:
             texts.append((path, text))
         return _Texts(texts, len(paths) - len(texts))
 
-    def _rank_file(self, path: str) -> tuple[bool, bool, str]:
-        return self._inquiry.has_edges(path), text_search.is_document(path), path
+    def _rank_file(self, path: str) -> tuple[bool, bool, bool, str]:
+        return classify_file(path) != "production", self._inquiry.has_edges(path), text_search.is_document(path), path
 
     def _is_searched(self, path: str) -> bool:
-        if self._is_quick and (classify_file(path) != "production" or text_search.is_document(path)):
+        if self._is_quick and text_search.is_document(path):
+            return False
+        # A folder such as `templates/test_results` only looks like one of tests.
+        if self._is_quick and classify_file(path) == "test" and not _is_template(path):
             return False
         return self._inquiry.has_edges(path) or not text_search.is_data_file(path)
 
@@ -184,7 +188,7 @@ class _NameSearch:
         if name not in before and any(unit.name_line == number and unit.name == name for unit in units):
             # A definition can still use the name, as `total = order.total` does. That is a later occurrence.
             return None
-        if text_search.is_prose(before + name + after, units):
+        if text_search.is_prose(path, before + name + after, units):
             return None
         context = before[-_CONTEXT_CHARS:]
         is_string = after.startswith(('"', "'", "__")) and _STRING_START.search(context)
@@ -209,6 +213,10 @@ class _NameSearch:
         others = [unit for unit in unrelated if unit not in self._symbols]
         edges = (edge for unit in others for edge in inquiry.ask(inquiry.resolver.references, unit, guesses=False))
         return {(edge.source.path, edge.line) for edge in edges if edge.certainty == "certain"}
+
+
+def _is_template(path: str) -> bool:
+    return _TEMPLATE.search(path) is not None or text_search.is_rendered(path)
 
 
 def _list_file_names(path: str) -> set[str]:

@@ -31,7 +31,11 @@ _DATA_FILE = re.compile(
     r"|(^|/)(change(s|logs?)|release-?notes)/[^/]*\.(md|rst|txt)$"
 )
 _DOCUMENT = re.compile(r"(?i)\.(md|markdown|rst|adoc|txt)$|(^|/)readme$")
-_ACTIVE_DOCUMENT = re.compile(r"(?i)(^|/)(templates?|views|layouts)/|(^|/)(CMakeLists|entry_points)\.txt$")
+_BUILD_TEXT = re.compile(r"(?i)(^|/)(CMakeLists|entry_points)\.txt$")
+# In these folders, a file that is named like a document or like data is rendered, as `templates/notice.txt` is.
+_RENDERED_FILE = re.compile(
+    r"(?i)(^|/)(templates?|views|layouts|jinja2|e?mails?|prompts)/.*\.(md|markdown|rst|adoc|txt|html|[ct]sv|svg)$"
+)
 _COMMENT = re.compile(r"\s*(//|/\*|\* |# )")
 # Comments that tools act on: annotations, directives, and code in an example that runs as a test.
 _ACTIVE_COMMENT = re.compile(
@@ -74,7 +78,8 @@ class TextSearch:
         for path in inquiry.iterate_until_deadline(sorted(filter(inquiry.has_edges, find_files(inquiry, spellings)))):
             units, is_foreign = inquiry.view.units(path), not is_same_language(inquiry, path, unit.path)
             for number, line in find_lines(inquiry, path, self._compile(unit, spellings)):
-                if (path == unit.path and definition.line <= number <= definition.end_line) or is_prose(line, units):
+                is_own_line = path == unit.path and definition.line <= number <= definition.end_line
+                if is_own_line or is_prose(path, line, units):
                     continue
                 # A declaration in another language belongs to a foreign function interface.
                 is_definition = any(
@@ -201,12 +206,16 @@ def list_unrelated(inquiry: Inquiry, unit: UnitId) -> list[UnitId]:
 
 @lru_cache(_CACHED_PATHS_MAX)
 def is_document(path: str) -> bool:
-    return _DOCUMENT.search(path) is not None and not _ACTIVE_DOCUMENT.search(path)
+    return _DOCUMENT.search(path) is not None and not (is_rendered(path) or _BUILD_TEXT.search(path))
 
 
 @lru_cache(_CACHED_PATHS_MAX)
 def is_data_file(path: str) -> bool:
-    return _DATA_FILE.search(path) is not None
+    return _DATA_FILE.search(path) is not None and not is_rendered(path)
+
+
+def is_rendered(path: str) -> bool:
+    return _RENDERED_FILE.search(path) is not None
 
 
 def list_unindexed_files(inquiry: Inquiry) -> list[str]:
@@ -268,8 +277,9 @@ def _has_words(name: str, words: set[str]) -> bool:
     return not name.isidentifier() and words.issuperset(_WORD.findall(name))
 
 
-def is_prose(line: str, units: list[Unit]) -> bool:
-    if _COMMENT.match(line):
+def is_prose(path: str, line: str, units: list[Unit]) -> bool:
+    starts_with_operator = path.endswith(".py") and line.lstrip().startswith(("*", "/"))
+    if _COMMENT.match(line) and not starts_with_operator:
         return not _ACTIVE_COMMENT.match(line)
     text = line.strip(" \t\"'")
     return " " in text and not text.startswith((">>>", "...")) and any(text in one.docstring for one in units)
