@@ -45,3 +45,20 @@ def test_unsorted_imports_keep_their_order() -> None:
     base, ours, theirs, merged = expand("import os\nimport abc\n«¦import sys\n¦import re\n»")
 
     assert merged == merge_file(base, ours, theirs, "a.py").content
+
+
+@pytest.mark.parametrize(
+    ("path", "case"),
+    [
+        ("shop/pay.py", "import os\n«¦\nimport yaml\n¦»«¦¦\nimport shop.cart\n»\nx = 1\n"),
+        ("api/src/shop/pay.py", "import os\n«¦\nimport attr\n¦»«¦¦\nfrom shop import cart\n»\nx = 1\n"),
+        ("shop/yaml/load.py", "import os\n«¦\nimport attr\n¦\nimport yaml\n¦\nimport attr\nimport yaml\n»"),
+        ("pay.py", "import os\n«¦\nimport a\n\nimport own\n¦\nimport z\n¦\nimport a\nimport z\n\nimport own\n»"),
+        ("pay.py", "«¦from __future__ import annotations\n\n¦»«¦¦import os\n\n»x = 1\n"),
+    ],
+)
+def test_new_groups_keep_their_sections(path: str, case: str) -> None:
+    base, ours, theirs, merged = expand(case)
+
+    assert merged == merge_file(base, ours, theirs, path).content
+    assert merged == merge_file(base, theirs, ours, path).content

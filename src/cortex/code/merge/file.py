@@ -149,7 +149,7 @@ def _merge_texts(
     if by_git is None and not obstacle and (merge := _merge_line_format(texts, path)):
         return merge
     if language and not obstacle:
-        return _merge_source(texts, by_git, language, package_names)
+        return _merge_source(texts, by_git, path, language, package_names)
     message = f"merged by lines and not checked: {obstacle}"
     warnings = (MergeWarning(kind="unchecked", message=message),) if language else ()
     return replace(_merge_by_lines(texts) if by_git is None else _accept_lines(by_git), warnings=warnings)
@@ -186,14 +186,16 @@ def _find_obstacle(texts: Three[bytes]) -> str | None:
     return "the base has conflict markers" if base > max(sides) else None
 
 
-def _merge_source(texts: Three[bytes], by_git: bytes | None, language: str, package_names: Container[str]) -> FileMerge:
+def _merge_source(
+    texts: Three[bytes], by_git: bytes | None, path: str, language: str, package_names: Container[str]
+) -> FileMerge:
     roots = texts.map(lambda text: parse_root(text, language))
     warnings = find_interferences(roots)
-    merger = TreeMerger()
+    merger = TreeMerger(path)
     variants = None
     refusals = list(find_broken_references(roots, package_names))
     if not refusals:
-        if by_git is None and (side := find_merged_side(roots)) is not None:
+        if by_git is None and (side := find_merged_side(roots, path)) is not None:
             return FileMerge(parts=(side.decode(),), method="syntax", warnings=warnings)
         objection = None if by_git is None else _find_objection(roots, by_git)
         method: MergeMethod = "lines"
@@ -204,7 +206,7 @@ def _merge_source(texts: Three[bytes], by_git: bytes | None, language: str, pack
                 merged, method = merge_cleanly(roots, merger)
             refusals += _find_incompatible_changes(roots, merges_by_lines=method == "lines")
             if objection and not refusals:
-                variants = build_placement_variants(roots, merged, objection)
+                variants = build_placement_variants(roots, path, merged, objection)
                 refusals.append(objection)
             if not refusals:
                 return FileMerge(parts=(merged.decode(),), method=method, warnings=warnings)

@@ -14,14 +14,14 @@ from cortex.code.merge.tree.nodes import MergeNode, parse_root
 from cortex.code.merge.versions import Three, Unmergeable
 
 
-def find_merged_side(roots: Three[MergeNode]) -> bytes | None:
+def find_merged_side(roots: Three[MergeNode], path: str) -> bytes | None:
     """Return a side's text if it already is the result of a clean merge with the other side. Otherwise return None."""
     base, ours, theirs = roots
-    merged = [side.source for side, other in ((ours, theirs), (theirs, ours)) if _contains(base, side, other)]
+    merged = [side.source for side, other in ((ours, theirs), (theirs, ours)) if _contains(base, side, other, path)]
     return merged[0] if len(merged) == 1 else None
 
 
-def _contains(base: MergeNode, side: MergeNode, other: MergeNode) -> bool:
+def _contains(base: MergeNode, side: MergeNode, other: MergeNode, path: str) -> bool:
     before, after, edited = (set(_list_lines(root)) for root in (base, side, other))
     new_lines = edited - before
     has_most_new_lines = 2 * len(new_lines & after) > len(new_lines)
@@ -32,7 +32,7 @@ def _contains(base: MergeNode, side: MergeNode, other: MergeNode) -> bool:
         earlier = parse_root(text, base.language)
         for roots in (Three(base, earlier, other), Three(base, other, earlier)):
             with suppress(Unmergeable):
-                if merge_cleanly(roots, TreeMerger())[0] == side.source:
+                if merge_cleanly(roots, TreeMerger(path))[0] == side.source:
                     return True
     return False
 

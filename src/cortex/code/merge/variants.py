@@ -54,14 +54,16 @@ def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[U
     return MergeVariants(texts, refusals[0], gate_refusals)
 
 
-def build_placement_variants(roots: Three[MergeNode], ours: bytes, refusal: Unmergeable) -> MergeVariants | None:
+def build_placement_variants(
+    roots: Three[MergeNode], path: str, ours: bytes, refusal: Unmergeable
+) -> MergeVariants | None:
     """Build the variants for code that both sides added in different places, of which git keeps both copies.
 
     Each side's variant has one copy, in that side's place, and all other edits. `ours` is the tree merge of `roots`.
     Return None for any other refusal.
     """
     try:
-        theirs, _ = merge_cleanly(Three(roots.base, roots.theirs, roots.ours), TreeMerger())
+        theirs, _ = merge_cleanly(Three(roots.base, roots.theirs, roots.ours), TreeMerger(path))
     except Unmergeable:
         return None
     return build_rival_variants(ours, theirs, refusal)

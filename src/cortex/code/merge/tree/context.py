@@ -17,6 +17,7 @@ class MergeContext(Protocol):
     `in_statement` is true inside a statement or expression, where separate edits are only proposed, not merged.
     """
 
+    path: str
     is_proposal: bool
 
     def merge_nodes(self, nodes: Three[MergeNode], *, in_statement: bool = False) -> bytes: ...

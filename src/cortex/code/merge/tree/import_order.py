@@ -6,6 +6,7 @@ The merge reads no settings, so it tries the orders of the usual formatters and 
 import re
 import sys
 from collections.abc import Callable, Iterator
+from enum import Enum
 from itertools import pairwise
 from typing import Any, NamedTuple
 
@@ -19,10 +20,20 @@ _NAME_LISTS = parse_kinds("""
 _KEYWORDS = re.compile(r"^((pub(\(.*?\))?|import|from|use|using|mod|type|static|global|#\s*include)\s+)+")
 _QUOTED = re.compile(r"""["'](.*?)["']""")
 _RUBY_REQUIRE = re.compile(rb"require(_relative)? [\"']")
+# The top folder of a path, and a folder in `src`. Deeper folders are often named after the library that they use.
+_OWN_PACKAGE = re.compile(r"(?:^|(?<=\bsrc/))(\w+)/")
 _RUST_ROOTS = {"self": 0, "super": 1, "crate": 2}
 
 _SortKey = tuple[Any, ...]
 _Order = Callable[[MergeNode], _SortKey]
+
+
+class _Section(Enum):
+    FUTURE = 0
+    STANDARD = 1
+    THIRD_PARTY = 2
+    FIRST_PARTY = 3
+    RELATIVE = 4
 
 
 class ImportPlace(NamedTuple):
@@ -32,21 +43,24 @@ class ImportPlace(NamedTuple):
     key: _SortKey
 
 
-def place_imports(ours: KeyedElements, theirs: KeyedElements) -> dict[ElementKey, ImportPlace]:
+def place_imports(ours: KeyedElements, theirs: KeyedElements, path: str) -> dict[ElementKey, ImportPlace]:
     """Return the places of the imports that only one side has, except those in an unsorted group.
 
     Places are comparable among the imports that lie between the same two shared elements.
     """
-    groups = [*_split_groups(ours), *_split_groups(theirs)]
+    our_groups = _split_groups(ours)
+    their_groups = _split_groups(theirs)
+    groups = our_groups + their_groups
     if not groups:
         return {}
+    own_packages = {*_OWN_PACKAGE.findall(path), *_list_later_packages(our_groups), *_list_later_packages(their_groups)}
     orders = _list_orders(next(iter(groups[0].values())))
     order = max(orders, key=lambda order: sum(_is_sorted(group, order) for group in groups))
     shared = ours.keys() & theirs.keys()
     places: dict[ElementKey, ImportPlace] = {}
     for group in groups:
         if _is_sorted(group, order):
-            places.update(_place_group(group, shared, order))
+            places.update(_place_group(group, shared, order, own_packages))
     return places
 
 
@@ -74,10 +88,13 @@ def _split_groups(elements: KeyedElements) -> list[dict[ElementKey, MergeNode]]:
 
 
 def _place_group(
-    group: dict[ElementKey, MergeNode], shared: set[ElementKey], order: _Order
+    group: dict[ElementKey, MergeNode], shared: set[ElementKey], order: _Order, own_packages: set[str]
 ) -> Iterator[tuple[ElementKey, ImportPlace]]:
     """Rank the end of the group above first, then new groups by their section, then the start of the group below."""
-    rank = (1, _guess_section(next(iter(group.values())))) if shared.isdisjoint(group) else (2, 0)
+    section = _guess_section(next(iter(group.values())))
+    if section == _Section.THIRD_PARTY and not own_packages.isdisjoint(map(_read_package, group.values())):
+        section = _Section.FIRST_PARTY
+    rank = (1, section.value) if shared.isdisjoint(group) else (2, 0)
     for key, node in group.items():
         if key in shared:
             rank = (0, 0)
@@ -107,16 +124,32 @@ def _is_listed_name(node: MergeNode) -> bool:
     return node.parent.kind in _NAME_LISTS or (owner is not None and owner.read_field("left") == b"__all__")
 
 
-def _guess_section(node: MergeNode) -> int:
-    """Return 0 for the standard library, 1 for other packages and 2 for relative imports."""
+def _guess_section(node: MergeNode) -> _Section:
+    """Judge an import by its name alone, which cannot identify a first-party package."""
+    if node.language not in ("go", "python") or _is_listed_name(node):
+        return _Section.STANDARD
+    package = _read_package(node)
+    if node.language == "go":
+        return _Section.THIRD_PARTY if "." in package.partition("/")[0] else _Section.STANDARD
+    if not package:
+        return _Section.RELATIVE
+    if package == "__future__":
+        return _Section.FUTURE
+    return _Section.STANDARD if package in sys.stdlib_module_names else _Section.THIRD_PARTY
+
+
+def _list_later_packages(groups: list[dict[ElementKey, MergeNode]]) -> list[str]:
+    """List the packages in the groups below the third-party group, where formatters put the project's own."""
+    named = [group for group in groups if _guess_section(next(iter(group.values()))) == _Section.THIRD_PARTY]
+    return [_read_package(node) for group in named[1:] for node in group.values()]
+
+
+def _read_package(node: MergeNode) -> str:
+    """Return the top-level package, or in Go the repository. A relative import has none."""
     target = _read_target(node)
     if node.language == "go":
-        return int("." in target.partition("/")[0])
-    if node.language != "python" or _is_listed_name(node):
-        return 0
-    if target.startswith("."):
-        return 2
-    return int(re.split(r"\W", target)[0] not in sys.stdlib_module_names)
+        return "/".join(target.split("/")[:3])
+    return re.split(r"\W", target)[0]
 
 
 def _list_orders(node: MergeNode) -> list[_Order]:

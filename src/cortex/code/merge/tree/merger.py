@@ -25,7 +25,8 @@ from cortex.code.merge.versions import Three, Unmergeable, VersionName
 class TreeMerger:
     """A merger that succeeds cleanly or raises Unmergeable. `is_proposal` also enables the less certain rules."""
 
-    def __init__(self, *, is_proposal: bool = False) -> None:
+    def __init__(self, path: str = "", *, is_proposal: bool = False) -> None:
+        self.path = path
         self.is_proposal = is_proposal
         self.has_shifted_lines = False
         self._outcomes: dict[tuple[Three[MergeNode], bool], bytes | Unmergeable] = {}
@@ -162,7 +163,7 @@ class SettlingMerger(TreeMerger):
     """A merger that continues after a conflict. It records the refusal and uses the version named by `winner`."""
 
     def __init__(self, clean: TreeMerger, winner: VersionName) -> None:
-        super().__init__()
+        super().__init__(clean.path)
         self._clean = clean
         self._winner: VersionName = winner
         self.refusals: list[tuple[Unmergeable, Places]] = []

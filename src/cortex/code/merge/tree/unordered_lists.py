@@ -30,7 +30,7 @@ def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: List
     layout_side = _find_layout_side(keyed)
     if layout_side and rule.separator:
         merged |= {key: merged[key]._replace(gap=None) for key in merged.keys() - keyed.get(layout_side).keys()}
-    places = place_imports(keyed.ours, keyed.theirs)
+    places = place_imports(keyed.ours, keyed.theirs, context.path)
     order = list(_order_keys(context, keyed, set(merged), rule, places))
     drop_repeated_headings(order, keyed, merged)
     return join_elements(space_elements(order, keyed, merged, places), lists, rule.separator, layout_side)
