@@ -37,15 +37,14 @@ def run_flush(ctx: JobContext, job: jobs.RunFlush) -> FlushReport:
     checks = _run_checks(ctx, place, job) if job.checks else []
     with open_plan(ctx, place, job) as plan:
         if job.dry_run or not all(check.ok for check in checks):
-            return replace(_preview(plan, plan.make_order(ctx.caller.actor, job)), checks=checks)
+            return _add_checks(plan, _preview(plan, plan.make_order(ctx.caller.actor, job)), checks)
         order = _approve(ctx, plan, job)
         if checks and checks[0].revision != _build_result(plan).revision:
             raise SyncConflict("the tree or the target changed during the checks; nothing was written", "try again")
+        report = _add_checks(plan, plan.make_report(order), checks)
         ctx.check_cancelled()
         commit = plan.target.write(order._replace(message=job.message or f"Flush {plan.source.name}"))
-        return replace(
-            plan.make_report(order), checks=checks, flushed=True, commit=commit, snapshot=plan.target.snapshot
-        )
+        return replace(report, flushed=True, commit=commit, snapshot=plan.target.snapshot)
 
 
 def set_command(ctx: JobContext, job: jobs.SetCommand) -> WorkspaceCommands:
@@ -108,6 +107,15 @@ def _preview(plan: FlushPlan, order: FlushOrder) -> FlushReport:
     except (Conflict, Forbidden) as refusal:
         return replace(plan.make_report(order), blocked=str(refusal))
     return plan.make_report(order)
+
+
+def _add_checks(plan: FlushPlan, report: FlushReport, checks: list[CommandRun]) -> FlushReport:
+    """Add the runs to a report. They apply to the merged lines only if the result has not changed since."""
+    resolved = report.auto_resolved
+    if resolved and checks and checks[0].revision == _build_result(plan).revision:
+        outcome = "passed" if all(check.ok for check in checks) else "failed"
+        resolved = [replace(one, check=outcome) for one in resolved]
+    return replace(report, checks=checks, auto_resolved=resolved)
 
 
 def _approve(ctx: JobContext, plan: FlushPlan, job: jobs.RunFlush) -> FlushOrder:

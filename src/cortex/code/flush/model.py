@@ -53,6 +53,8 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     commit: str | None = None
     # The snapshot of replaced files that had no other copy. Only for a target folder that is not a worktree.
     snapshot: str | None = None
+    # The lines of these files that an earlier resolution merged where git would have stopped.
+    auto_resolved: list[AutoResolution] = []
 
     @property
     def ok(self) -> bool:

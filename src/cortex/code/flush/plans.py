@@ -10,9 +10,11 @@ import msgspec
 from cortex.code.context import JobContext
 from cortex.code.flush.destinations import Destination, FlushOrder, open_destination
 from cortex.code.flush.jobs import FlushJob
+from cortex.code.flush.merged_lines import locate_merged_lines
 from cortex.code.flush.model import FileAction, FlushConflict, FlushedFile, FlushReport
 from cortex.code.flush.sources import open_source
 from cortex.code.journal import targets
+from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.migrations import find_rival_migrations
 from cortex.code.trees import paths
@@ -31,6 +33,7 @@ class FlushPlan:
         self.diverged: list[PathChange] = []
         self._agreed: list[str] = []
         self._marks = target.marks.read(self.workspace.work_db)
+        self.merged_lines = target.marks.read_merged_lines(self.workspace.work_db)
         edited = {change.path for change in compare_files(self.source.base.files, self.source.content.files)}
         edited.update(self._marks)
         self._uncommitted = target.list_uncommitted() - self._marks.keys()
@@ -70,7 +73,18 @@ class FlushPlan:
             untracked=list(self.source.untracked),
             uncommitted=[change.path for change in self.changes if change.path in self._uncommitted],
             left_out=self._left_out,
+            auto_resolved=list(self._list_auto_resolved()),
         )
+
+    def _list_auto_resolved(self) -> Iterator[AutoResolution]:
+        for change in self.changes:
+            merged = self.merged_lines.get(change.path)
+            if merged is None or change.new is None:
+                continue
+            lines = merged.lines
+            if change.new.blob != merged.blob:
+                lines = locate_merged_lines(self.source.tree, merged, self.source.content.read(change.path))
+            yield AutoResolution(change.path, lines)
 
     def _decide(self, change: PathChange, edited: set[str]) -> None:
         mark = self._marks.get(change.path)

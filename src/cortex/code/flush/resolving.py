@@ -5,15 +5,17 @@ from contextlib import closing, suppress
 
 from cortex.code.context import JobContext
 from cortex.code.flush.jobs import ResolveFlush
+from cortex.code.flush.merged_lines import join_spans, locate_merged_lines
 from cortex.code.flush.model import ResolvedFlush
 from cortex.code.flush.plans import FlushPlan, open_plan
 from cortex.code.merge.resolution import list_auto_resolved
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.merge_orders import MergeOrder
-from cortex.code.sessions.flush_marks import FlushMark
+from cortex.code.sessions.flush_marks import FlushMark, MergedLines, ResolvedEntry
 from cortex.code.storage import transaction
-from cortex.code.trees.model import LINK, PathChange
+from cortex.code.trees.blobs import hash_blob
+from cortex.code.trees.model import LINK, FileEntry, PathChange
 from cortex.code.trees.paths import is_at_or_below
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces.access import find_target
@@ -33,23 +35,49 @@ def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
             raise NotFound(f"there is no conflict to resolve at {job.path}", "see `cortex flush preview`")
         for change in () if ctx.caller.may_read_secrets else chosen:
             _refuse_hidden(plan, change)
-        marks = {change.path: FlushMark(change.old, change.old) for change in chosen}
+        files: list[FileWrite] = []
+        auto_resolved: list[AutoResolution] = []
+        merged = plan.merged_lines
+        if job.use == "merge":
+            files, auto_resolved = _merge_files(ctx, plan, chosen)
+            merged = _collect_merged_lines(plan, files, auto_resolved)
+        elif job.use == "target":
+            files = [_copy(plan, change) for change in chosen]
+            merged = {}
+        marks = {change.path: _make_mark(change.old, merged.get(change.path)) for change in chosen}
 
         def record(tx: Tx) -> None:
             plan.target.marks.save(tx, marks)
 
-        auto_resolved: list[AutoResolution] = []
         if job.use == "tree":
             with transaction(plan.workspace.work_db) as tx:
                 record(tx)
         else:
-            if job.use == "merge":
-                files, auto_resolved = _merge_files(ctx, plan, chosen)
-            else:
-                files = [_copy(plan, change) for change in chosen]
             batch = WriteBatch(files, ctx.caller.actor, "resolve", revision, job.lock_tokens, record=record)
             write_files(plan.workspace, plan.source.tree, batch)
         return ResolvedFlush(list(marks), FlushPlan(plan.target).conflicts, auto_resolved)
+
+
+def _make_mark(seen: FileEntry | None, merged: MergedLines | None) -> FlushMark:
+    if seen and merged:
+        return FlushMark(ResolvedEntry(seen.blob, seen.mode, merged), seen)
+    return FlushMark(seen, seen)
+
+
+def _collect_merged_lines(
+    plan: FlushPlan, files: list[FileWrite], resolutions: list[AutoResolution]
+) -> dict[str, MergedLines]:
+    """Combine the newly merged lines with those of earlier resolutions that have not been flushed."""
+    new_lines = {resolution.path: resolution.lines for resolution in resolutions}
+    merged = {}
+    for file in files:
+        assert file.content is not None, "a merge deletes no file"
+        lines = new_lines.get(file.path, ())
+        if earlier := plan.merged_lines.get(file.path):
+            lines += locate_merged_lines(plan.source.tree, earlier, file.content)
+        if lines:
+            merged[file.path] = MergedLines(hash_blob(file.content, plan.workspace.trees.algorithm), join_spans(lines))
+    return merged
 
 
 def _refuse_hidden(plan: FlushPlan, change: PathChange) -> None:

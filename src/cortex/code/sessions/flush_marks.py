@@ -5,12 +5,26 @@ from typing import NamedTuple
 
 import msgspec
 
+from cortex.code.merge.results import LineSpan
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.trees.model import FileEntry, PathChange
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
+
+
+class MergedLines(msgspec.Struct, frozen=True):
+    """The lines of a blob that a resolution merged where git would have stopped."""
+
+    blob: str
+    lines: tuple[LineSpan, ...]
+
+
+class ResolvedEntry(FileEntry, frozen=True):
+    """The `in_tree` of a mark, as a resolution saves it. `FlushMarks.read` returns it as a plain entry."""
+
+    merged: MergedLines | None = None
 
 
 class FlushMark(NamedTuple):
@@ -34,6 +48,14 @@ class FlushMarks(NamedTuple):
     def read(self, db: Tx) -> dict[str, FlushMark]:
         rows = db.execute("SELECT path, mark FROM flush_mark WHERE tree = ? AND target = ?", self)
         return {path: msgspec.json.decode(mark, type=FlushMark) for path, mark in rows}
+
+    def read_merged_lines(self, db: Tx) -> dict[str, MergedLines]:
+        merged = {}
+        for path, mark in db.execute("SELECT path, mark FROM flush_mark WHERE tree = ? AND target = ?", self):
+            in_tree, _ = msgspec.json.decode(mark, type=list[ResolvedEntry | None])
+            if in_tree and in_tree.merged:
+                merged[path] = in_tree.merged
+        return merged
 
     def save(self, tx: Tx, marks: Mapping[str, FlushMark]) -> None:
         values = [(*self, path, msgspec.json.encode(mark)) for path, mark in marks.items()]

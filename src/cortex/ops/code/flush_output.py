@@ -45,6 +45,7 @@ def format_flush(report: FlushReport) -> Iterator[str]:
         yield f"  {file.change:<8}  {quote_path(file.path)}"
     if len(report.files) > _FILES_MAX:
         yield f"  and {len(report.files) - _FILES_MAX:,} more"
+    yield from format_auto_resolved(report.auto_resolved)
     for check in report.checks:
         yield from [_summarize_run(check)] if check.ok else format_run(check)
 
