@@ -14,6 +14,7 @@ import cortex
 from cortex.base import token_count
 from cortex.cli.main import main
 from cortex.code.answers import questions as ask
+from cortex.code.answers.budget import shorten_answer
 from cortex.code.answers.roles import classify_file
 from cortex.code.answers.text import format_answer
 from cortex.code.sessions.jobs import StartSession
@@ -194,6 +195,17 @@ def test_templates_are_searched_whatever_their_name(repository: Repository, mode
     matches = repository.ask(ask.FindCallers(name="member", mode=mode)).text_matches
 
     assert set(templates) == {match.path for match in matches}
+
+
+def test_unparsed_files_do_not_crowd_out_callers(repository: Repository) -> None:
+    broken = {f"static/vendor/library/version_{n}/broken.py": "def (:: charge" for n in range(10)}
+    repository.write({path: FILES[path] for path in ["web/billing.py", *PRODUCTION]} | broken)
+    report = repository.ask(ask.FindCallers(name="web/billing.py:charge"))
+    budget = len("\n".join(format_answer(report))) // 2
+    short = shorten_answer(report, lambda part: len("\n".join(format_answer(part))) <= budget)
+
+    assert set(PRODUCTION) == {unit.path for unit in short.callers}
+    assert "Not fully parsed: at least 10 files." in short.notes
 
 
 def test_callers_count_unsearched_examples(repository: Repository) -> None:

@@ -71,6 +71,10 @@ def _shorten_page(report: CallReport, fits: Callable[[CallReport], bool]) -> Cal
     production = sum(item.role == "production" for _, item in items)
     if len(report.units) > _PAGE_UNITS_MAX:
         report = replace(report, units=report.units[:_PAGE_UNITS_MAX], units_total=len(report.units))
+    if report.unparsed or report.other_matches:
+        essential = cut_file_names(cut_page(report, items, max(1, production)), COUNTED_FILES_MAX, 0)
+        if not fits(essential):
+            report = _shorten_remarks(report)
 
     def cut(count: int, production_files: int, other_files: int) -> CallReport:
         page = _cut_list(cut_page(report, items, count), "outside", count)
@@ -94,6 +98,15 @@ def _shorten_page(report: CallReport, fits: Callable[[CallReport], bool]) -> Cal
         others = find_file_count(lambda count: fits_cut(needed, files, count))
     spare = max(len(items), len(report.outside or ())) - needed
     return cut(needed + _find_largest(spare, lambda count: fits_cut(needed + count, files, others)), files, others)
+
+
+def _shorten_remarks(report: CallReport) -> CallReport:
+    """Make room for production items: count the unparsed files, and drop mere mentions in examples and tests."""
+    notes = report.notes
+    if report.unparsed:
+        notes = [*notes, f"Not fully parsed: at least {format_count(len(report.unparsed), 'file')}."]
+    mentions = [group for group in report.other_matches if group.role == "production"]
+    return replace(report, notes=notes, unparsed=[], other_matches=mentions)
 
 
 def _shorten_impact(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:
