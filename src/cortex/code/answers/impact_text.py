@@ -41,9 +41,13 @@ def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[st
     tests_total, affected_total = report.tests_total or 0, report.affected_total or 0
     over_limit = tests_total - len(tests) + affected_total - len(affected)
     footer = format_footer(replace(report, omitted=max(0, report.omitted - over_limit)))
-    title, *closing = _cut_lines([_format_title(report), *_format_risk(report), *footer], int(room * _FRAME_SHARE))
-    risk, notes = closing[: len(closing) - len(footer)], closing[len(closing) - len(footer) :]
     longest_omission = _describe_omissions(report, len(commands), len(tests), tests_total, affected_total)
+    frame_room = int(room * _FRAME_SHARE)
+    # Shorten the notes further if that lets the commands fit.
+    if (spare := room - _count_tokens([*commands, longest_omission])) >= frame_room // 2:
+        frame_room = min(frame_room, spare)
+    title, *closing = _cut_lines([_format_title(report), *_format_risk(report), *footer], frame_room)
+    risk, notes = closing[: len(closing) - len(footer)], closing[len(closing) - len(footer) :]
     room -= _count_tokens([title, *closing, longest_omission])
 
     command_lines = []
