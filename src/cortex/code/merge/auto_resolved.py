@@ -2,11 +2,13 @@
 
 from collections.abc import Iterator
 
-from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.deadline import check_deadline, limit_time
 from cortex.code.merge.diff import diff_lines, find_edits, split_lines
 from cortex.code.merge.git_merge import CONFLICT_LINE
-from cortex.code.merge.results import FileMerge, LineSpan, PartSpan
+from cortex.code.merge.results import AutoResolution, FileMerge, LineSpan, PartSpan
 from cortex.code.merge.versions import Three
+
+_DIFF_SECONDS_MAX = 2
 
 
 def outline_conflicts(texts: Three[bytes]) -> bytes | None:
@@ -19,6 +21,17 @@ def outline_conflicts(texts: Three[bytes]) -> bytes | None:
         else:
             outline += chunk.cut(lines).get("theirs" if chunk.kind == "theirs" else "ours")
     return b"\n".join(outline) if CONFLICT_LINE in outline else None
+
+
+def describe_edits(path: str, ours: bytes, merged: bytes) -> AutoResolution:
+    """Name all the lines that a merge changed, for a file in which git stops whether or not its lines conflict."""
+    lines = split_lines(merged)
+    try:
+        with limit_time(_DIFF_SECONDS_MAX):
+            spans = tuple(LineSpan(new.start + 1, new.stop - new.start) for _, new in find_edits(split_lines(ours), lines))
+    except TimeoutError:
+        spans = ()
+    return AutoResolution(path, spans or (LineSpan(1, merged.count(b"\n")),))
 
 
 def find_auto_resolved(merge: FileMerge, outline: bytes) -> Iterator[PartSpan]:

@@ -1,7 +1,7 @@
 """Recognition of commits that were squashed or rebased onto another branch, by their content."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
@@ -19,6 +19,9 @@ _LINE_MERGES_MAX = 500
 _DIFF = ("diff-tree", "-r", "-z", "--raw", "--no-renames", "--no-abbrev", "--ignore-submodules=none")
 
 _Files: TypeAlias = Mapping[str, FileEntry | None]
+_Changes: TypeAlias = list[PathChange]
+# The latest change to each path, as of one commit.
+_State: TypeAlias = Mapping[str, PathChange]
 
 
 class _Commit(NamedTuple):
@@ -30,7 +33,8 @@ class _Commit(NamedTuple):
 def find_landed_commit(git: Git, start: str, commit: str, tip: str) -> str | None:
     """Return the newest commit in `start..commit` whose changes since `start` all arrived in the history of `tip`.
 
-    One commit of `tip` must contain all those changes. What later commits did to the lines does not matter.
+    One commit of `tip` must contain all those changes. What later commits did to the lines does not matter. A commit
+    that undoes an earlier one has not arrived while `tip` has that earlier one.
     """
     if start in {tip, commit}:
         return None
@@ -42,9 +46,12 @@ def find_landed_commit(git: Git, start: str, commit: str, tip: str) -> str | Non
     while own:
         for place, one in enumerate(own):
             after = original | {change.path: change.new for change in changes.get(one.id, ())}
-            needed = [PathChange(path, before[path], entry) for path, entry in after.items() if entry != before[path]]
-            # A merge that changes nothing joins a branch with its own squashed copy.
-            if search.has_landed(needed, one.second) if needed else len(one.parents) > 1:
+            if after == before:  # a merge that changes nothing joins a branch with its own squashed copy
+                has_landed = len(one.parents) > 1
+            else:
+                earlier = [changes.get(other.id, []) for other in own[place + 1 :]]
+                has_landed = search.has_landed(before, after, one.second, earlier)
+            if has_landed:
                 own, landed, before = own[:place], one.id, after
                 break
         else:
@@ -83,6 +90,7 @@ class _LandingSearch:
 
     def __init__(self, git: Git, commit: str, tip: str, paths: _Files) -> None:
         self._git = git
+        self._original = paths
         self._merges_left = _LINE_MERGES_MAX
         self._contains = lru_cache(None)(self._check_containment)
         # Git reads one path from each line, and stops at the first empty one.
@@ -90,20 +98,42 @@ class _LandingSearch:
         options = ["--first-parent", "--full-history", f"--max-count={LANDED_COMMITS_MAX}", tip, f"^{commit}"]
         commits = [one for one in _list_commits(git, "%ct", options, names) if one.parents] if names else []
         changes = read_commit_changes(git, [(one.id, one.parents[0]) for one in commits])
-        self._states: list[tuple[int, Mapping[str, PathChange]]] = []
-        files: Mapping[str, PathChange] = {}
+        self._states: list[tuple[int, _State]] = []
+        files: _State = {}
         for one in reversed(commits):
             files = {**files, **{each.path: each for each in changes.get(one.id, ()) if each.path in paths}}
             self._states.append((one.second, files))
 
-    def has_landed(self, changes: list[PathChange], written_second: int) -> bool:
-        """Check whether a commit has all the changes. One that is older than they are counts only if it is the last."""
-        return any(
-            all(change.path in files for change in changes)
-            and all(self._contains(change, files[change.path]) for change in changes)
-            for place, (second, files) in enumerate(self._states, 1)
-            if second >= written_second or place == len(self._states)
-        )
+    def has_landed(self, before: _Files, after: _Files, written_second: int, earlier: Sequence[_Changes]) -> bool:
+        """Check whether a commit has all the changes. One that is older than they are counts only if it is the last.
+
+        `earlier` has the changes since the start for each commit between `before` and `after`.
+        """
+        changes = _list_changes(before, after)
+        for place, (second, files) in enumerate(self._states, 1):
+            if second < written_second and place < len(self._states):
+                continue
+            if self._has_all(files, changes) and not self._keeps_undone(files, before, after, earlier):
+                # The undone commit may have been picked after this one.
+                _, last = self._states[-1]
+                return not (self._keeps_undone(last, before, after, earlier) and self._has_all(last, changes))
+        return False
+
+    def _has_all(self, files: _State, changes: _Changes) -> bool:
+        if not all(change.path in files for change in changes):
+            return False
+        return all(self._contains(change, files[change.path]) for change in changes)
+
+    def _keeps_undone(self, files: _State, before: _Files, after: _Files, earlier: Sequence[_Changes]) -> bool:
+        """Check whether the files contain an earlier commit, including an edit that `after` has undone."""
+        differing = [path for path, latest in files.items() if latest.new != after[path]]
+        for changes in earlier:
+            version = {**self._original, **{change.path: change.new for change in changes}}
+            edited = (path for path in differing if version[path] not in {before[path], after[path]})
+            is_kept = any(self._contains(PathChange(path, after[path], version[path]), files[path]) for path in edited)
+            if is_kept and self._has_all(files, _list_changes(before, version)):
+                return True
+        return False
 
     def _check_containment(self, change: PathChange, latest: PathChange) -> bool:
         """Check whether the version of a file that `latest` produced has a change."""
@@ -127,6 +157,10 @@ class _LandingSearch:
             # Lines that border on other changes may be part of those, unless a commit changed exactly these lines.
             return includes_lines(Three(base, ours, theirs), may_border=is_same)
         return False
+
+
+def _list_changes(before: _Files, after: _Files) -> _Changes:
+    return [PathChange(path, before[path], entry) for path, entry in after.items() if entry != before[path]]
 
 
 def _compare_lines(old: bytes, new: bytes) -> tuple[Counter[bytes], Counter[bytes]]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
-from cortex.code.sessions.history import REFLOG_ENTRIES_MAX, WorkLine, find_shared_commit, list_commits
+from cortex.code.sessions.history import REFLOG_ENTRIES_MAX, WorkLine, find_shared_commit, list_commits, list_local_commits
 from cortex.code.sessions.landing import read_commit_changes
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.model import PathChange
@@ -35,6 +35,10 @@ class OwnCommit(NamedTuple):
     changes: list[PathChange]
     # True if the target has a commit with the same patch. `git rebase` skips such a commit.
     is_copied: bool = False
+
+    @property
+    def second(self) -> int:
+        return int(self.author[2].partition(" ")[0])
 
 
 class PendingCommits(NamedTuple):
@@ -102,7 +106,20 @@ def find_amended(
         for old in _add_changes(git, _read_log(git, "--no-walk", "--ignore-missing", started)):
             if old.parent == first.parent and _is_rewrite(git, old, first):
                 amended[first.id] = [old]
+        amended = _find_rebased_in_place(git, commits, started) | amended
     return amended
+
+
+def list_dropped(git: Git, line: WorkLine, tip: str, started: str | None, since_second: int) -> list[OwnCommit]:
+    """Return the commits that `tip` no longer has: `started`, and those that its worktree has written since then."""
+    local = {one.commit for one in list_local_commits(git, line, tip) or () if one.is_authored}
+    wanted = {*local, started or tip} - {tip}
+    if not wanted:
+        return []
+    revisions = "".join(f"{name}\n" for name in (*wanted, f"^{tip}")).encode()
+    listed = _read_log(git, "--ignore-missing", f"--max-count={COMMITS_MAX}", "--stdin", stdin=revisions)
+    recent = (one for one in listed if one.id == started or (one.id in local and one.second >= since_second))
+    return _add_changes(git, list(recent))
 
 
 def find_pulled_commit(git: Git, target: GitHead, tip: str | None) -> str | None:
@@ -124,6 +141,19 @@ def _read_session_log(
     parents = {commit: rest for commit, *rest in map(str.split, lines)}
     own = [commit for commit in plain if commit.id in parents]
     return PendingCommits(own, plain, any(len(each) > 1 for each in parents.values()))
+
+
+def _find_rebased_in_place(git: Git, commits: Sequence[OwnCommit], started: str) -> dict[str, list[OwnCommit]]:
+    """Map commits to the ancestors of `started` that an interactive rebase replaced with them."""
+    twins = find_twins(git, commits, commits[-1].id, started)
+    replaced: dict[str, list[OwnCommit]] = {}
+    parent = commits[0].parent
+    for commit in commits:
+        twin = twins.get(commit.id)
+        if twin and twin.parent == parent:
+            replaced[commit.id] = [twin]
+            parent = twin.id
+    return replaced
 
 
 def _read_amends(git: Git, line: WorkLine) -> dict[str, str]:
@@ -163,8 +193,9 @@ def _add_changes(git: Git, commits: Sequence[OwnCommit]) -> list[OwnCommit]:
     ]
 
 
-def _read_log(git: Git, *arguments: str) -> list[OwnCommit]:
-    records = (record.split("\n", 5) for record in git.run(*_LOG, _FORMAT, *arguments, "--").split("\0")[:-1])
+def _read_log(git: Git, *arguments: str, stdin: bytes = b"") -> list[OwnCommit]:
+    listing = git.run(*_LOG, _FORMAT, *arguments, "--", stdin=stdin)
+    records = (record.split("\n", 5) for record in listing.split("\0")[:-1])
     return [
         OwnCommit(commit[1:], parent or None, (name, email, date), message, [], commit[0] == "=")
         for commit, parent, name, email, date, message in records

@@ -12,6 +12,7 @@ from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.landing import read_tree_changes
 from cortex.code.sessions.line_merges import try_git_merge
+from cortex.code.sessions.own_commits import read_session_log
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
@@ -56,6 +57,7 @@ def find_passed_paths(workspace: Workspace, session: CodeSession, trees: sides.S
         return PassedPaths()
     decided = {one.path for one in session_rows.list_resolutions(workspace.work_db, session)}
     committed = {change.path: change for change in read_tree_changes(git, base.head.commit, tree.head.commit)}
+    committed |= _list_changes_after_picks(workspace, session, tree, target, committed)
     refused = decided | {path for path in committed if not session_guards.may_write(session, path)}
     changes = [change for path, change in committed.items() if path not in refused]
     untracked = {one.path for one in changes if one.new is None}.intersection(list_untracked(workspace, trees))
@@ -83,6 +85,12 @@ def find_passed_paths(workspace: Workspace, session: CodeSession, trees: sides.S
     for side in (base, tree):
         driven -= select_uncommitted(workspace, side, driven)
     submodules = _select_submodules(trees, changes)
+    removed = {path for path in submodules if committed[path].new is None}
+    if edited := select_uncommitted(workspace, tree, _list_replacing_files(tree, committed, removed)):
+        raise Conflict(
+            f"cannot commit: the session has uncommitted changes in place of a submodule: {name_some(sorted(edited))}",
+            "commit them in the session first; nothing was changed",
+        )
     return PassedPaths(*map(frozenset, (large, submodules, untracked, driven, withheld)))
 
 
@@ -93,6 +101,15 @@ def select_uncommitted(workspace: Workspace, tree: Tree, candidates: Collection[
     committed = workspace.trees.open_commit(tree.head.commit)
     changed = {change.path for change in workspace.changes(tree, committed) if change.path in candidates}
     return changed - select_checked_out(tree, committed, changed)
+
+
+def _list_changes_after_picks(
+    workspace: Workspace, session: CodeSession, tree: Tree, target: Tree, changed: Collection[str]
+) -> dict[str, PathChange]:
+    """Return the reverts of commits that the target picked. They leave their files as the base has them."""
+    own = read_session_log(workspace, session, tree, target).own
+    picked = {change.path for commit in own if commit.is_copied for change in commit.changes}.difference(changed)
+    return {change.path: change for commit in own for change in commit.changes if change.path in picked}
 
 
 def _select_driven(git: Git, candidates: Iterable[str]) -> set[str]:
@@ -109,6 +126,14 @@ def _was_copied_at_start(session: CodeSession, tree: Tree, path: str) -> bool:
     status = targets.read_status(tree.root / path) if tree.root and session.kind == "folder" else None
     started = datetime.fromisoformat(session.started_at).timestamp()
     return status is not None and max(status.st_ctime, status.st_mtime) <= started
+
+
+def _list_replacing_files(tree: Tree, committed: Iterable[str], removed: Collection[str]) -> set[str]:
+    """Return the ordinary files in the folders of removed submodules."""
+    folders = {path for path in removed if not (tree.root and os.path.lexists(tree.root / path / ".git"))}
+    if not folders:
+        return set()
+    return {path for path in (*tree.files, *committed) if paths.is_below(path, folders)}
 
 
 def _select_submodules(trees: sides.SessionSides, changes: list[PathChange]) -> set[str]:

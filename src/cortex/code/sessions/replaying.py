@@ -10,6 +10,7 @@ from typing import TypeAlias, TypeVar
 
 from cortex.base.system.invocation import ENVIRON
 from cortex.code.context import JobContext
+from cortex.code.merge.auto_resolved import describe_edits
 from cortex.code.merge.resolution import list_auto_resolved
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
@@ -152,7 +153,7 @@ class CommitWriter:
         merge = files.merge(MergeOrder(path, base, ours, theirs))
         if merge is None or merge.content is None:
             return None
-        self.auto_resolved += list_auto_resolved(merge, path)
+        self.auto_resolved += list_auto_resolved(merge, path) or [describe_edits(path, ours, merge.content)]
         return FileEntry(self._store(merge.content), mode)
 
 

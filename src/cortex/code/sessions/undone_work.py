@@ -7,6 +7,7 @@ the work to the base makes its removal a change like any other.
 from contextlib import suppress
 from typing import NamedTuple
 
+from cortex.base import times
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
 from cortex.code.merge.worktree.renames import find_renames
@@ -86,6 +87,14 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
             f"The session dropped the commit {started[:8]}, from which it started. The target keeps its changes; "
             "use `git revert` to undo them."
         )
+        return shared
+    dropped = own_commits.list_dropped(git, line, tip, started, int(times.parse(session.started_at).timestamp()))
+    handled = {change for change, _ in shared.edits}
+    if kept := _list_kept_paths(trees, dropped, handled):
+        shared.warnings.append(
+            f"The session dropped commits that the target has too. Their changes to {name_some(kept)} stay; "
+            "use `git revert` to undo them."
+        )
     return shared
 
 
@@ -132,6 +141,15 @@ def has_edit(tree: Tree, change: PathChange) -> bool:
     if old is None or current is None or new is None:
         return False
     return includes_lines(Three(old, current, new).map(_use_line_feeds), may_border=True)
+
+
+def _list_kept_paths(trees: sides.SessionSides, dropped: list[OwnCommit], handled: set[PathChange]) -> list[str]:
+    """Return the files in which only the target has the edit of a dropped commit, so that a merge keeps it."""
+    base, tree, target = trees
+    assert target is not None
+    changes = {change for commit in dropped for change in filter(_is_file, commit.changes)} - handled
+    kept = (one for one in changes if has_edit(target, one) and not (has_edit(tree, one) or has_edit(base, one)))
+    return sorted({change.path for change in kept})
 
 
 def _list_altered(tree: Tree, target: Tree, commit: OwnCommit, twin: OwnCommit) -> list[PathChange]:
