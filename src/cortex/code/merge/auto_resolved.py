@@ -28,7 +28,9 @@ def describe_edits(path: str, ours: bytes, merged: bytes) -> AutoResolution:
     lines = split_lines(merged)
     try:
         with limit_time(_DIFF_SECONDS_MAX):
-            spans = tuple(LineSpan(new.start + 1, new.stop - new.start) for _, new in find_edits(split_lines(ours), lines))
+            spans = tuple(
+                LineSpan(new.start + 1, new.stop - new.start) for _, new in find_edits(split_lines(ours), lines)
+            )
     except TimeoutError:
         spans = ()
     return AutoResolution(path, spans or (LineSpan(1, merged.count(b"\n")),))

@@ -7,7 +7,13 @@ from typing import NamedTuple
 
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
-from cortex.code.sessions.history import REFLOG_ENTRIES_MAX, WorkLine, find_shared_commit, list_commits, list_local_commits
+from cortex.code.sessions.history import (
+    REFLOG_ENTRIES_MAX,
+    WorkLine,
+    find_shared_commit,
+    list_commits,
+    list_local_commits,
+)
 from cortex.code.sessions.landing import read_commit_changes
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.model import PathChange

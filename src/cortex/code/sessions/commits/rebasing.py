@@ -20,11 +20,13 @@ class Replay(NamedTuple):
     """The changes that git made for each commit and then for the uncommitted work.
 
     `unmerged` are the paths at which git stopped. `conflicted` also has the others that such a conflict may affect.
+    `redirected` are the paths to which git carried a guarded file's changes, by following the target's renames.
     """
 
     steps: list[list[PathChange]]
     unmerged: set[str]
     conflicted: set[str]
+    redirected: set[str]
 
     @property
     def final(self) -> dict[str, FileEntry | None]:
@@ -42,6 +44,7 @@ class Rebase(NamedTuple):
     start: str | None
     tip: str | None
     uncommitted: Entries
+    is_guarded: Callable[[str], bool]
     check_cancelled: Callable[[], None]
 
     def replay(self, commits: Sequence[OwnCommit]) -> Replay:
@@ -49,9 +52,10 @@ class Rebase(NamedTuple):
         trees = picker.find_trees([self.start, self.tip, *(name for one in commits for name in (one.parent, one.id))])
         pairs = [(trees[one.parent], trees[one.id]) for one in commits]
         pairs.append((trees[self.tip], picker.edit_tree(trees[self.tip], self.uncommitted)))
-        replay = Replay([], set(), set())
+        replay = Replay([], set(), set(), set())
         current = trees[self.start]
-        for old, new in pairs:
+        originals = [*(one.changes for one in commits), picker.list_changes(*pairs[-1])]
+        for (old, new), original in zip(pairs, originals, strict=True):
             self.check_cancelled()
             pick = picker.pick(Three(old, current, new))
             changes = picker.list_changes(current, pick.tree)
@@ -60,10 +64,20 @@ class Rebase(NamedTuple):
             replay.conflicted.update(pick.conflicts)
             if any(None in (one.ours, one.theirs) for one in pick.conflicts.values()):
                 # A conflict between names also concerns paths that git does not mark.
-                related = (*changes, *picker.list_changes(old, new))
+                related = (*changes, *original)
                 replay.conflicted.update(one.path for one in related if None in (one.old, one.new))
+            if moved := {one.path for one in changes} - {one.path for one in original}:
+                replay.redirected.update(moved & self._trace_guarded(Three(old, current, new), original, pick.tree))
             current = pick.tree
         return replay
+
+    def _trace_guarded(self, trees: Three[str], original: list[PathChange], result: str) -> set[str]:
+        """Return the paths at which the result of a pick depends on the commit's guarded files."""
+        restored = {one.path: one.old for one in original if self.is_guarded(one.path)}
+        if not restored:
+            return set()
+        without = self.picker.pick(Three(trees.base, trees.ours, self.picker.edit_tree(trees.theirs, restored)))
+        return {change.path for change in self.picker.list_changes(without.tree, result)}
 
 
 def add_renamed(paths: Collection[str], replay: Replay, sides: StoredSides) -> set[str]:

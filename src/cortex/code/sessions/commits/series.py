@@ -5,6 +5,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from cortex.base.quoting import quote
+from cortex.code.merge.auto_resolved import describe_edits
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.sessions import own_commits
@@ -75,9 +76,13 @@ class SeriesDrafter:
         self._refuse_unreadable()
         self._stored = store_sides(merger, plan, checkout, self._commits, self._touched, self._opaque)
         self._planned = compute_final_files(merger, plan, self._stored, self._commits.start, undecided)
+        # Separating a file from the target's uncommitted work can take a resolution that the plan did not need.
+        self._separated = {one.path: one for one in merger.auto_resolved}
+        self._redirected: set[str] = set()
 
     def draft(self, check_cancelled: Callable[[], None]) -> Series:
         replay, plain = self._replay(check_cancelled)
+        self._redirected = replay.redirected
         by_git = replay.final
         guarded = set(filter(self._is_guarded, {*by_git, *plain.final, *self._planned})) - self._plan.passed.untracked
         if stuck := sorted(self._list_stuck(replay) - guarded):
@@ -89,7 +94,6 @@ class SeriesDrafter:
         replaced = rebasing.add_renamed(guarded | doubtful | replay.conflicted, replay, self._stored)
         replaced -= (self._opaque | self._plan.passed.driven) - guarded
         planned = {path: entry for path, entry in self._planned.items() if path in replaced}
-        self._merger.auto_resolved.clear()
         drafts = draft_commits(self._merger, self._own, self._commits, self._stored, planned, self._is_withheld)
         for draft, step in zip(drafts, replay.steps, strict=True):
             draft.files.update((one.path, one.new) for one in step if one.path not in replaced)
@@ -97,22 +101,27 @@ class SeriesDrafter:
         self._guard_opaque_files(drafts)
         _refuse_displacement(self._commits.start.files, drafts)
         if self._log.plain and self._plan.decisions.strategy not in {"theirs", "force"}:
-            excused = rebasing.add_renamed(guarded | self._list_held_back(), plain, self._stored)
+            excused = rebasing.add_renamed(guarded | plain.redirected | self._list_held_back(), plain, self._stored)
             rebasing.require_agreement(plain, self._commits.start.files, _list_final(drafts), excused)
         return self._describe(drafts, replay.unmerged - guarded)
 
     def _replay(self, check_cancelled: Callable[[], None]) -> tuple[Replay, Replay]:
         """Replay the session's own commits, and those that a plain `git rebase` would choose."""
         if not self._log.plain:
-            empty = Replay([[]], set(), set())
+            empty = Replay([[]], set(), set(), set())
             return empty, empty
         start, _, tip = self._commits
         uncommitted = {path: entry for path, entry in self._stored.session.items() if entry != tip.files.get(path)}
         edited = {change.path for change in self._workspace.changes(self._plan.trees.tree)}
         uncommitted = {path: one for path, one in uncommitted.items() if path in edited and not self._is_guarded(path)}
         repository = self._merger.repository
+        transient = self._list_transient()
+
+        def is_guarded(path: str) -> bool:
+            return path in transient or self._is_guarded(path)
+
         with open_picker(repository.git, repository.algorithm) as picker:
-            rebase = Rebase(picker, start.head.commit, tip.head.commit, uncommitted, check_cancelled)
+            rebase = Rebase(picker, start.head.commit, tip.head.commit, uncommitted, is_guarded, check_cancelled)
             replay = rebase.replay(self._own)
             chosen = [one for one in self._log.plain if not one.is_copied]
             return replay, replay if chosen == self._own else rebase.replay(chosen)
@@ -120,7 +129,8 @@ class SeriesDrafter:
     def _drop_replaced_keys(self, drafts: list[DraftCommit]) -> None:
         """Leave out the versions of an ordinary file that hold a private key, if a later commit takes the key out."""
         final = _list_final(drafts)
-        for path, versions in self._secrets.items():
+        for original, versions in self._secrets.items():
+            path = self._stored.target_renames.get(original, original)
             if is_secret_file(path) or final.get(path) in versions:
                 continue
             for draft in drafts:
@@ -190,7 +200,9 @@ class SeriesDrafter:
         return path in self._foreign or path in self._decided or self._is_forbidden(path)
 
     def _is_forbidden(self, path: str) -> bool:
-        return path in self._secrets or not session_guards.may_write(self._plan.session, path)
+        if path in self._secrets or path in self._redirected:
+            return True
+        return not session_guards.may_write(self._plan.session, path)
 
     @cached_property
     def _secrets(self) -> dict[str, set[FileEntry]]:
@@ -255,13 +267,27 @@ class SeriesDrafter:
             notes.append(f"Left out of the commits ({reasons}): {name_some(left_out)}.")
         if start != self._checkout.head.commit:
             notes.append(f"Includes the commits that the session pulled, up to {str(start)[:8]}.")
-        unreported = conflicted.intersection(final) - {one.path for one in self._plan.auto_resolved}
-        resolved = {one.path: one for one in self._merger.auto_resolved if one.path in unreported}
+        unreported = (final.keys() & {*conflicted, *self._separated}) - {one.path for one in self._plan.auto_resolved}
+        resolved = {path: one for path in sorted(unreported) if (one := self._describe_resolution(path, final[path]))}
         if rest := sorted(unreported - resolved.keys()):
             notes.append(f"Git could not replay every commit, so Cortex merged the last versions of {name_some(rest)}.")
         earlier = session_rows.list_merges(self._workspace.work_db, self._plan.session)
         is_incomplete = bool(dropped) and any(not one.commit for one in earlier)
         return Series(start, kept, self._planned, notes, list(resolved.values()), is_incomplete)
+
+    def _describe_resolution(self, path: str, last: FileEntry | None) -> AutoResolution | None:
+        """Name the lines that Cortex merged in the last version of a file. Return None if it has no changed text."""
+        if path in self._separated:
+            return self._separated[path]
+        first = self._commits.start.files.get(path)
+        if last is None or last == first:
+            return None
+        repository = self._merger.repository
+        ours = repository.read_version(path, first) if first else b""
+        merged = repository.read_version(path, last)
+        if ours is None or merged is None or b"\0" in merged:
+            return None
+        return describe_edits(path, ours, merged)
 
 
 def name_commit(commit: OwnCommit) -> str:

@@ -1,0 +1,165 @@
+"""Sessions whose commits meet a changed history: squashes, dropped commits, fixups and renames in the target."""
+
+import pytest
+from tests.code.sessions.history_shop import commit, name_user, read_status
+from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start
+from tests.repositories import Repository
+
+from cortex.code.merge.results import AutoResolution, LineSpan
+from cortex.code.sessions.jobs import ListSessions, UpdateSession
+from cortex.code.trees.blobs import CONTENT_BYTES_MAX
+from cortex.errors import Conflict
+
+DEBUG = f"DEBUG=True\n{NOTES}"
+
+
+@pytest.fixture
+def shop(shop: Repository) -> Repository:
+    return name_user(shop)
+
+
+@pytest.mark.parametrize(("way", "path"), [("commit", "notes.txt"), ("files", "a.txt"), ("update", "a.txt")])
+def test_revert_after_a_squash_arrives(shop: Repository, way: str, path: str) -> None:
+    task = start(shop)
+    commit(task, "Feature", {path: f"{NOTES}feature\n"})
+    before = read(task, "notes.txt")
+    shop.git("merge", "--squash", commit(task, "Debug", {"notes.txt": f"DEBUG=True\n{before}"}))
+    shop.commit("Squash")
+    task.git("revert", "--no-edit", "HEAD")
+    assert shop.ask(ListSessions()).done == []
+    if way == "update":
+        shop.ask(UpdateSession(session="task"))
+
+    assert merge(shop, commit=way != "files").merged
+
+    assert read(shop, "notes.txt") == before
+
+
+def test_session_is_done_once_its_revert_is_picked_too(shop: Repository) -> None:
+    task = start(shop)
+    feature = commit(task, "Feature", {"a.txt": "a\n"})
+    debug = commit(task, "Debug", {"notes.txt": DEBUG})
+    undo = commit(task, "Undo", {"notes.txt": NOTES})
+    shop.git("cherry-pick", "-x", feature, debug)
+    assert shop.ask(ListSessions()).done == []
+    shop.git("cherry-pick", "-x", undo)
+    assert shop.ask(ListSessions()).done == ["task"]
+
+
+@pytest.mark.parametrize("way", ["strategy", "update"])
+def test_fixup_of_an_older_shared_commit_is_never_dropped(shop: Repository, way: str) -> None:
+    commit(shop, "Feature", {"notes.txt": DEBUG, "feature.txt": "feature\n"})
+    commit(shop, "Later", {"later.txt": "later\n"})
+    task = start(shop)
+    commit(task, "fixup! Feature", {"notes.txt": NOTES})
+    task.git("-c", "sequence.editor=:", "rebase", "-qi", "--autosquash", "HEAD~3")
+    commit(task, "More", {"a.txt": "a\n"})
+
+    if way == "update":
+        shop.ask(UpdateSession(session="task"))
+        merge(shop, commit=True)
+    else:
+        with pytest.raises(Conflict, match=r"another version of notes\.txt"):
+            merge(shop, commit=True)
+        merge(shop, commit=True, strategy="theirs")
+
+    assert read(shop, "notes.txt") == NOTES
+    assert read_status(shop) == []
+
+
+@pytest.mark.parametrize("way", ["merge", "pick"])
+def test_dropping_a_delivered_commit_gives_a_warning(shop: Repository, way: str) -> None:
+    task = start(shop)
+    debug = commit(task, "Debug", {"notes.txt": DEBUG})
+    commit(shop, "Other", {"other.txt": "other\n"})
+    if way == "merge":
+        merge(shop, commit=True, keep_open=True)
+    else:
+        shop.git("cherry-pick", debug)
+    task.git("reset", "-q", "--hard", "HEAD~")
+    commit(task, "More", {"a.txt": "a\n"})
+
+    assert any("changes to notes.txt stay" in warning for warning in merge(shop, commit=True).warnings)
+
+
+def test_revert_of_a_picked_large_file_arrives(shop: Repository) -> None:
+    commit(shop, "Large", {"large.bin": b"a" * (CONTENT_BYTES_MAX + 1)})
+    task = start(shop)
+    commit(task, "Other", {"a.txt": "a\n"})
+    shop.git("cherry-pick", commit(task, "Change", {"large.bin": b"b" * (CONTENT_BYTES_MAX + 1)}))
+    task.git("revert", "--no-edit", "HEAD")
+
+    assert merge(shop, commit=True).merged
+
+    assert read(shop, "large.bin")[0] == "a"
+    assert read_status(shop) == []
+
+
+@pytest.mark.parametrize("path", ["app.env", "outside.md"])
+def test_guards_follow_a_file_that_the_target_renamed(shop: Repository, path: str) -> None:
+    commit(shop, "Set up", {path: DEBUG})
+    task = start(shop, write=["*.txt", "*.env"])
+    commit(task, "First", {path: f"{DEBUG}hidden\n", "notes.txt": f"{NOTES}own\n"})
+    commit(task, "Second", {path: DEBUG})
+    commit(shop, "Move", {path: None, "moved.env": DEBUG, "notes.txt": None, "moved.txt": NOTES})
+
+    merge(shop, commit=True)
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert read(shop, "moved.txt") == f"{NOTES}own\n"
+
+
+def test_uncommitted_work_stays_out_of_a_file_that_the_target_renamed(shop: Repository) -> None:
+    commit(start(shop.write({"notes.txt": DEBUG})), "Everything", {"a.txt": "a\n"})
+    shop.git("mv", "notes.txt", "moved.txt")
+    shop.git("commit", "-qm", "Move")
+
+    assert merge(shop, commit=True).merged
+
+    assert "DEBUG" not in shop.git("log", "-p")
+    assert read(shop, "moved.txt") == DEBUG
+
+
+def test_uncommitted_file_stays_out_of_a_folder_that_the_target_renamed(shop: Repository) -> None:
+    shop.git("config", "merge.directoryRenames", "true")
+    commit(shop, "Set up", {"old/index.txt": DEBUG})
+    commit(start(shop.write({"old/draft.txt": "hidden\n"})), "Everything", {"a.txt": "a\n"})
+    shop.git("mv", "old", "new")
+    shop.git("commit", "-qm", "Move")
+
+    assert merge(shop, commit=True).merged
+
+    assert read_status(shop) == ["?? new/draft.txt"]
+
+
+def test_uncommitted_file_in_place_of_a_submodule_is_never_dropped(shop: Repository) -> None:
+    library = Repository(shop.root.parent / "library", shop.home).write({"lib.txt": "one\n"}).commit()
+    shop.git("-c", "protocol.file.allow=always", "submodule", "-q", "add", str(library.root), "lib")
+    task = start(shop.commit())
+    task.git("rm", "-q", "lib")
+    commit(task, "Vendor", {"lib/first.txt": "first\n"})
+    task.write({"lib/second.txt": "second\n"})
+    with pytest.raises(Conflict, match=r"lib/second\.txt"):
+        merge(shop, branch="new")
+    task.commit()
+
+    assert list_conflicts(merge(shop, branch="new")) == []
+
+    assert shop.git("show", "new:lib/second.txt") == "second"
+
+
+def test_resolution_that_only_the_commit_needs_is_named(shop: Repository) -> None:
+    commit(shop, "Set up", {"app.py": "import a\n"})
+    start(shop).write({"app.py": "import a\nimport c\n"})
+    commit(shop, "Import", {"app.py": "import a\nimport b\n"})
+    shop.write({"app.py": "import a\n"})
+    assert merge(shop, commit=True).auto_resolved == [AutoResolution("app.py", (LineSpan(2, 2),))]
+
+
+def test_merge_of_a_file_that_git_may_not_merge_is_named(shop: Repository) -> None:
+    commit(shop, "Set up", {".gitattributes": "notes.txt -merge\n"})
+    commit(start(shop), "Theirs", {"notes.txt": DEBUG})
+    commit(shop, "Ours", {"notes.txt": f"{NOTES}end\n"})
+    expected = [AutoResolution("notes.txt", (LineSpan(1, 1),))]
+    assert merge(shop, commit=True, preview=True).auto_resolved == expected
+    assert shop.ask(UpdateSession(session="task")).auto_resolved == expected
