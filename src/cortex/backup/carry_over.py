@@ -161,6 +161,8 @@ class CarryOver:
             self._keep_team_links(tx, self._side.current)
             self.changes += _revoke_api_keys(tx)
             tx.execute(_KEEP_DEVICES)
+            if erased_at := hub_state.read_value(self._side.current, hub_state.UNCHECKED_QUOTES):
+                hub_state.write_value(tx, hub_state.UNCHECKED_QUOTES, erased_at)
             self._carry_agent_revocations(tx)
             self._warn_of_lost_revocations()
             if not has_hub and hub_state.read_info(tx) is not None:

@@ -179,11 +179,12 @@ class LaterChanges:
             return {}
         newer: dict[tuple[str, str], str] = {}
         for version in self.shared.list_newer():
-            for identity in version.list_identities():
+            for identity in version.list_identities(_read_project(current, version)):
                 newer.setdefault(identity, version.id)
         shares: dict[str, str] = {}
         for version in list_unretracted(self.private.backup):
-            for identity in version.list_identities():
+            project = projects.follow_renames(current, _read_project(self.private.backup, version))
+            for identity in version.list_identities(project):
                 if identity in newer and not statements.is_from_import(current, newer[identity]):
                     shares.setdefault(version.id, newer[identity])
         return shares
@@ -525,5 +526,8 @@ def _is_shadowed(tx: Tx | None, version: Version) -> bool:
     """Check whether a fact has not ended, but is hidden by a newer value of its key."""
     if tx is None or version.key is None or version.has_ended():
         return False
-    project = str(query_value(tx, "SELECT name FROM project WHERE id = ?", (version.project_id,)))
-    return slots.find_current_id(tx, project, version.key, times.now()) != version.id
+    return slots.find_current_id(tx, _read_project(tx, version), version.key, times.now()) != version.id
+
+
+def _read_project(tx: Tx, version: Version) -> str:
+    return str(query_value(tx, "SELECT name FROM project WHERE id = ?", (version.project_id,)))

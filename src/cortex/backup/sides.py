@@ -72,14 +72,14 @@ class Version(NamedTuple):
             return [str(self.source).rpartition("#")[0]]
         return import_marks.list_files(self.meta)
 
-    def list_identities(self) -> list[tuple[str, str]]:
+    def list_identities(self, project: str) -> list[tuple[str, str]]:
         """List the values that only this fact and a shared copy of it have in common."""
         places = []
         if not self.valid_from.endswith(".000000Z"):  # two facts can have the same given date
             places.append(self.valid_from)
         # An entry starts again when its file comes back. Rows with a given date keep it, and may differ only in it.
         date = "" if places else self.valid_from
-        places += [repr((name, self.key, self.source, date)) for name in self.list_documents()]
+        places += [repr((project, name, self.key, self.source, date)) for name in self.list_documents()]
         return [(place, import_marks.hash_text(self.content)) for place in places]
 
 

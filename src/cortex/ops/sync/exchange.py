@@ -153,9 +153,9 @@ class ExchangeSide:
         erased = 0
         if not ranges:
             if await self._complete_follow_ups():
+                await ctx.database.write(partial(private_changes.record_erasure, ctx=ctx))
                 ctx.semantic_index.on_commit()
                 await _scrub_received(ctx, samples)
-                await ctx.database.write(partial(private_changes.record_erasure, ctx=ctx))
                 await private_changes.attempt_changes(ctx)
             return forks
         # Erasures free space, so they are accepted even when the disk is nearly full.
