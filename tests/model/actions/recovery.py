@@ -118,7 +118,9 @@ def _resume_work(world: World, *, may_lack_decisions: bool = False, is_private_l
     assert backup is not None
     if may_lack_decisions and backup.decisions != world.decisions:
         unchanged = [each for each in world.expected.list_current() if each.state == backup.states.get(each)]
-        require_none("LOST", {each.state.markers for each in unchanged} - list_facts(world.memory).keys())
+        # Only the private database knew why a shared text differs from its file. The file's text is private again.
+        facts = list_facts(world.memory, may_overlap=is_private_lost)
+        require_none("LOST", {each.state.markers for each in unchanged} - facts.keys())
         world.is_over = True
         return
     if _splits_project(world):
