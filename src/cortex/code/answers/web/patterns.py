@@ -18,7 +18,7 @@ _ORIGIN = re.compile(r"^(?:https?|wss?)://[^/]*")
 
 
 class UrlFit(IntEnum):
-    """How well a URL fits a pattern. A `WEAK` fit depends on the value of an unknown part."""
+    """The quality of a match between a URL and a pattern. A `WEAK` match depends on an unknown value."""
 
     NONE = 0
     WEAK = 1
