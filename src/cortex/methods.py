@@ -1550,6 +1550,8 @@ class Methods:
         deadline_ms: int | None = None,
         depth: int | None = None,
         limit: int | None = None,
+        path: str | None = None,
+        offset: int | None = None,
     ) -> "CallReport":
         """Show what a change may break, its risk, and the tests to run.
 
@@ -1567,6 +1569,7 @@ class Methods:
         deadline_ms: int | None = None,
         depth: int | None = None,
         limit: int | None = None,
+        path: str | None = None,
     ) -> "CallReport":
         """List the tests that reach a symbol or file, with a command that runs them.
 

@@ -264,8 +264,28 @@ def test_mcp_json_pages_list_each_item_once(client: Client) -> None:
     assert 184 == len(set(places))
 
 
-def test_impact_mode_refuses_a_path(client: Client) -> None:
-    assert "invalid" == client.call("cortex_code_callers", {"name": "charge", "mode": "impact", "path": "web"}).kind
+@pytest.mark.parametrize("limit", [1, 3, 5])
+def test_limit_applies_to_each_list(repository: Repository, limit: int) -> None:
+    values = "".join(f"class Kind{n}(charge): pass\n" for n in range(5))
+    tests = "".join(f"def test_{n}(): charge()\n" for n in range(5))
+    repository.write({"web/billing.py": f"class charge: pass\n{values}", "test_it.py": IMPORT + tests})
+    page = repository.ask(ask.FindCallers(name="charge", limit=limit))
+    assert limit == len(page.callers)
+    assert limit == len(page.references)
+
+    units = page.callers + page.references
+    while page.next_offset:
+        page = repository.ask(ask.FindCallers(name="charge", limit=limit, offset=page.next_offset))
+        units += page.callers + page.references
+    assert 10 == len(units) == len({unit.name for unit in units})
+
+
+def test_impact_path_narrows_the_lists_but_not_the_command(shop: Repository, client: Client) -> None:
+    page = client.call("cortex_code_callers", {"name": "charge", "mode": "impact", "path": "web"})
+
+    assert {"web/views.py", "web/table.py"} == {unit["path"] for unit in page["affected"]}
+    assert shop.ask(ask.FindTests(name="charge")).commands == page["commands"]
+    assert 60 == shop.ask(ask.FindTests(name="charge", path="tests/test_b.py")).tests_total
 
 
 def test_every_interface_filters_and_pages(

@@ -1,10 +1,12 @@
 """`impact` names the same tests as `tests`, first and within its token budget."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.mcp.client import connected
+from msgspec.structs import replace
+from tests.mcp.client import Client, connected
 
 from cortex.base import token_count
 from cortex.code.answers.questions import AssessImpact, FindCallers, FindTests
@@ -29,6 +31,13 @@ RUN = "Run from the root: "
 def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
     with CodeHome(tmp_path_factory.mktemp("home"), code_deadline_ms=120_000) as home:
         yield Repository(tmp_path_factory.mktemp("shop"), home).write(FILES).commit()
+
+
+@pytest.fixture(scope="module")
+def client(shop: Repository, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
+    settings = {"CORTEX_CODE_WORKER": "off", "CORTEX_CODE_DEADLINE_MS": "120000", "CORTEX_MCP_TOOLS": "all"}
+    with connected(tmp_path_factory.mktemp("mcp"), CLAUDE_PROJECT_DIR=str(shop.root), **settings) as client:
+        yield client
 
 
 def list_commands(text: str) -> list[str]:
@@ -78,26 +87,55 @@ def test_text_starts_with_the_tests_and_says_what_it_left_out(shop: Repository) 
 
 def test_commands_that_do_not_fit_are_counted(shop: Repository) -> None:
     impact = shop.ask(AssessImpact(name="everywhere"))
-    text = "\n".join(format_answer(impact))
+    text = "\n".join(format_answer(replace(impact, max_tokens=700)))
 
-    assert token_count.count(text) <= 1_500
-    assert set(list_commands(text)) < set(impact.commands)
+    assert token_count.count(text) <= 700
+    assert set(list_commands(text)) < set(impact.shorter_commands[-1])
     assert f"tokens: {60 - len(list_commands(text))} commands" in text
 
 
-def test_mcp_keeps_the_budget_and_whole_commands(shop: Repository, tmp_path: Path) -> None:
-    commands = {command for name in ("core", "everywhere") for command in shop.ask(FindTests(name=name)).commands}
-    settings = {"CORTEX_CODE_WORKER": "off", "CORTEX_CODE_DEADLINE_MS": "120000", "CORTEX_MCP_TOOLS": "all"}
-    with connected(tmp_path, CLAUDE_PROJECT_DIR=str(shop.root), **settings) as client:
-        for name in ("core", "everywhere"):
-            for tokens in (None, 700, 200):
-                arguments = {"name": name, "mode": "impact", "max_tokens": tokens}
-                text = client.text("cortex_code_callers", arguments)
+@pytest.mark.parametrize("name", ["core", "everywhere"])
+@pytest.mark.parametrize("tokens", [None, 700, 300, 200])
+def test_mcp_keeps_the_budget_and_whole_commands(
+    shop: Repository, client: Client, name: str, tokens: int | None
+) -> None:
+    report = shop.ask(FindTests(name=name))
+    commands = set(report.commands).union(*report.shorter_commands)
+    text = client.text("cortex_code_callers", {"name": name, "mode": "impact", "max_tokens": tokens})
 
-                assert token_count.count(text) <= (tokens or 1_500)
-                assert set(list_commands(text)) <= commands
-                assert list_commands(text) or tokens == 200
-                assert "Left out" in text or "not shown" in text
+    assert token_count.count(text) <= (tokens or 1_500)
+    assert list_commands(text)
+    assert set(list_commands(text)) <= commands
+    assert "Left out" in text or "not shown" in text
+
+
+@pytest.mark.parametrize("mode", ["impact", "tests"])
+def test_small_json_budget_gets_a_shorter_command(client: Client, mode: str) -> None:
+    report = client.call("cortex_code_callers", {"name": "core", "mode": mode, "max_tokens": 200})
+
+    assert ["python -m pytest"] == report["commands"]
+
+
+def test_text_pages_list_each_affected_symbol_once(shop: Repository) -> None:
+    numbers = []
+    offsets = ["0"]
+    while offsets:
+        text = "\n".join(format_answer(shop.ask(AssessImpact(name="core", offset=int(offsets[0])))))
+        numbers += map(int, re.findall(r"use_the_core_in_way_(\d+)", text))
+        offsets = re.findall(r"Continue with offset (\d+)", text)
+
+    assert list(range(150)) == numbers
+
+
+def test_json_pages_list_each_affected_symbol_once(client: Client) -> None:
+    names = []
+    page = {"next_offset": 100}
+    while "next_offset" in page:
+        page = client.call("cortex_code_callers", {"name": "core", "mode": "impact", "offset": page["next_offset"]})
+        assert page["affected"]
+        names += [unit["name"] for unit in page["affected"]]
+
+    assert [f"use_the_core_in_way_{number}" for number in range(100, 150)] == names
 
 
 def test_an_edit_changes_the_tests_of_the_next_query(repository: Repository) -> None:

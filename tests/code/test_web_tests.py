@@ -92,7 +92,6 @@ class Pages(TestCase):
     def test_archive(self): self.client.get("/shop/year/%d/" % year)
     def test_followed(self): self.client.get("/shop/old/", follow=True)
     def test_moved(self): self.client.get("/shop/old/")
-    def test_confirm(self): self.client.get(read_link(mail.outbox[0]))
     def test_order_page(self): self.client.get("/shop/order/")
     def test_restock(self): call_command("restock")
 class Orders(TestCase):
@@ -297,9 +296,12 @@ def test_changed_routes_and_removed_handlers_run_the_suite(
 def test_inherited_tests_use_the_url_of_their_subclass(repository: Repository) -> None:
     tests = """from django.test import TestCase
 class Checks:
+    url = None
     def test_opens(self): self.client.get(self.url)
 class Confirms(Checks, TestCase):
     url = "/shop/confirm/abc/"
+class Archives(Checks, TestCase):
+    url = "/shop/year/2020/"
 """
     report = repository.write(DJANGO | {"shop/test_more.py": tests}).ask(FindTests(name="confirm"))
 
@@ -340,3 +342,77 @@ def test_command_outside_a_web_application_gets_the_wider_command(repository: Re
 
     assert ["python -m pytest"] == report.commands
     assert any("tool.py:sync (command)" in note for note in report.notes)
+
+
+@pytest.mark.parametrize("path", ["shop/templates/shop/item.html", "shop/templates/shop/price.html"])
+def test_template_selects_the_tests_of_its_views(repository: Repository, path: str) -> None:
+    expected = ["python manage.py test shop.tests_pages.Pages.test_item"]
+    repository.write(DJANGO).commit()
+    assert expected == repository.ask(FindTests(name=path)).commands
+
+    repository.write({path: "<h1 id='top'>{{ broken </h1>", "docs/index.html": "{{ title }}"})
+    assert f"Run from the root: {expected[0]}" in format_answer(repository.ask(AssessImpact()))
+
+    (repository.root / path).unlink()
+    assert expected == repository.write({}).ask(FindTests()).commands
+
+
+def test_template_without_a_view_widens_the_command(repository: Repository) -> None:
+    repository.write(DJANGO).commit()
+    repository.write({"shop/templates/404.html": "Sorry", "shop/templates/shop/item.html": "Item"})
+    report = repository.ask(FindTests())
+
+    assert ["python manage.py test"] == report.commands
+    assert any("404.html (template)" in note for note in report.notes)
+
+
+def test_route_may_name_its_template(repository: Repository) -> None:
+    urls = DJANGO["blog/urls.py"].replace('"", posts', '"", TemplateView.as_view(template_name="blog.html")')
+    repository.write(DJANGO | {"blog/urls.py": urls, "blog/templates/blog.html": "Blog"})
+
+    assert repository.ask(FindTests(name="blog.html")).commands[0].endswith("Pages.test_blog")
+
+
+def test_template_of_another_language_runs_the_suite(repository: Repository) -> None:
+    tests = 'package site\nimport "testing"\nfunc TestPage(t *testing.T) {}\n'
+    repository.write({"go.mod": "module site\n", "site_test.go": tests}).commit()
+
+    assert repository.write({"page.tmpl": "{{ .Title }}"}).ask(FindTests()).commands[0].startswith("go test")
+
+
+@pytest.mark.parametrize(
+    ("code", "is_named"),
+    [
+        ("client.get(response.headers['Location'])", True),
+        ("url = read_link(outbox[0]); client.get(url)", True),
+        ("client.get(f'{response.location}?page=2')", True),
+        ("client.post(response.location)", False),
+        ("client.get(client.get('/health').location)", False),
+    ],
+)
+def test_computed_url_adds_the_wider_command(repository: Repository, code: str, *, is_named: bool) -> None:
+    repository.write(FLASK | {"tests/test_links.py": f"def test_link(client): {code}"})
+    report = repository.ask(FindTests(name="health"))
+
+    assert "::test_health" in report.commands[0]
+    assert is_named == bool(report.wider_commands)
+    assert is_named == any("test_link (computed URL)" in note for note in report.notes)
+
+
+def test_unrelated_tests_stay_out_of_the_command(repository: Repository) -> None:
+    tests = """from django.test import TestCase
+class Base(TestCase): pass
+class Confirms(Base):
+    @classmethod
+    def setUpClass(cls):
+        super(Confirms, cls).setUpClass()
+        cls.client.get("/shop/confirm/abc/")
+    def test_it(self): pass
+class Others(Base):
+    @classmethod
+    def setUpClass(cls): super(Others, cls).setUpClass()
+    def test_it(self): responses.get(remote + "/shop/confirm/abc/")
+"""
+    report = repository.write(DJANGO | {"shop/tests.py": tests}).ask(FindTests(name="confirm"))
+
+    assert ["python manage.py test shop.tests.Confirms.test_it"] == report.commands

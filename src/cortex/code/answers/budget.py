@@ -1,7 +1,7 @@
 """Shortening a result to fit a token budget. The result reports the omitted items and where source was cut."""
 
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache, partial
 from typing import TypeVar, cast
 
@@ -13,7 +13,9 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge
 from cortex.code.answers.calls_text import COUNTED_FILES_MAX
 from cortex.code.answers.graph_formats import NOTATIONS
+from cortex.code.answers.impact_text import shorten_commands
 from cortex.code.answers.pages import cut_file_names, cut_page, list_page_items
+from cortex.code.answers.questions import SHORT_COMMAND_CHARS
 from cortex.code.answers.results import CallReport, CodeAnswer, CodeGraph, UnitDetails, UnitListing
 from cortex.code.answers.text import format_uncut
 
@@ -25,16 +27,17 @@ _ITEMS_MAX = 2**15
 _TOKEN_CHARS_MAX = 5
 # A shortened page names this many of the symbols that matched the query.
 _PAGE_UNITS_MAX = 3
+_NOTE_CHARS_MIN = 24
 # The lists of an impact report in the order in which they are cut, each with the length that it keeps.
 _IMPACT_LISTS = (
+    ("affected", 10),
+    ("tests", 10),
     ("affected", 1),
     ("changes", 1),
     ("units", 1),
     ("tests", 1),
     ("affected", 0),
     ("tests", 0),
-    ("wider_commands", 0),
-    ("commands", 0),
 )
 
 
@@ -115,7 +118,47 @@ def _shorten_impact(report: CallReport, fits: Callable[[CallReport], bool]) -> C
         maximum = report.max_tokens or limits.RECALL_TOKENS_MAX
         tokens = _find_largest(maximum, lambda count: fits(replace(report, max_tokens=count)))
         return replace(report, max_tokens=max(tokens, limits.RECALL_TOKENS_MIN))
+
+    def fits_page(page: CallReport) -> bool:
+        return fits(_name_few_files(page))
+
+    report = shorten_commands(report, lambda short: fits_page(_empty_lists(short)))
+    report = _name_few_files(_cut_lists(report, _IMPACT_LISTS, fits_page))
+    if fits(report):
+        return report
+    # A short command stays even if nothing fits, because the note that would replace it saves little.
+    kept = int(any(len(command) <= SHORT_COMMAND_CHARS for command in (report.commands or [])[:1]))
+    return _cut_lists(_keep_commands(report, fits), (("wider_commands", 0), ("commands", kept)), fits)
+
+
+def _name_few_files(report: CallReport) -> CallReport:
+    """Name no more omitted files than there are listed symbols, so that the names cannot take the whole budget."""
+    return cut_file_names(report, min(len(report.affected or ()), COUNTED_FILES_MAX), 0)
+
+
+def _empty_lists(report: CallReport) -> CallReport:
     for name, minimum in _IMPACT_LISTS:
+        report = _cut_list(report, name, minimum)
+    return report
+
+
+def _keep_commands(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:
+    """Reduce a report to its commands, its totals, and as much of each note as fits."""
+    bare = replace(
+        _shorten_remarks(report), units=[], remaining=[], risk=report.risk and replace(report.risk, reasons=[])
+    )
+
+    def cut_notes(chars: int) -> CallReport:
+        return replace(bare, notes=[abridge(note, chars) for note in bare.notes])
+
+    chars = _find_largest(max(map(len, bare.notes), default=0), lambda count: fits(cut_notes(count)))
+    if chars >= _NOTE_CHARS_MIN or not bare.notes:
+        return cut_notes(chars)
+    return replace(bare, notes=[f"Left out {format_count(len(bare.notes), 'note')}."])
+
+
+def _cut_lists(report: CallReport, lists: Iterable[tuple[str, int]], fits: Callable[[CallReport], bool]) -> CallReport:
+    for name, minimum in lists:
         cut = partial(_cut_list, report, name)
         report = cut(max(minimum, _find_largest(len(getattr(report, name) or ()), partial(_fits_cut, fits, cut))))
         if fits(report):
@@ -129,6 +172,8 @@ def _fits_cut(fits: Callable[[CallReport], bool], cut: Callable[[int], CallRepor
 
 def _cut_list(report: CallReport, name: str, count: int) -> CallReport:
     items = getattr(report, name) or []
+    if name == "affected" and report.total is not None:
+        return cut_page(report, list_page_items(report), count)
     if len(items) <= count:
         return report
     notes = [f"Left out {format_count(len(items) - count, 'command')} to fit the token budget."] * ("commands" in name)

@@ -1,40 +1,29 @@
 """Callers, callees, references and the class hierarchy."""
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
-
-from msgspec.structs import replace
+from collections.abc import Iterable, Sequence
+from typing import Any
 
 from cortex.code.answers import questions
 from cortex.code.answers.impact import assess_impact, find_tests
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
-from cortex.code.answers.pages import count_by_file, rank_item
-from cortex.code.answers.path_filter import PathFilter
+from cortex.code.answers.page_builder import report_page
 from cortex.code.answers.results import (
-    CallList,
     CallReport,
-    CodeRole,
-    GuessSummary,
     OutsideName,
-    TextMatch,
     TypeHierarchy,
     UnitLocation,
 )
-from cortex.code.answers.roles import classify_file, classify_unit
+from cortex.code.answers.roles import classify_file
 from cortex.code.answers.steps import (
     UnitStep,
-    describe_step,
     expand_containers,
     list_calls_from,
     list_incoming_steps,
     list_outgoing_steps,
-    rank_step,
     report_outside,
     report_steps,
-    split_by_certainty,
     walk_steps,
 )
 from cortex.code.answers.text_matches import NameMatches, find_text_matches
@@ -46,33 +35,22 @@ from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
 _SEPARATE_MATCHES_MAX = 5
 # If a matched symbol has more possible callers than this, the search is not repeated for similar matches.
 _REPEATED_GUESSES_MAX = 100
-# The text replaces more guesses than this with their number and a few examples.
-_LISTED_GUESSES_MAX = 10
 _SHARED_GUESSES_NOTE = (
     "A use that could refer to several matches is listed only under the first. Name one match to see all its uses."
 )
 
 
-class _Entry(NamedTuple):
-    """An item of a report before paging. Only the steps on the requested page are located and quoted."""
-
-    rank: tuple[int, ...]
-    listed_in: str
-    role: CodeRole
-    path: str
-    item: UnitStep | TextMatch
-
-
 def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallReport:
     """Find callers, callees, references, impact or tests, depending on the query's mode."""
-    name, depth, limit = question.name, question.depth, question.limit
-    if question.mode == "impact":
-        depth = depth or questions.IMPACT_DEPTH
-        return assess_impact(inquiry, questions.AssessImpact(name=name, depth=depth, limit=limit))
+    name = question.name
+    depth = question.depth
+    selection: dict[str, Any] = {"name": name, "limit": question.limit, "path": question.path}
     if question.mode == "tests":
-        return find_tests(inquiry, questions.FindTests(name=name, depth=depth or questions.TESTS_DEPTH, limit=limit))
+        return find_tests(inquiry, questions.FindTests(depth=depth or questions.TESTS_DEPTH, **selection))
+    page = selection | {"offset": question.offset}
+    if question.mode == "impact":
+        return assess_impact(inquiry, questions.AssessImpact(depth=depth or questions.IMPACT_DEPTH, **page))
     assert name is not None, "the question's check requires it"
-    page: dict[str, Any] = {"name": name, "limit": limit, "path": question.path, "offset": question.offset}
     if question.mode == "callees":
         return find_callees(inquiry, questions.FindCallees(depth=depth or 1, **page))
     if question.mode == "references":
@@ -92,7 +70,7 @@ def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallRepor
     steps = walk_steps(
         inquiry, first, lambda unit: list_outgoing_steps(inquiry, unit, list_calls_from(inquiry, unit)), question.depth
     )
-    lists = _report_page(inquiry, question, {"callees": steps})
+    lists = report_page(inquiry, question, {"callees": steps})
     outside = [] if question.path else inquiry.cut(outside, question.limit)
     return inquiry.answer(CallReport, mode="callees", units=_locate_all(inquiry, units), outside=outside, **lists)
 
@@ -103,7 +81,7 @@ def find_references(inquiry: Inquiry, question: questions.FindReferences) -> Cal
     matches = find_text_matches(inquiry, units, _collect_lines(calls + uses), is_quick=False)
     if question.path:
         matches = NameMatches(matches.likely + matches.others, [])
-    lists = _report_page(inquiry, question, {"references": calls + uses}, matches)
+    lists = report_page(inquiry, question, {"references": calls + uses}, matches)
     return inquiry.answer(CallReport, mode="references", units=_locate_all(inquiry, units), **lists)
 
 
@@ -163,72 +141,12 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], question: questions.F
     # For a symbol without uses, `note_mentions` has searched the text already, and left a note if it found the name.
     if known or inquiry.notes or units[0].ordinal == MODULE_UNIT:
         matches = find_text_matches(inquiry, units, known, is_quick=True)
-    lists = _report_page(inquiry, question, {"callers": steps, "references": uses}, matches)
+    lists = report_page(inquiry, question, {"callers": steps, "references": uses}, matches)
     return inquiry.answer(CallReport, mode="callers", units=_locate_all(inquiry, units), **lists)
 
 
 def _collect_lines(steps: Iterable[UnitStep]) -> frozenset[tuple[str, int]]:
     return frozenset((step.site, line) for step in steps for part in (step, *step.weaker) for line in part.lines)
-
-
-def _report_page(
-    inquiry: Inquiry,
-    question: questions.FindCallers | questions.FindCallees | questions.FindReferences,
-    lists: Mapping[CallList, list[UnitStep]],
-    matches: NameMatches | None = None,
-) -> dict[str, Any]:
-    """Return the report's fields for the requested page of these lists."""
-    paths = PathFilter(inquiry, question.path)
-    everywhere = _sort_entries(inquiry, lists, matches.likely if matches else [])
-    entries = [entry for entry in everywhere if paths.allows(entry.path)]
-    if len(entries) < len(everywhere):
-        inquiry.notes.append(f"The path {question.path} selects {len(entries):,} of {len(everywhere):,} items.")
-    if question.offset:
-        inquiry.notes.append(f"The offset skips {min(question.offset, len(entries)):,} of {len(entries):,} items.")
-
-    fields: dict[str, Any] = {name: [] for name in lists}
-    if matches is not None:
-        fields["text_matches"] = []
-        fields["other_matches"] = count_by_file(
-            (one.role, one.path) for one in matches.others if paths.allows(one.path)
-        )
-    for entry in inquiry.cut(entries[question.offset :], question.limit):
-        if isinstance(entry.item, TextMatch):
-            fields[entry.listed_in].append(entry.item)
-        else:
-            unit = describe_step(inquiry, entry.item, code=entry.listed_in != "callees")
-            fields[entry.listed_in].append(replace(unit, role=entry.role))
-    end = question.offset + question.limit
-    if end < len(entries):
-        fields["next_offset"] = end
-        fields["remaining"] = count_by_file((entry.role, entry.path) for entry in entries[end:])
-    if question.limit <= questions.ITEMS_DEFAULT and not question.path:
-        fields["guesses"] = [summary for name in lists for summary in _summarize_guesses(name, entries)]
-    return fields | {"total": len(entries), "offset": question.offset}
-
-
-def _sort_entries(inquiry: Inquiry, lists: Mapping[CallList, list[UnitStep]], matches: list[TextMatch]) -> list[_Entry]:
-    """Put the steps and text matches into the order of the pages, and count the edges."""
-    entries = [_Entry(rank_item(one.role, "text_matches"), "text_matches", one.role, one.path, one) for one in matches]
-    for name, merged in lists.items():
-        for step in sorted(split_by_certainty(merged), key=rank_step):
-            inquiry.edges[step.certainty] += 1
-            role = classify_unit(inquiry, step.unit)
-            rank = rank_item(role, name, step.depth, is_guess=step.is_guess)
-            entries.append(_Entry(rank, name, role, step.unit.path, step))
-    return sorted(entries, key=lambda entry: entry.rank)
-
-
-def _summarize_guesses(name: CallList, entries: Sequence[_Entry]) -> list[GuessSummary]:
-    groups: dict[tuple[str, str, CodeRole], list[str]] = defaultdict(list)
-    for entry in entries:
-        if entry.listed_in == name and isinstance(entry.item, UnitStep) and entry.item.is_guess:
-            groups[entry.item.via, entry.item.via_overload, entry.role].append(entry.path)
-    return [
-        GuessSummary(listed_in=name, via=via, via_overload=overload, count=len(paths), files=len(set(paths)), role=role)
-        for (via, overload, role), paths in groups.items()
-        if len(paths) > _LISTED_GUESSES_MAX
-    ]
 
 
 def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep], list[UnitStep]]:

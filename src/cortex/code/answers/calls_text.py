@@ -26,17 +26,22 @@ def format_calls(report: CallReport) -> Iterator[str]:
                 yield f"{heading}, in {role}s:"
             headings.append(heading)
             yield from lines
-    for group in report.remaining:
-        yield f"Not shown: {group.count:,} in {_format_files(group, COUNTED_FILES_MAX)}"
-    if report.next_offset == report.offset:
-        yield "Allow more tokens to list them."
-    elif report.next_offset is not None:
-        yield f"Continue with offset {report.next_offset}, or filter by path."
+    yield from format_remaining(report)
     if report.other_matches:
         yield "The same word, not known to be a use (`references` with a path lists the lines):"
     for group in report.other_matches:
         files_max = _OTHER_FILES_MAX if group.role == "production" else _EXAMPLES_MAX
         yield f"  {format_count(group.count, 'line')} in {_format_files(group, files_max)}"
+
+
+def format_remaining(report: CallReport, files_max: int = COUNTED_FILES_MAX) -> Iterator[str]:
+    """Count the items after a page, and say how to get them."""
+    for group in report.remaining:
+        yield f"Not shown: {group.count:,} in {_format_files(group, files_max)}"
+    if report.next_offset == report.offset:
+        yield "Allow more tokens to list them."
+    elif report.next_offset is not None:
+        yield f"Continue with offset {report.next_offset}, or filter by path."
 
 
 def group_by_origin(units: Iterable[RelatedUnit]) -> dict[str, list[RelatedUnit]]:

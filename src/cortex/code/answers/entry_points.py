@@ -8,6 +8,7 @@ from cortex.code.answers.phrases import join_some
 from cortex.code.units import Unit
 
 UNCALLED = "no known caller"
+COMPUTED_URL = "computed URL"
 
 _NAMED_ENTRIES_MAX = 4
 _DECORATOR_KINDS = {
@@ -51,7 +52,7 @@ def classify_entry(path: str, unit: Unit) -> str:
 
 
 def describe_entries(entries: Iterable[OpenEntry], *, is_widened: bool) -> str:
-    ordered = sorted(entries, key=lambda entry: (not entry.is_ambient, entry.depth))
+    ordered = sorted(entries, key=lambda entry: (not entry.is_ambient, entry.kind == COMPUTED_URL, entry.depth))
     places = join_some(list(dict.fromkeys(f"{entry.address} ({entry.kind})" for entry in ordered)), _NAMED_ENTRIES_MAX)
     outcome = "The command runs the whole suite" if is_widened else "Tests may be missing"
     return f"{outcome}, because the search could not follow {places}."

@@ -11,10 +11,12 @@ from msgspec.structs import replace
 
 from cortex.base.plurals import format_count
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_effective_changes, list_use_edges
-from cortex.code.answers.entry_points import UNCALLED, OpenEntry, classify_entry, describe_entries
+from cortex.code.answers.entry_points import COMPUTED_URL, UNCALLED, OpenEntry, classify_entry, describe_entries
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
+from cortex.code.answers.page_builder import report_page
+from cortex.code.answers.path_filter import PathFilter
 from cortex.code.answers.questions import (
     IMPACT_DEPTH,
     IMPACT_TOKENS,
@@ -23,15 +25,14 @@ from cortex.code.answers.questions import (
     AssessImpact,
     FindTests,
 )
-from cortex.code.answers.results import CallReport, ChangeRisk, RelatedUnit, RiskLevel
-from cortex.code.answers.runners.commands import build_commands, build_suite_commands
+from cortex.code.answers.results import CallReport, ChangeKind, ChangeRisk, RiskLevel
+from cortex.code.answers.runners.commands import build_commands, build_shorter_commands, build_suite_commands
 from cortex.code.answers.steps import (
     WALKED_UNITS_MAX,
     UnitStep,
     describe_step,
     expand_containers,
     list_incoming_steps,
-    report_steps,
     select_followed,
     walk_steps,
 )
@@ -67,7 +68,18 @@ class _Impact(NamedTuple):
     depth: int = 0
     is_incomplete: bool = False
     entries: Sequence[OpenEntry] = ()
+    # Test code that the walk did not reach, and that may request one of its routes. It never widens the command.
+    computed_requests: Sequence[OpenEntry] = ()
+    templates: Sequence[UnitId] = ()
     is_web: bool = False
+
+
+class _Commands(NamedTuple):
+    """The commands to run, those for the whole suite if the former may miss tests, and shorter replacements."""
+
+    chosen: list[str]
+    wider: list[str]
+    shorter: list[list[str]]
 
 
 class _UserCache:
@@ -114,6 +126,11 @@ class _BoundedWalk:
 
     def list_first_users(self, origin: UnitId) -> list[UnitStep]:
         inquiry = self._inquiry
+        if origin.ordinal == MODULE_UNIT and self.web.is_template(origin.path):
+            inquiry.unparsed.pop(origin.path, None)
+            users = self.web.list_renderers(origin)
+            self._entries[origin] = users.entries
+            return users.steps
         if not self.web.covers(origin):
             self._entries[origin] = _list_declared_entries(inquiry, origin)
             return list_direct_users(inquiry, origin)
@@ -175,18 +192,20 @@ def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
     affected = _select_affected(inquiry, spread, spread.near_steps)
     if beyond := len(_select_affected(inquiry, spread, spread.steps)) - len(affected):
         inquiry.notes.append(f"Also affected, at a depth above {question.depth}: {format_count(beyond, 'symbol')}.")
+    page = report_page(inquiry, question, {"affected": [step._replace(weaker=()) for step in affected]})
     return replace(
-        _report_tests(inquiry, question, spread, tests, report_steps(inquiry, affected, question.limit)),
+        _report_tests(inquiry, question, spread, tests),
         mode="impact",
         risk=_assess_risk(inquiry, spread, affected, tests),
-        affected_total=len(affected),
+        affected_total=page["total"],
         max_tokens=IMPACT_TOKENS if question.limit <= ITEMS_DEFAULT else None,
+        **page,
     )
 
 
 def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
     spread = _trace_impact(inquiry, question, question.depth)
-    return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread), None)
+    return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread))
 
 
 def list_direct_users(inquiry: Inquiry, unit: UnitId) -> list[UnitStep]:
@@ -207,43 +226,45 @@ def _list_declared_entries(inquiry: Inquiry, unit: UnitId) -> list[OpenEntry]:
 
 
 def _report_tests(
-    inquiry: Inquiry,
-    question: AssessImpact | FindTests,
-    spread: _Impact,
-    tests: list[UnitStep],
-    affected: list[RelatedUnit] | None,
+    inquiry: Inquiry, question: AssessImpact | FindTests, spread: _Impact, tests: list[UnitStep]
 ) -> CallReport:
     if not tests and spread.changes != []:
         inquiry.notes.append(f"Found no test that reaches it within depth {spread.depth}.")
     inquiry.edges.update(test.certainty for test in tests if test.depth)
     changes = [change.describe() for change in inquiry.cut(spread.changes or [], question.limit)]
-    commands, wider_commands = _choose_commands(inquiry, spread, tests)
+    commands = _choose_commands(inquiry, spread, tests)
+    path_filter = PathFilter(inquiry, question.path)
+    listed = [test for test in tests if path_filter.allows(test.unit.path)]
+    if len(listed) < len(tests):
+        share = f"{len(listed):,} of {format_count(len(tests), 'test')}"
+        inquiry.notes.append(f"The path {question.path} selects {share}. It does not narrow the command.")
     return inquiry.answer(
         CallReport,
         mode="tests",
         units=[inquiry.locate(unit) for unit in spread.units],
         changes=None if spread.changes is None else changes,
         depth=question.depth,
-        affected=affected,
-        tests=[describe_step(inquiry, test) for test in _cut_tests(inquiry, tests, question.limit)],
-        tests_total=len(tests),
-        commands=commands,
-        wider_commands=wider_commands,
+        tests=[describe_step(inquiry, test) for test in _cut_tests(inquiry, listed, question.limit)],
+        tests_total=len(listed),
+        commands=commands.chosen,
+        wider_commands=commands.wider,
+        shorter_commands=commands.shorter,
     )
 
 
-def _choose_commands(inquiry: Inquiry, spread: _Impact, tests: list[UnitStep]) -> tuple[list[str], list[str]]:
-    """Return the commands to run, and those for the whole suite if the former may miss tests."""
+def _choose_commands(inquiry: Inquiry, spread: _Impact, tests: list[UnitStep]) -> _Commands:
     changed = {unit.path for unit in spread.origins} | {change.id.path for change in spread.changes or ()}
-    suite = build_suite_commands(inquiry, changed) if spread.entries else []
+    entries = [*spread.entries, *spread.computed_requests]
+    suite = build_suite_commands(inquiry, changed) if entries else []
     is_widened = bool(suite) and (not tests or (spread.is_web and _needs_suite(inquiry, spread, tests)))
-    if spread.entries:
-        inquiry.notes.append(describe_entries(spread.entries, is_widened=is_widened))
+    if entries:
+        inquiry.notes.append(describe_entries(entries, is_widened=is_widened))
     units = [test.unit for test in tests]
     if is_widened:
-        return build_suite_commands(inquiry, changed, units), []
+        return _Commands(build_suite_commands(inquiry, changed, units), [], [])
     commands = build_commands(inquiry, units)
-    return commands, [command for command in suite if command not in commands]
+    wider = [command for command in suite if command not in commands]
+    return _Commands(commands, wider, build_shorter_commands(inquiry, units, commands))
 
 
 def _needs_suite(inquiry: Inquiry, spread: _Impact, tests: Sequence[UnitStep]) -> bool:
@@ -259,6 +280,7 @@ def _needs_suite(inquiry: Inquiry, spread: _Impact, tests: Sequence[UnitStep]) -
     ambient_depth = min((entry.depth for entry in spread.entries if entry.is_ambient), default=sys.maxsize)
     open_routes = {entry.address for entry in spread.entries if entry.kind == "route"}
     origins = [unit for unit in spread.origins if unit.ordinal != MODULE_UNIT and not is_test_code(unit.path)]
+    origins = [unit for unit in origins if inquiry.has_edges(unit.path)] + list(spread.templates)
     distances = _measure_distances(inquiry, spread.steps, test_units, open_routes)
     for address in (inquiry.locate(origin).address for origin in origins):
         is_direct = any(step.unit in test_units and step.certainty == "certain" for step in steps_from[address])
@@ -299,6 +321,9 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
         # A change outside the members of a class or file, such as a changed import, may affect any member.
         origins = expand_containers(inquiry, (change.id for change in changes if change.kind != "removed"))
         inquiry.check_users(origins)
+        origins += [
+            change.id for change in changes if change.kind == "removed" and not inquiry.has_edges(change.id.path)
+        ]
         spread = _Impact([], origins, changes, dangling, [], [])
     else:
         units = find_code_units(inquiry, name)
@@ -329,13 +354,18 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
         change for change in spread.changes or () if _was_run_by_framework(change) and walk.web.covers(change.id)
     ]
     entries += [OpenEntry(_REMOVED, change.describe().address) for change in removed]
+    computed = [entry for entry in entries if entry.kind == COMPUTED_URL]
+    reached = {inquiry.locate(step.unit).address for step in steps} if computed else set()
+    templates = [unit for unit in spread.origins if unit.ordinal == MODULE_UNIT and walk.web.is_template(unit.path)]
     return spread._replace(
         steps=steps,
         near_steps=near_steps,
         depth=depth,
         is_incomplete=bool(mentioned) or is_cut,
-        entries=entries,
-        is_web=bool(removed) or any(map(walk.web.covers, spread.origins)),
+        entries=[entry for entry in entries if entry.kind != COMPUTED_URL],
+        computed_requests=[entry for entry in computed if entry.address not in reached],
+        templates=templates,
+        is_web=bool(removed or templates) or any(map(walk.web.covers, spread.origins)),
     )
 
 
@@ -350,7 +380,9 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
     if tree.kind == "folder":
         raise Invalid(f"{tree.root} is not in git, so it has no uncommitted changes", "name a symbol or a file")
     old_blobs = {file.path: file.old.blob if file.old else None for file in inquiry.workspace.changes(tree)}
-    if others := [path for path in old_blobs if not inquiry.has_edges(path)]:
+    web = WebUsers(inquiry)
+    templates = [path for path in old_blobs if not inquiry.has_edges(path) and web.is_template(path)]
+    if others := [path for path in old_blobs if not inquiry.has_edges(path) and path not in templates]:
         inquiry.notes.append(f"Also changed, but not analyzed: {name_some(others)}.")
     inquiry.check_files(old_blobs)
     if absent := [
@@ -362,7 +394,16 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
         for path in inquiry.iterate_until_deadline(filter(inquiry.has_edges, old_blobs))
         for change in list_effective_changes(inquiry, path, old_blobs[path])
     ]
-    return changes, find_dangling_uses(inquiry, changes, old_blobs)
+    dangling = find_dangling_uses(inquiry, changes, old_blobs)
+    return changes + [_make_file_change(inquiry, path, old_blobs[path]) for path in templates], dangling
+
+
+def _make_file_change(inquiry: Inquiry, path: str, old_blob: str | None) -> UnitChange:
+    kind: ChangeKind = "body" if old_blob else "added"
+    if path not in inquiry.view.files:
+        kind = "removed"
+    unit_id = make_file_unit_id(path)
+    return UnitChange(unit_id, inquiry.get_unit(unit_id), kind)
 
 
 def _is_absent(inquiry: Inquiry, path: str, blob: str) -> bool:

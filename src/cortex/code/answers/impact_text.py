@@ -8,6 +8,8 @@ from msgspec.structs import replace
 
 from cortex.base import token_count
 from cortex.base.plurals import format_count
+from cortex.code.answers.calls_text import format_remaining
+from cortex.code.answers.pages import cut_page, list_page_items
 from cortex.code.answers.phrases import format_addresses, format_empty_result, format_name, format_related, join_some
 from cortex.code.answers.questions import IMPACT_TOKENS, ITEMS_DEFAULT
 from cortex.code.answers.results import CallReport, RelatedUnit
@@ -20,6 +22,11 @@ _SPARE_SHARE = 0.04
 _FRAME_SHARE = 0.45
 _AFFECTED_SHARE = 0.12
 _CUT_LINE_TOKENS_MIN = 12
+# Commands are replaced by shorter ones if they take more than this share, or leave less than this for the frame.
+_COMMAND_SHARE = 0.6
+_FRAME_TOKENS_MIN = 130
+_NAMED_FILES_MAX = 5
+_SHORTER_NOTE = "Widened the command to shorten it."
 
 
 def format_impact(report: CallReport) -> Iterator[str]:
@@ -29,16 +36,22 @@ def format_impact(report: CallReport) -> Iterator[str]:
         yield from _format_commands(report)
         yield from _format_risk(report)
         yield from _format_affected(report.affected or ())
+        yield from format_remaining(report)
 
 
 def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[str]], max_tokens: int) -> list[str]:
     """Format a report and its footer within a budget. A command is shown completely or not at all."""
     room = int(max_tokens * (1 - _SPARE_SHARE))
-    tests, affected, commands = report.tests or [], report.affected or [], _format_commands(report)
     whole = [*format_impact(report), *format_footer(report)]
     if _count_tokens(whole) <= room:
         return whole
-    tests_total, affected_total = report.tests_total or 0, report.affected_total or 0
+    command_room = min(int(room * _COMMAND_SHARE), room - _FRAME_TOKENS_MIN)
+    report = shorten_commands(report, lambda short: _count_tokens(_format_commands(short)) <= command_room)
+    commands = _format_commands(report)
+    tests = report.tests or []
+    tests_total = report.tests_total or 0
+    affected = report.affected or []
+    affected_total = max(0, (report.affected_total or 0) - report.offset)
     over_limit = tests_total - len(tests) + affected_total - len(affected)
     footer = format_footer(replace(report, omitted=max(0, report.omitted - over_limit)))
     longest_omission = _describe_omissions(report, len(commands), len(tests), tests_total, affected_total)
@@ -49,19 +62,23 @@ def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[st
     title, *closing = _cut_lines([_format_title(report), *_format_risk(report), *footer], frame_room)
     risk, notes = closing[: len(closing) - len(footer)], closing[len(closing) - len(footer) :]
     room -= _count_tokens([title, *closing, longest_omission])
+    # The first command is worth more than the last notes, if dropping them makes it fit.
+    if 0 < _count_tokens(commands[:1]) - room <= _count_tokens(notes[1:]):
+        while _count_tokens(commands[:1]) > room:
+            room += _count_tokens([notes.pop()])
 
     command_lines = []
     for line in commands:
         if _count_tokens([line]) <= room:
             command_lines.append(line)
             room -= _count_tokens([line])
-    affected_lines = list(_format_affected(affected))
-    test_room = room - _count_tokens(_take_lines(affected_lines, min(int(max_tokens * _AFFECTED_SHARE), room // 2)))
+    affected_room = min(int(max_tokens * _AFFECTED_SHARE), room // 2)
+    test_room = room - min(affected_room, _count_tokens(list(_format_affected(affected))))
     for names_max in _NAMES_PER_FILE:
         if _count_tokens(test_lines := list(_format_tests(report, names_max))) <= test_room:
             break
     test_lines = _take_lines(test_lines, test_room)
-    affected_lines = _take_lines(affected_lines, room - _count_tokens(test_lines))
+    affected_lines = _fit_affected(report, room - _count_tokens(test_lines))
 
     files = list(_group_by_file(tests).values())
     shown = files[: max(0, len(test_lines) - 1)]
@@ -73,6 +90,31 @@ def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[st
         symbols=affected_total - sum(line.startswith(" ") for line in affected_lines),
     )
     return [title, *test_lines, *command_lines, *risk, *affected_lines, *filter(None, [omission]), *notes]
+
+
+def shorten_commands(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:
+    """Replace the commands by the first of their shorter forms that fits, or else by the shortest."""
+    short = replace(report, shorter_commands=[])
+    for commands in report.shorter_commands:
+        if fits(short):
+            break
+        wider = [command for command in report.wider_commands if command not in commands]
+        short = replace(short, commands=commands, wider_commands=wider, notes=[*report.notes, _SHORTER_NOTE])
+    return short
+
+
+def _fit_affected(report: CallReport, max_tokens: int) -> list[str]:
+    """Format as many affected symbols as fit, followed by the counts of the others and the next offset."""
+    lines = _take_lines(list(_format_affected(report.affected or ())), max_tokens)
+    if report.total is None:  # an older server has no pages
+        return lines
+    items = list_page_items(report)
+    for count in range(sum(line.startswith(" ") for line in lines), 0, -1):
+        page = cut_page(report, items, count)
+        lines = [*_format_affected(page.affected or ()), *format_remaining(page, min(count - 1, _NAMED_FILES_MAX))]
+        if _count_tokens(lines) <= max_tokens:
+            return lines
+    return []
 
 
 def _format_title(report: CallReport) -> str:
@@ -93,8 +135,8 @@ def _format_commands(report: CallReport) -> list[str]:
 
 
 def _format_affected(affected: Sequence[RelatedUnit]) -> Iterator[str]:
-    for depth, units in groupby(affected, lambda unit: unit.depth):
-        yield f"Depth {depth}:"
+    for (role, depth), units in groupby(affected, lambda unit: (unit.role or "production", unit.depth)):
+        yield f"Depth {depth}:" if role == "production" else f"Depth {depth}, in {role}s:"
         yield from (format_related(unit, via=True) for unit in units)
 
 

@@ -110,7 +110,10 @@ class Inquiry:
         return self.view.language(path) in WITH_EDGES
 
     def list_units(self, path: str) -> list[Unit]:
-        return self.view.units(path) or [Unit("module", "", "", 1, len(self.read_lines(path)) or 1, 0, 0)]
+        if units := self.view.units(path):
+            return units
+        lines = self.read_lines(path) if path in self.view.files else ()  # a removed template still has users
+        return [Unit("module", "", "", 1, len(lines) or 1, 0, 0)]
 
     def get_unit(self, unit: UnitId) -> Unit:
         cached = self._units.get(unit)

@@ -1,4 +1,4 @@
-"""The order and the pages of callers, callees and references. Clients import this module to shorten a page.
+"""The order and the pages of a `CallReport`. Clients import this module to shorten a page.
 
 The lists of a report form one sequence, so that one offset continues all of them.
 """
@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from cortex.code.answers.results import CallReport, CodeRole, FileCounts, RelatedUnit, TextMatch
 
 ROLES: tuple[CodeRole, ...] = ("production", "example", "test")
-_LISTS = ("callers", "callees", "references", "text_matches")
+_LISTS = ("callers", "callees", "references", "text_matches", "affected")
 
 # An item, and the name of the list that holds it.
 PageItem: TypeAlias = tuple[str, RelatedUnit | TextMatch]

@@ -17,6 +17,8 @@ DEPTH_MAX = 50
 IMPACT_DEPTH = 5
 TESTS_DEPTH = 10
 IMPACT_TOKENS = 1_500
+# A test command of this length is shown even within the smallest token budget of MCP.
+SHORT_COMMAND_CHARS = 100
 SOURCE_TOKENS = 4_000
 MAP_TOKENS = 600
 DEADLINE_MS_MAX = 3_600_000
@@ -27,7 +29,6 @@ UnitName = Annotated[_Text, Meta(description="A name (Invoice.charge), path:name
 TreePath = Annotated[_Text, Meta(description="A file or folder.")]
 Depth = Annotated[int, Meta(description="How many edges to follow.", ge=1, le=DEPTH_MAX)]
 Limit = Annotated[int, Meta(description="Maximum items per list.", ge=1, le=ITEMS_MAX)]
-PageSize = Annotated[int, Meta(description="Maximum items per page.", ge=1, le=ITEMS_MAX)]
 Offset = Annotated[int, Meta(description="Skip this many items, to get the next page.", ge=0, le=2**31)]
 ResultPath = Annotated[_Text, Meta(description="Only results in this file, folder or glob.")]
 Deadline = Annotated[
@@ -89,7 +90,7 @@ class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     name: UnitName | None = None
     mode: Annotated[results.CallMode, Meta(description="What to list.")] = "callers"
     depth: Depth | None = None
-    limit: PageSize = ITEMS_DEFAULT
+    limit: Limit = ITEMS_DEFAULT
     path: ResultPath | None = None
     offset: Offset = 0
 
@@ -99,8 +100,8 @@ class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     def check(self) -> None:
         if self.name is None and self.mode not in ("impact", "tests"):
             raise Invalid("name is missing", f"name the function, class or file whose {self.mode} you want")
-        if self.mode in ("impact", "tests") and (self.path or self.offset):
-            raise Invalid(f"the {self.mode} mode does not accept path or offset", "leave them out, or raise the limit")
+        if self.mode == "tests" and self.offset:
+            raise Invalid("the tests mode does not accept an offset", "filter by path, or raise the limit")
 
 
 class FindCallees(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
@@ -108,7 +109,7 @@ class FindCallees(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
 
     name: UnitName
     depth: Depth = 1
-    limit: PageSize = ITEMS_DEFAULT
+    limit: Limit = ITEMS_DEFAULT
     path: ResultPath | None = None
     offset: Offset = 0
 
@@ -120,7 +121,7 @@ class FindReferences(CodeQuestion[results.CallReport], frozen=True, kw_only=True
     """
 
     name: UnitName
-    limit: PageSize = ITEMS_DEFAULT
+    limit: Limit = ITEMS_DEFAULT
     path: ResultPath | None = None
     offset: Offset = 0
 
@@ -137,6 +138,8 @@ class AssessImpact(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     name: UnitName | None = None
     depth: Depth = IMPACT_DEPTH
     limit: Limit = ITEMS_DEFAULT
+    path: ResultPath | None = None
+    offset: Offset = 0
 
 
 class FindTests(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
@@ -150,6 +153,7 @@ class FindTests(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     name: UnitName | None = None
     depth: Depth = TESTS_DEPTH
     limit: Limit = ITEMS_DEFAULT
+    path: ResultPath | None = None
 
 
 class ShowHierarchy(CodeQuestion[results.TypeHierarchy], frozen=True, kw_only=True):

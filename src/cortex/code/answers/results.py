@@ -117,7 +117,7 @@ class RelatedUnit(UnitLocation, frozen=True, kw_only=True):
     depth: int = 1
     at_lines: list[int] = []
     code: str = ""
-    # Set in lists of callers, callees and references.
+    # Set in lists of callers, callees, references and affected symbols.
     role: CodeRole | None = None
 
     @property
@@ -190,7 +190,8 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     text_matches: list[TextMatch] | None = None
     # The lines that have the name, but do not look like a use.
     other_matches: list[FileCounts] = []
-    # Callers, callees, references and text matches are paged together. `remaining` counts those after this page.
+    # Callers, callees, references and text matches are paged together, and so are affected symbols.
+    # `remaining` counts those after this page.
     total: int | None = None
     offset: int = 0
     next_offset: int | None = None
@@ -206,6 +207,8 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     commands: list[str] | None = None
     # The commands for the whole suite, if `commands` may miss tests behind an entry point that was not followed.
     wider_commands: list[str] = []
+    # Replacements for long `commands`, for small token budgets. Each is shorter and runs more tests than the last.
+    shorter_commands: list[list[str]] = []
     # How many tests and affected symbols were found, including those that the lists omit.
     tests_total: int | None = None
     affected_total: int | None = None

@@ -5,6 +5,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.questions import SHORT_COMMAND_CHARS
 from cortex.code.answers.runners import dotnet, go, javascript, jvm, php, python, ruby, rust
 from cortex.code.answers.runners.project import (
     NAMED_FILES_MAX,
@@ -69,7 +70,11 @@ def build_suite_commands(inquiry: Inquiry, changed: Collection[str], tests: Coll
     for test in tests:
         selected[_choose_planner(inquiry, test.path)].add(test.path)
     plans: list[Plan] = []
-    projects = {(_choose_planner(inquiry, path), files.find_folder(path, *_PROJECT_FILES) or "") for path in changed}
+    projects = {
+        (planner, files.find_folder(path, *_PROJECT_FILES) or "")
+        for path in changed
+        for planner in _list_suite_planners(inquiry, path, test_files)
+    }
     for planner, folder in projects:
         if planner is rust.plan_commands and files.find_in(folder, "Cargo.toml"):  # any Rust file may have tests
             plans.append(RunnerCommand(folder, ["cargo", "test"]))
@@ -86,6 +91,30 @@ def build_suite_commands(inquiry: Inquiry, changed: Collection[str], tests: Coll
     commands = [plan for plan in plans if isinstance(plan, RunnerCommand)]
     inquiry.notes += [command.note for command in commands if command.note]
     return sorted(set(filter(str.isprintable, map(_format_command, commands))))
+
+
+def build_shorter_commands(inquiry: Inquiry, tests: Sequence[UnitId], commands: list[str]) -> list[list[str]]:
+    """Build ever shorter replacements for long commands. They run the tests' whole files, and then their suites."""
+    length = len("".join(commands))
+    # A Rust test may need a feature that the command for its file would not turn on.
+    if length <= SHORT_COMMAND_CHARS or any(test.path.endswith(".rs") for test in tests):
+        return []
+    note_count = len(inquiry.notes)
+    files = sorted({UnitId(test.path, MODULE_UNIT) for test in _list_runnable(inquiry, tests)})
+    replacements = []
+    for candidate in (build_commands(inquiry, files), build_suite_commands(inquiry, (), files)):
+        if len(candidate) == len(commands) and len("".join(candidate)) < length:
+            replacements.append(candidate)
+            length = len("".join(candidate))
+    del inquiry.notes[note_count:]  # the notes describe only the commands themselves
+    return replacements
+
+
+def _list_suite_planners(inquiry: Inquiry, path: str, test_files: Sequence[str]) -> set[_Planner]:
+    """List the planners whose tests may use a file. Code in any language may render a template."""
+    if inquiry.has_edges(path) and "templates/" not in path:
+        return {_choose_planner(inquiry, path)}
+    return {_choose_planner(inquiry, test) for test in test_files}
 
 
 def _has_script_tests(inquiry: Inquiry, path: str) -> bool:

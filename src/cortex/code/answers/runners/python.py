@@ -36,6 +36,7 @@ _PYTEST_REQUIREMENT = re.compile(r"^\s*(pytest(?:[-_][\w-]+)?)\s*(?:$|[\[<>=!~;@
 _IMPORT = re.compile(r"^(?:from|import)\s+(\w+)", re.MULTILINE)
 # A command with longer selectors than this names classes and files instead of tests.
 _SELECTOR_CHARS_MAX = 2_000
+_BASE_DEPTH_MAX = 4
 
 # A file, followed by the names of a class or a test in it.
 _Selector = tuple[str, ...]
@@ -230,9 +231,25 @@ def _name_test(files: ProjectFiles, test: SelectedTest) -> _Selector:
     classes = chain[:-1] if test.unit.name.startswith("test") else chain
     # A `TestCase` is nested in another class to hide it from the runner.
     is_hidden = any("(" in unit.signature for unit in classes[1:])
-    if is_hidden or not all(unit.kind == "class" and is_collected_class(unit) for unit in classes):
+    if is_hidden or not all(unit.kind == "class" and _is_collected(files, unit) for unit in classes):
         return (test.path,)
     return (test.path, *(unit.name for unit in chain))
+
+
+def _is_collected(files: ProjectFiles, unit: Unit) -> bool:
+    return is_collected_class(unit) or _extends_test_case(files, unit, _BASE_DEPTH_MAX)
+
+
+def _extends_test_case(files: ProjectFiles, unit: Unit, depth: int) -> bool:
+    """Follow a class's bases to a `TestCase`, as far as their names are unique in the project."""
+    view = files.view
+    for name in re.findall(r"(\w+)\s*[,)]", unit.signature):
+        if name.endswith("TestCase"):
+            return True
+        bases = [base for path in view.find_files_defining(name) for base in view.units(path) if base.name == name]
+        if depth and len(bases) == 1 and _extends_test_case(files, bases[0], depth - 1):
+            return True
+    return False
 
 
 def _list_groups(selector: _Selector) -> list[_Selector]:

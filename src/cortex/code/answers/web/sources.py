@@ -80,6 +80,17 @@ class PythonSource:
                 call.positional.append(argument)
         return call
 
+    def list_bound_values(self, node: Node) -> list[Node]:
+        """List the expressions in this file that a variable or an attribute may hold."""
+        name = re.sub(r"^cls\.", "self.", self.spell(node))
+        is_attribute = name.startswith("self.")
+        kind = "class_definition" if is_attribute else "function_definition"
+        scope = find_ancestor(node, kind)
+        bound = self.bindings.get(name, [])
+        values = [value for value in bound if scope and scope.start_byte <= value.start_byte < scope.end_byte]
+        # A base class or a subclass may set an attribute.
+        return values or [value for value in bound if is_attribute or find_ancestor(value, kind) is None]
+
     @cached_property
     def bindings(self) -> dict[str, list[Node]]:
         """Map each variable to the expressions that it may hold. An attribute of a class is spelled `self.name`."""
@@ -199,14 +210,8 @@ class PythonSources:
         return values
 
     def _evaluate_name(self, source: PythonSource, node: Node, depth: int) -> list[str]:
-        name = re.sub(r"^cls\.", "self.", source.spell(node))
-        is_attribute = name.startswith("self.")
-        kind = "class_definition" if is_attribute else "function_definition"
-        scope = find_ancestor(node, kind)
-        bound = source.bindings.get(name, [])
-        values = [value for value in bound if scope and scope.start_byte <= value.start_byte < scope.end_byte]
-        # A base class or a subclass may set an attribute.
-        values = values or [value for value in bound if is_attribute or find_ancestor(value, kind) is None]
+        name = source.spell(node)
+        values = source.list_bound_values(node)
         if not values and name.partition(".")[0] in source.imports:
             member = self.resolve(source.path, name)
             source = self.parse(member.path)

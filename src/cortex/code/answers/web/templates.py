@@ -2,11 +2,17 @@
 
 import re
 from collections import defaultdict
+from collections.abc import Iterable
 
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.versions.secret_files import is_secret_file
 
 _TEMPLATE = re.compile(r"(^|/)(templates|jinja2)/.*\.(txt|xml|md|js|json|css|svg|eml)$|\.(html?|j2|jinja2?)$")
+# The templates of any language. A page outside such a folder may be mere documentation.
+_ANY_TEMPLATE = re.compile(
+    r"(^|/)(templates|jinja2|views)/.*\.(html?|txt|xml|eml)$"
+    r"|\.(j2|jinja2?|mako|erb|haml|slim|ejs|pug|hbs|njk|twig|tmpl|gohtml|cshtml|jsp|ftl)$"
+)
 _FOLDER = re.compile(r"(?:^|/)(?:templates|jinja2)/(.*)")
 _TAG = re.compile(r"\{[{%](?:(?!\{[{%]).)*?[%}]\}", re.DOTALL)
 _STRING = re.compile(r"""["']([^"'\n]*)["']""")
@@ -30,13 +36,26 @@ class TemplateTable:
 
     def list_users(self, name: str) -> list[str]:
         """List the templates that use a tag, a filter or an `.attribute`, and those that include or extend them."""
-        users = sorted(self._users.get(name, ()))
+        return self.add_includers(self._users.get(name, ()))
+
+    def add_includers(self, paths: Iterable[str]) -> list[str]:
+        users = sorted(paths)
         for path in users:  # the list grows
             users += sorted(self._includers.get(name_template(path), set()).difference(users))
         return users
 
     def is_included(self, path: str) -> bool:
         return name_template(path) in self._includers
+
+
+def is_template(inquiry: Inquiry, path: str, *, is_python_site: bool) -> bool:
+    if is_secret_file(path) or path.startswith(("doc/", "docs/", ".")):
+        return False
+    if _ANY_TEMPLATE.search(path):
+        return True
+    if not is_python_site or not _TEMPLATE.search(path):
+        return False
+    return bool(_FOLDER.search(path) or _TAG.search(inquiry.read_text(path)))
 
 
 def name_template(path: str) -> str:

@@ -32,6 +32,12 @@ _NAME_TAKER = re.compile(r"(?i)url|reverse|redirect|view|route|page")
 _NAME_SEPARATOR = re.compile(r"[:.]")
 # The arguments of these calls are compared or matched, but not requested.
 _COMPARISON = re.compile(r"assert(Not)?(Equal|In|Contains|InHTML|TemplateUsed|Regex)|(starts|ends)with|r?split|r?strip")
+# These receivers declare the responses of other servers.
+_HTTP_MOCK = re.compile(r"(self\.)?(respx\w*|responses|httpretty|(requests|httpx)_mock\w*)\.")
+_CLIENT = re.compile(r"(?i)(client\w*(\(\))?|app|browser|^self|\ba?c)$")
+_UNKNOWN_URL = re.compile(rf"{HOLE}+([?&].*)?")
+_COLLECTIONS = ("list", "tuple", "dictionary")
+_LINK_WORDS = ("location", "outbox")
 
 
 class UrlUse(NamedTuple):
@@ -56,20 +62,33 @@ class UrlTable:
         self._read_files: set[str] = set()
         self._uses_by_name: dict[str, list[UrlUse]] = defaultdict(list)
         self._uses_by_path: dict[str, list[UrlUse]] = defaultdict(list)
+        self._computed_uses: list[UrlUse] = []
         self._best_fits: dict[tuple[str, str], tuple[UrlFit, int]] = {}
         self._uses: dict[WebRoute, list[tuple[UrlUse, UrlFit]]] = {}
 
     def find_uses(self, sources: PythonSources, route: WebRoute) -> list[tuple[UrlUse, UrlFit]]:
         if route in self._uses:
             return self._uses[route]
-        for path in sources.inquiry.iterate_until_deadline(sorted(self._list_files(sources, route) - self._read_files)):
-            if _MAY_HAVE_URLS.search(sources.inquiry.read_text(path)) or not is_test_code(path):
-                self._read_file(sources, sources.parse(path))
-            self._read_files.add(path)
+        self._read_new_files(sources, self._list_files(sources, route))
         uses = [(use, fit) for use, fit in self._match_uses(sources, route) if _allows(route, use.method)]
         if not sources.inquiry.partial:
             self._uses[route] = uses
         return uses
+
+    def find_computed_uses(self, sources: PythonSources, route: WebRoute) -> list[UrlUse]:
+        paths = self._list_files(sources, route)
+        self._read_new_files(sources, paths)
+        return [use for use in self._computed_uses if use.path in paths and _allows(route, use.method)]
+
+    def _read_new_files(self, sources: PythonSources, paths: set[str]) -> None:
+        for path in sources.inquiry.iterate_until_deadline(sorted(paths - self._read_files)):
+            if not is_test_code(path):
+                self._read_file(sources, sources.parse(path))
+            elif _MAY_HAVE_URLS.search(sources.inquiry.read_text(path)):
+                source = sources.parse(path)
+                self._read_file(sources, source)
+                self._computed_uses += _find_computed_requests(sources, source)
+            self._read_files.add(path)
 
     def _list_files(self, sources: PythonSources, route: WebRoute) -> set[str]:
         inquiry = sources.inquiry
@@ -79,7 +98,7 @@ class UrlTable:
         words = re.findall(r"[a-zA-Z]\w+", route.pattern)[-1:]
         if len(self._files) <= _READ_FILES_MAX or not words:
             return self._files
-        return self._files & find_files(inquiry, words + re.findall(r"\w+", route.name)[:1])
+        return self._files & find_files(inquiry, [*words, *re.findall(r"\w+", route.name)[:1], *_LINK_WORDS])
 
     def _match_uses(self, sources: PythonSources, route: WebRoute) -> Iterator[tuple[UrlUse, UrlFit]]:
         for name, uses in self._uses_by_name.items():
@@ -127,6 +146,8 @@ class UrlTable:
             verb = callee.rpartition(".")[2]
             if _COMPARISON.fullmatch(verb) or (node.parent and node.parent.type == "comparison_operator"):
                 continue
+            if _HTTP_MOCK.match(callee):
+                continue
             use = UrlUse(source.path, list_lines(node)[0], verb if is_first and verb in HTTP_METHODS else "")
             takes_name = computes_names or (is_first and (_NAME_TAKER.search(verb) or callee == f"self.{use.method}"))
             for text in sources.evaluate(source, node):
@@ -169,6 +190,24 @@ class UrlTable:
 
 def _allows(route: WebRoute, method: str) -> bool:
     return not route.methods or method in ("", *route.methods) or (method == "head" and "get" in route.methods)
+
+
+def _find_computed_requests(sources: PythonSources, source: PythonSource) -> Iterator[UrlUse]:
+    """Yield the requests whose URL comes from a response, an email or another object."""
+    for node in source.list_nodes("call"):
+        receiver, _, verb = source.spell_field(node, "function").rpartition(".")
+        if verb not in HTTP_METHODS or not _CLIENT.search(receiver):
+            continue
+        url = source.read_call(node).get_argument(0, "url", "path")
+        if url is None:
+            continue
+        values = [url]
+        if re.fullmatch(r"(self\.)?\w+", source.spell(url)):
+            # A parameter or an inherited attribute has no value here. Its URLs are found where they are written.
+            values = source.list_bound_values(url)
+        texts = (text for value in values if value.type not in _COLLECTIONS for text in sources.evaluate(source, value))
+        if any(_UNKNOWN_URL.fullmatch(text) for text in texts):
+            yield UrlUse(source.path, list_lines(node)[0], verb)
 
 
 def _find_callee(source: PythonSource, node: Node) -> tuple[str, bool]:

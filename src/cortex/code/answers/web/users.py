@@ -2,11 +2,11 @@
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
-from cortex.code.answers.entry_points import AMBIENT_KINDS, UNCALLED, OpenEntry, classify_entry
+from cortex.code.answers.entry_points import AMBIENT_KINDS, COMPUTED_URL, UNCALLED, OpenEntry, classify_entry
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.results import Sureness
 from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, UnitStep, merge_edges
@@ -14,7 +14,7 @@ from cortex.code.answers.testing import is_fixture, is_test_case, is_test_code, 
 from cortex.code.answers.text_search import find_files, find_lines
 from cortex.code.answers.web.patterns import UrlFit
 from cortex.code.answers.web.routes import WebRoute
-from cortex.code.answers.web.templates import TemplateTable, name_template
+from cortex.code.answers.web.templates import TemplateTable, is_template, name_template
 from cortex.code.answers.web.views import ViewFinder, find_unit_at, read_code
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, VARIABLE_KINDS, UnitId
@@ -30,6 +30,7 @@ _HOOK_DECORATOR = re.compile(r"\.setter|validat|serializer|computed_field|(pre|p
 _DJANGO_HOOKS = frozenset({"save", "create", "update", "delete"})
 _CONTEXT_OBJECT = r"\b(?:current_user|objects|query|(?:g|request|state|current_app)\.\w+)(?:\.\w+)?"
 _FORM_MEMBER = re.compile(r"(Form|Serializer|Schema|Filter|View|ViewSet|Meta)\.\w+$")
+_MODEL_BASES = ("Model", "Base", "Query", "QuerySet")
 _PLAIN_BASES = frozenset({"object", "ABC", "Generic", "Protocol", "NamedTuple", "Enum", "Exception"})
 
 
@@ -49,6 +50,18 @@ class WebUsers:
     def covers(self, unit: UnitId) -> bool:
         return unit.path.endswith(".py") and unit.ordinal != MODULE_UNIT and bool(self._frameworks)
 
+    def is_template(self, path: str) -> bool:
+        return not path.endswith(".py") and is_template(self._inquiry, path, is_python_site=bool(self._frameworks))
+
+    def list_renderers(self, template: UnitId) -> SymbolUsers:
+        """List the code that renders a template, or one that includes or extends it."""
+        users = SymbolUsers([], [])
+        if self._frameworks:
+            self._add_renderers(template, self._templates.add_includers([template.path]), users)
+        if not users.steps and not users.entries:
+            users.entries.append(OpenEntry("template", template.path, is_ambient=True))
+        return users
+
     def list_users(self, unit_id: UnitId, edges: Sequence[CodeEdge]) -> SymbolUsers:
         """Turn the resolver's edges into steps, and add the users that have no edge."""
         inquiry = self._inquiry
@@ -63,10 +76,9 @@ class WebUsers:
         is_followed = False
         if routes := self._views.list_routes(unit_id):
             kind = "route"
-            requests = self._list_requests(unit_id, routes)
             # `client.get` and `session.delete` are not calls of a view with that name.
-            users.steps[:] = [step for step in users.steps if not step.is_guess] + requests
-            is_followed = any(step.certainty == "certain" for step in requests)
+            users.steps[:] = [step for step in users.steps if not step.is_guess]
+            is_followed = self._add_requests(unit_id, routes, users)
         elif kind == "command":
             users.steps.extend(self._find_invocations(unit_id))
             is_followed = any(is_test_code(step.unit.path) for step in users.steps)
@@ -75,9 +87,7 @@ class WebUsers:
             self._add_string_users(unit_id, users)
             users.steps.extend(self._find_context_users(unit_id))
             if (is_common and unit.parent) or self._is_run_by_owner(unit_id, users.steps):
-                # If a `super()` call really reaches the method, the walk finds that through the subclasses.
-                users.steps[:] = [step for step in users.steps if not self._is_guessed_super_call(step)]
-                users.steps.append(self._make_owner_step(unit_id))
+                self._add_owner(unit_id, users)
             if is_common:
                 users.entries.append(OpenEntry("common name", address))
         if kind and not is_followed:
@@ -127,7 +137,7 @@ class WebUsers:
         for edge in edges:
             if edge.kind in ("import", "type_import") or self._is_own_wrapper(unit_id, edge):
                 continue
-            if not is_test_code(unit_id.path) and self._views.list_registrations(edge):
+            if not is_test_code(unit_id.path) and self._views.list_registrations(edge.source.path, edge.line):
                 # Registering a view does not run it, so the walk must not go on to all users of the application.
                 registrations.append((make_file_unit_id(edge.source.path), edge))
             elif (source := find_unit_at(inquiry, edge.source.path, edge.line)) != unit_id:
@@ -166,19 +176,34 @@ class WebUsers:
         via = self._inquiry.locate(origin).address
         return UnitStep(find_unit_at(self._inquiry, path, line), via, certainty, relation, path, [line])
 
-    def _list_requests(self, view: UnitId, routes: Sequence[WebRoute]) -> list[UnitStep]:
-        return [
-            self._make_step(view, use.path, use.line, "url", "certain" if fit == UrlFit.GOOD else "possible")
-            for use, fit in sorted(set(self._views.find_requests(routes)))
-        ]
+    def _add_requests(self, view: UnitId, routes: Sequence[WebRoute], users: SymbolUsers) -> bool:
+        """Add the test code that may request a view. Return whether any certainly does."""
+        inquiry = self._inquiry
+        requests = sorted(set(self._views.find_requests(routes)))
+        for use, fit in requests:
+            certainty: Sureness = "certain" if fit == UrlFit.GOOD else "possible"
+            users.steps.append(self._make_step(view, use.path, use.line, "url", certainty))
+        for use in self._views.list_computed_requests(routes):
+            sender = inquiry.locate(find_unit_at(inquiry, use.path, use.line))
+            users.entries.append(OpenEntry(COMPUTED_URL, sender.address))
+        return any(fit == UrlFit.GOOD for _, fit in requests)
 
     def _make_member_step(self, origin: UnitId, other: UnitId, certainty: Sureness) -> UnitStep:
         via = self._inquiry.locate(origin).address
         return UnitStep(other, via, certainty, "framework", other.path, [self._inquiry.get_unit(other).name_line])
 
-    def _make_owner_step(self, member: UnitId) -> UnitStep:
-        owner = UnitId(member.path, self._inquiry.get_unit(member).parent or MODULE_UNIT)
-        return self._make_member_step(member, owner, "possible")
+    def _add_owner(self, member: UnitId, users: SymbolUsers) -> None:
+        """Add a step to a member's class, and drop the doubtful steps that the class and its subclasses cover."""
+        unit = self._inquiry.get_unit(member)
+        owner = UnitId(member.path, unit.parent or MODULE_UNIT)
+        steps = [step for step in users.steps if not self._is_guessed_super_call(step)]
+        # Unlike a model, a form or a view gets its instances only from code that names the class.
+        if unit.kind == "method" and _FORM_MEMBER.search(unit.qualified_name) and not self._is_model(owner):
+            steps = [step for step in steps if not step.is_guess and step.relation != "dispatch"]
+        users.steps[:] = [*steps, self._make_member_step(member, owner, "possible")]
+
+    def _is_model(self, owner: UnitId) -> bool:
+        return any(edge.name.endswith(_MODEL_BASES) for edge in self._list_bases(owner) if edge.target is None)
 
     def _list_tests(self, owner: UnitId) -> list[UnitId]:
         inquiry = self._inquiry
@@ -201,7 +226,11 @@ class WebUsers:
             return
         is_called = unit.kind in CALLABLE_KINDS and users.steps and not _SETUP.fullmatch(unit.name)
         if unit.parent and not is_called:
-            users.steps.append(self._make_owner_step(unit_id))
+            # A base class's tests see this member only when they run in this class, and not in its siblings.
+            bases = [edge.target for edge in self._list_bases(UnitId(unit_id.path, unit.parent)) if edge.target]
+            inherited = {test for base in bases for test in self._list_tests(base)}
+            users.steps[:] = [step for step in users.steps if step.unit not in inherited]
+            self._add_owner(unit_id, users)
         elif not users.steps and not is_test_file(unit_id.path) and not is_fixture(unit):
             users.entries.append(OpenEntry("test helper", self._inquiry.locate(unit_id).address))
 
@@ -224,8 +253,9 @@ class WebUsers:
             return True
         if _HOOK.fullmatch(unit.name) or f").{unit.name}(" in read_code(inquiry, unit_id):
             return True
-        is_model = any(base.endswith(("Model", "Base", "Query", "QuerySet")) for base in bases)
-        return not is_model and all(step.certainty == "possible" or is_test_code(step.site) for step in callers)
+        if self._is_model(owner):
+            return False
+        return all(step.certainty == "possible" or is_test_code(step.site) for step in callers)
 
     def _search_code(self, origin: UnitId, word: str, pattern: str, relation: str) -> Iterator[UnitStep]:
         """Yield a step to each match of a pattern in the Python files that have a word."""
@@ -266,7 +296,11 @@ class WebUsers:
         if unit.kind in ("method", "property"):
             steps = self._search_code(unit_id, unit.name, rf"""["'.]{name}["']""", "name")
             fields = (step for step in steps if inquiry.get_unit(step.unit).kind not in (*CALLABLE_KINDS, "module"))
-            users.steps.extend(step for step in fields if not is_test_code(step.site))
+            for step in fields:
+                # `@method_decorator(..., name="dispatch")` names a method of the decorated class itself.
+                is_own = "method_decorator(" in inquiry.read_lines(step.site)[step.lines[0] - 1]
+                if not is_own and not is_test_code(step.site):
+                    users.steps.append(step)
         elif not unit.parent:
             module = re.escape(_name_module(unit_id.path))
             steps = self._search_code(unit_id, unit.name, rf"""{module}[.:]{name}["']""", "name")
@@ -276,16 +310,20 @@ class WebUsers:
     def _add_template_users(self, unit_id: UnitId, kind: str, users: SymbolUsers) -> bool:
         """Add the code that renders a template that uses a symbol. Return whether there is any."""
         unit = self._inquiry.get_unit(unit_id)
-        steps: list[UnitStep] = []
+        count = len(users.steps)
         if kind == "template tag" or ("templatetags/" in unit_id.path and not unit.parent):
             names = self._list_public_names(unit_id)
             for name in names:
-                steps += self._search_code(unit_id, name, rf"(?:\{{%|\|) ?{re.escape(name)}\b", "template")
+                users.steps.extend(self._search_code(unit_id, name, rf"(?:\{{%|\|) ?{re.escape(name)}\b", "template"))
         elif unit.kind in ("method", "property"):
             names = [f".{unit.name}"]
         else:
             return False
-        for path in sorted({path for name in names for path in self._templates.list_users(name)}):
+        self._add_renderers(unit_id, {path for name in names for path in self._templates.list_users(name)}, users)
+        return len(users.steps) > count
+
+    def _add_renderers(self, unit_id: UnitId, templates: Iterable[str], users: SymbolUsers) -> None:
+        for path in sorted(templates):
             template = name_template(path)
             stem = posixpath.basename(template).partition(".")[0]
             renderers = list(self._search_code(unit_id, stem, rf"""["']{re.escape(template)}["']""", "template"))
@@ -295,9 +333,11 @@ class WebUsers:
                 renderers += self._search_code(unit_id, "View", pattern, "template")
             if all(is_test_code(step.site) for step in renderers) and not self._templates.is_included(path):
                 users.entries.append(OpenEntry("template", path, is_ambient=True))
-            steps += renderers
-        users.steps.extend(steps)
-        return bool(steps)
+            for step in renderers:
+                # A route may name its template, as in `TemplateView.as_view(template_name="about.html")`.
+                routes = self._views.list_registrations(step.site, step.lines[0])
+                if not routes or not self._add_requests(unit_id, routes, users):
+                    users.steps.append(step)
 
 
 def _name_module(path: str) -> str:

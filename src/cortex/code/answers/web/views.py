@@ -10,7 +10,6 @@ from cortex.code.answers.web.patterns import PARAMETER, UrlFit, convert_regex
 from cortex.code.answers.web.routes import HTTP_METHODS, WebRoute, read_methods, read_routes
 from cortex.code.answers.web.sources import HOLE, PythonSources
 from cortex.code.answers.web.urls import UrlTable, UrlUse
-from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import MODULE_UNIT, Unit, UnitId
 
 _REDIRECTS_MAX = 2
@@ -42,10 +41,14 @@ class ViewFinder:
             self._inquiry.view.memo[UrlTable] = table
         return table
 
-    def list_registrations(self, edge: CodeEdge) -> list[WebRoute]:
-        """List the routes that have the edge's target as their view, or as a wrapper of their view."""
-        routes = self._table.routes_by_file.get(edge.source.path, ())
-        return [route for route in routes if edge.line in route.lines and not route.is_decorator]
+    def list_registrations(self, path: str, line: int) -> list[WebRoute]:
+        """List the routes that the call around a line registers."""
+        routes = self._table.routes_by_file.get(path, ())
+        return [route for route in routes if line in route.lines and not route.is_decorator]
+
+    def list_computed_requests(self, routes: Sequence[WebRoute]) -> list[UrlUse]:
+        """List the requests that may reach a route, because their whole URL is known only at run time."""
+        return sorted({use for route in routes for use in self._table.find_computed_uses(self._sources, route)})
 
     def list_routes(self, view: UnitId) -> list[WebRoute]:
         inquiry = self._inquiry
@@ -54,7 +57,7 @@ class ViewFinder:
         routes = [route for route in in_file if route.is_decorator and unit.line <= route.lines[0] < unit.name_line]
         for edge in inquiry.ask(inquiry.resolver.references, view):
             if edge.certainty != "possible" or unit.kind != "method":
-                routes += self.list_registrations(edge)
+                routes += self.list_registrations(edge.source.path, edge.line)
         if unit.kind == "method" and (unit.name in _HANDLERS or _find_action(unit)):
             owners = [UnitId(view.path, unit.parent or MODULE_UNIT)]
             for owner in owners:  # the list grows by the subclasses

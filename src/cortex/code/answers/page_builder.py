@@ -1,0 +1,128 @@
+"""Building the requested page of callers, callees, references or affected symbols."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple, get_args
+
+from msgspec.structs import replace
+
+from cortex.code.answers import questions
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.pages import count_by_file, rank_item
+from cortex.code.answers.path_filter import PathFilter
+from cortex.code.answers.results import (
+    CallList,
+    CodeRole,
+    GuessSummary,
+    TextMatch,
+)
+from cortex.code.answers.roles import classify_unit
+from cortex.code.answers.steps import (
+    UnitStep,
+    describe_step,
+    rank_step,
+    split_by_certainty,
+)
+from cortex.code.answers.text_matches import NameMatches
+
+# The text replaces more guesses than this with their number and a few examples.
+_LISTED_GUESSES_MAX = 10
+_QUOTED_LISTS = ("callers", "references")
+
+
+class _Entry(NamedTuple):
+    """An item of a report before paging. Only the steps on the requested page are located and quoted."""
+
+    rank: tuple[int, ...]
+    listed_in: str
+    role: CodeRole
+    path: str
+    item: UnitStep | TextMatch
+
+
+def report_page(
+    inquiry: Inquiry,
+    question: questions.FindCallers | questions.FindCallees | questions.FindReferences | questions.AssessImpact,
+    lists: Mapping[str, list[UnitStep]],
+    matches: NameMatches | None = None,
+) -> dict[str, Any]:
+    """Return the report's fields for the requested page of these lists."""
+    paths = PathFilter(inquiry, question.path)
+    everywhere = _sort_entries(inquiry, lists, matches.likely if matches else [])
+    ranked = [entry for entry in everywhere if paths.allows(entry.path)]
+    entries = _fill_first_page(ranked, question.limit)
+    if entries != ranked:
+        inquiry.notes.append("Use the same limit for every page.")
+    if len(entries) < len(everywhere):
+        inquiry.notes.append(f"The path {question.path} selects {len(entries):,} of {len(everywhere):,} items.")
+    if question.offset:
+        inquiry.notes.append(f"The offset skips {min(question.offset, len(entries)):,} of {len(entries):,} items.")
+
+    fields: dict[str, Any] = {name: [] for name in lists}
+    if matches is not None:
+        fields["text_matches"] = []
+        fields["other_matches"] = count_by_file(
+            (one.role, one.path) for one in matches.others if paths.allows(one.path)
+        )
+    size = _measure_page(entries[question.offset :], question.limit)
+    for entry in inquiry.cut(entries[question.offset :], size):
+        if isinstance(entry.item, TextMatch):
+            fields[entry.listed_in].append(entry.item)
+        else:
+            unit = describe_step(inquiry, entry.item, code=entry.listed_in in _QUOTED_LISTS)
+            fields[entry.listed_in].append(replace(unit, role=entry.role))
+    end = question.offset + size
+    if end < len(entries):
+        fields["next_offset"] = end
+        fields["remaining"] = count_by_file((entry.role, entry.path) for entry in entries[end:])
+    if question.limit <= questions.ITEMS_DEFAULT and not question.path:
+        fields["guesses"] = [summary for name in get_args(CallList) for summary in _summarize_guesses(name, entries)]
+    return fields | {"total": len(entries), "offset": question.offset}
+
+
+def _fill_first_page(entries: Sequence[_Entry], limit: int) -> list[_Entry]:
+    """Move the first `limit` items of each list to the front, so that a long list cannot crowd out another."""
+    counts: Counter[str] = Counter()
+    first = []
+    later = []
+    for entry in entries:
+        counts[entry.listed_in] += 1
+        if counts[entry.listed_in] <= limit:
+            first.append(entry)
+        else:
+            later.append(entry)
+    return first + later
+
+
+def _measure_page(entries: Sequence[_Entry], limit: int) -> int:
+    """Count the leading entries that fit on a page. Their ranks must ascend, because clients cut a page by rank."""
+    counts: Counter[str] = Counter()
+    for size, entry in enumerate(entries):
+        counts[entry.listed_in] += 1
+        if counts[entry.listed_in] > limit or (size and entry.rank < entries[size - 1].rank):
+            return size
+    return len(entries)
+
+
+def _sort_entries(inquiry: Inquiry, lists: Mapping[str, list[UnitStep]], matches: list[TextMatch]) -> list[_Entry]:
+    """Put the steps and text matches into the order of the pages, and count the edges."""
+    entries = [_Entry(rank_item(one.role, "text_matches"), "text_matches", one.role, one.path, one) for one in matches]
+    for name, merged in lists.items():
+        for step in sorted(split_by_certainty(merged), key=rank_step):
+            inquiry.edges[step.certainty] += 1
+            role = classify_unit(inquiry, step.unit)
+            rank = rank_item(role, name, step.depth, is_guess=step.is_guess)
+            entries.append(_Entry(rank, name, role, step.unit.path, step))
+    return sorted(entries, key=lambda entry: entry.rank)
+
+
+def _summarize_guesses(name: CallList, entries: Sequence[_Entry]) -> list[GuessSummary]:
+    groups: dict[tuple[str, str, CodeRole], list[str]] = defaultdict(list)
+    for entry in entries:
+        if entry.listed_in == name and isinstance(entry.item, UnitStep) and entry.item.is_guess:
+            groups[entry.item.via, entry.item.via_overload, entry.role].append(entry.path)
+    return [
+        GuessSummary(listed_in=name, via=via, via_overload=overload, count=len(paths), files=len(set(paths)), role=role)
+        for (via, overload, role), paths in groups.items()
+        if len(paths) > _LISTED_GUESSES_MAX
+    ]
