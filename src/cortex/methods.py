@@ -2125,6 +2125,7 @@ class Methods:
         limit: int | None = None,
         path: str | None = None,
         patch: bool | None = None,
+        commit: bool | None = None,
     ) -> "SessionMerge":
         """Show what merging a session would change, with its conflicts and collisions."""
         return await self.call(_make_request("session.preview", locals()))
@@ -2163,6 +2164,7 @@ class Methods:
         limit: int | None = None,
         take: Literal["ours", "theirs", "base", "proposal", "text", "accept"] | None = None,
         text: str | None = None,
+        commit: bool | None = None,
     ) -> "SessionResolved":
         """Resolve one conflict of a session. The decision applies until either side changes those lines."""
         return await self.call(_make_request("session.resolve", locals()))

@@ -22,14 +22,15 @@ STOPPED_SHARE_MAX = 0.05
 
 
 class History:
-    """A target and a session that take random steps. With `amends_shared`, it also amends the target's commits."""
+    """A target and a session that take random steps."""
 
-    def __init__(self, shop: Repository, seed: int, *, amends_shared: bool) -> None:
+    def __init__(self, shop: Repository, seed: int) -> None:
         self.shop = shop
-        self.amends_shared = amends_shared
         self.chance = random.Random(seed)
         self.steps: list[str] = []
         self.own: list[str] = []
+        # The commits of the target and of the session after the last merge.
+        self.delivered: list[str] = []
         commit(shop, "Set up", {f"{name}.txt": "".join(f"{name} {at}\n" for at in range(30)) for name in "abc"})
         self.commit_in_target()
         self.is_adopted = self.chance.random() < 0.6
@@ -72,8 +73,6 @@ class History:
             self.own.append(self.task.git("rev-parse", "HEAD"))
 
     def amend(self) -> None:
-        if not (self.amends_shared or self.task.git("cherry", "main", "HEAD", "HEAD~").startswith("+")):
-            self.commit_in_session()
         if self.chance.random() < 0.25:
             changed = self.task.git("diff", "--name-only", "--diff-filter=M", "HEAD~").split()
             if changed:
@@ -95,10 +94,12 @@ class History:
         return self.own[position]
 
     def rebase_with_git(self) -> str | None:
+        """Return git's tree. With git alone, an earlier delivery would have rebased the session's branch."""
         folder = self.shop.root.parent / "rebased"
         self.shop.git("worktree", "add", "-q", "--detach", str(folder), self.task.git("rev-parse", "HEAD"))
         copy = Repository(folder, self.shop.home)
-        tree = copy.git("rev-parse", "HEAD^{tree}") if try_git(copy, "rebase", "main") else None
+        is_level = not self.delivered or try_git(copy, "rebase", "--onto", *self.delivered)
+        tree = copy.git("rev-parse", "HEAD^{tree}") if is_level and try_git(copy, "rebase", "main") else None
         self.shop.git("worktree", "remove", "--force", str(folder))
         return tree
 
@@ -113,6 +114,7 @@ class History:
             reason = error.message
         assert read_status(self.shop) == [], self.steps
         assert reason is None or self.shop.git("rev-parse", "HEAD") == before
+        self.delivered = [side.git("rev-parse", "HEAD") for side in (self.shop, self.task)]
         return reason
 
 
@@ -125,11 +127,11 @@ def try_git(folder: Repository, command: str, *words: str) -> bool:
     return done.returncode == 0
 
 
-def play_history(folder: Path, seed: int, *, amends_shared: bool) -> str:
+def play_history(folder: Path, seed: int) -> str:
     """Play up to two rounds in one worktree, and return `same`, `stopped`, or `no rebase` if git never succeeds."""
     outcome = "no rebase"
     with CodeHome(folder / "home") as home:
-        history = History(name_user(Repository(folder / "shop", home)), seed, amends_shared=amends_shared)
+        history = History(name_user(Repository(folder / "shop", home)), seed)
         for _ in range(history.chance.randint(1, 2)):
             history.play()
             expected = history.rebase_with_git()
@@ -146,17 +148,15 @@ def play_history(folder: Path, seed: int, *, amends_shared: bool) -> str:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_commits_give_the_tree_of_git_rebase(tmp_path: Path, seed: int) -> None:
-    assert play_history(tmp_path, seed, amends_shared=True) != "stopped"
+    assert play_history(tmp_path, seed) != "stopped"
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(7_200)
-@pytest.mark.parametrize("amends_shared", [False, True])
-def test_many_histories_give_the_tree_of_git_rebase_or_stop(tmp_path: Path, amends_shared: bool) -> None:
+def test_many_histories_give_the_tree_of_git_rebase_or_stop(tmp_path: Path) -> None:
     outcomes: Counter[str] = Counter()
     for seed in range(*map(int, os.environ.get("REBASE_SEEDS", "1000:1300").split(":"))):
-        outcomes[play_history(tmp_path / str(seed), seed, amends_shared=amends_shared)] += 1
+        outcomes[play_history(tmp_path / str(seed), seed)] += 1
         shutil.rmtree(tmp_path / str(seed), ignore_errors=True)
     print(dict(outcomes))
-    # After an amend of a shared commit, `git rebase` can bring back removed lines. Such a merge must always stop.
-    assert amends_shared or outcomes["stopped"] <= STOPPED_SHARE_MAX * (outcomes["same"] + outcomes["stopped"])
+    assert outcomes["stopped"] <= STOPPED_SHARE_MAX * (outcomes["same"] + outcomes["stopped"])

@@ -2,6 +2,7 @@
 
 import shutil
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -10,8 +11,9 @@ from tests.code.sessions.shop import BILLING, FILES, NOTES, list_conflicts, merg
 from tests.kills import run_job, run_until_step
 from tests.repositories import CodeHome, Repository
 
+from cortex.base.system.temporary_folders import make_temporary_folder
 from cortex.code.flush.jobs import SetCommand
-from cortex.code.sessions.jobs import ListSessions, MergeSession, StartSession, UpdateSession
+from cortex.code.sessions.jobs import ListSessions, MergeSession, PreviewMerge, StartSession, UpdateSession
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.errors import Conflict
 from cortex.ops.code.session_output import format_details, format_merge
@@ -329,3 +331,83 @@ def test_own_resolutions_are_named(shop: Repository) -> None:
 
     assert any(line.startswith("billing.py:12-") and "no check" in line for line in updated)
     assert any(line.startswith("billing.py:12-") and "check passed" in line for line in merged)
+
+
+def start_with_submodule_commit(shop: Repository) -> Repository:
+    """Start a session that commits inside its clone of the submodule `lib`, and return its folder."""
+    library = Repository(shop.root.parent / "library", shop.home).write({"lib.txt": "one\n"}).commit()
+    submodule = ("-c", "protocol.file.allow=always", "submodule", "-q")
+    shop.git(*submodule, "add", str(library.root), "lib")
+    task = start(shop.commit())
+    task.git(*submodule, "update", "--init")
+    task.write({"lib/lib.txt": "two\n"}).git("-C", "lib", "commit", "-qam", "Two")
+    return task.commit("Update")
+
+
+@pytest.mark.parametrize("is_checked_out", [True, False])
+def test_unpushed_submodule_commit_outlives_the_folder(shop: Repository, is_checked_out: bool) -> None:
+    task = start_with_submodule_commit(shop)
+    if not is_checked_out:
+        task.git("submodule", "-q", "deinit", "lib")
+
+    assert any("Push those first: lib" in note for note in merge(shop, commit=True).notes)
+
+    shop.git("worktree", "remove", "--force", str(task.root))
+    shop.git("-C", "lib", "gc", "-q", "--prune=now")
+    shop.git("submodule", "-q", "update", "--init", "--no-fetch")
+    assert read(shop, "lib/lib.txt") == "two\n"
+
+
+def test_unpushed_submodule_commit_is_refused_without_a_clone_in_the_target(shop: Repository) -> None:
+    task = start_with_submodule_commit(shop)
+    shop.git("submodule", "-q", "deinit", "lib")
+    shutil.rmtree(shop.root / ".git/modules")
+    with pytest.raises(Conflict, match="only the session has the commit"):
+        merge(shop, branch="new")
+    task.git("-C", "lib", "push", "-q", "origin", "HEAD:refs/heads/two")
+    assert merge(shop, branch="new").merged
+
+
+def test_preview_with_commits_names_large_files_and_submodules(shop: Repository) -> None:
+    commit(start_with_submodule_commit(shop), "Add", {"large.bin": make_large("a")})
+    assert any("no conflict in large.bin, lib" in note for note in shop.ask(PreviewMerge(session="task")).notes)
+
+    preview = shop.ask(PreviewMerge(session="task", commit=True, patch=True))
+
+    assert preview.ok
+    assert "Large files in the commits: large.bin." in preview.notes
+    assert merge(shop, commit=True, expected_result=preview.result_revision).merged
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
+def test_temporary_folder_of_a_killed_merge_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    temporary = Path(tempfile.mkdtemp(dir=tmp_path))
+    monkeypatch.setattr(tempfile, "tempdir", str(temporary))
+    with CodeHome(tmp_path / "home") as home:
+        shop = name_user(Repository(tmp_path / "shop", home)).write(FILES).commit()
+        commit(start(shop), "Debug", DEBUG)
+    with make_temporary_folder() as in_use:
+        run_until_step(lambda: run_job(shop, MergeSession(session="task", commit=True)), 0, after="find_trees")
+        assert len(list(temporary.iterdir())) == 2
+
+        run_job(shop, ListSessions())
+
+        assert list(temporary.iterdir()) == [in_use.parent]
+
+
+def test_replaced_private_key_stays_out_of_a_file_that_both_sides_edit(shop: Repository) -> None:
+    task = start(shop)
+    label = "PRIVATE KEY"
+    commit(task, "First", {"notes.txt": f"-----BEGIN {label}-----\n{'hidden' * 12}\n-----END {label}-----\n{NOTES}"})
+    commit(task, "Second", DEBUG)
+    commit(shop, "Meanwhile", {"notes.txt": f"{NOTES}end\n"})
+    assert merge(shop, commit=True).merged
+    assert "hidden" not in shop.git("log", "-p")
+
+
+def test_replaced_version_of_a_secrets_file_is_in_no_commit(shop: Repository) -> None:
+    task = start(shop)
+    commit(task, "First", {"a.txt": "a\n", "app.env": "KEY=hidden\n"})
+    commit(task, "Second", {"app.env": "KEY=\n"})
+    assert merge(shop, commit=True).merged
+    assert "hidden" not in shop.git("log", "-p")

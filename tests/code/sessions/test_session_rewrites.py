@@ -2,11 +2,12 @@
 
 import pytest
 from tests.code.sessions.history_shop import commit, name_user, read_status
-from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start
+from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start, start_virtual
 from tests.repositories import Repository
 
+from cortex.code.flush.jobs import RunFlush, SetCommand
 from cortex.code.merge.results import AutoResolution, LineSpan
-from cortex.code.sessions.jobs import ListSessions, UpdateSession
+from cortex.code.sessions.jobs import ListSessions, StartSession, UpdateSession
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.errors import Conflict
 
@@ -163,3 +164,46 @@ def test_merge_of_a_file_that_git_may_not_merge_is_named(shop: Repository) -> No
     expected = [AutoResolution("notes.txt", (LineSpan(1, 1),))]
     assert merge(shop, commit=True, preview=True).auto_resolved == expected
     assert shop.ask(UpdateSession(session="task")).auto_resolved == expected
+
+
+@pytest.mark.parametrize("is_adopted", [False, True])
+def test_second_merge_delivers_the_revert_of_a_revert(shop: Repository, is_adopted: bool) -> None:
+    task = shop.add_worktree("task") if is_adopted else start(shop)
+    commit(shop, "Other", {"other.txt": "other\n"})
+    for commits in ({"Debug": DEBUG}, {"Undo": NOTES, "Redo": DEBUG}):
+        if is_adopted:
+            task.ask(StartSession(name="task", adopt=True))
+        commit(task, "More", {"a.txt": " ".join(commits)})
+        for message, text in commits.items():
+            commit(task, message, {"notes.txt": text})
+        report = merge(shop, commit=True, keep_open=not is_adopted)
+        assert [one.subject for one in report.commits] == ["More", *commits]
+    assert read(shop, "notes.txt") == DEBUG
+
+
+@pytest.mark.parametrize("commits", [False, True])
+def test_merge_names_the_resolutions_of_earlier_updates_once(shop: Repository, commits: bool) -> None:
+    commit(shop, "Set up", {"app.py": "import a\n"})
+    task = start(shop)
+    commit(task, "Theirs", {"app.py": "import a\nimport c\n"})
+    commit(shop, "Ours", {"app.py": "import a\nimport b\n"})
+    assert shop.ask(UpdateSession(session="task")).auto_resolved == [AutoResolution("app.py", (LineSpan(2, 2),))]
+    commit(shop, "Other", {"other.txt": "other\n"})
+    assert shop.ask(UpdateSession(session="task")).auto_resolved == []
+    text = f"# App\n{read(task, 'app.py')}"
+    commit(task, "Move", {"app.py": None, "main.py": text})
+    shop.ask(SetCommand(name="test", command="true"))
+
+    report = merge(shop, commit=commits, check_with="test", keep_open=True)
+
+    assert report.auto_resolved == [AutoResolution("main.py", (LineSpan(3, 2),), "passed")]
+    commit(task, "More", {"main.py": f"{text}import d\n"})
+    assert merge(shop, commit=commits).auto_resolved == []
+
+
+def test_flush_names_the_resolutions_of_an_update(shop: Repository) -> None:
+    commit(shop, "Set up", {"app.py": "import a\n"})
+    start_virtual(shop, "task", {"app.py": "import a\nimport c\n"})
+    commit(shop, "Ours", {"app.py": "import a\nimport b\n"})
+    shop.ask(UpdateSession(session="task"))
+    assert shop.ask(RunFlush(tree="task")).auto_resolved == [AutoResolution("app.py", (LineSpan(2, 2),))]

@@ -1,30 +1,23 @@
 """Temporary folders, and copies of trees in them."""
 
-import shutil
-import tempfile
-import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 from cortex.base.system.files import write_link
+from cortex.base.system.temporary_folders import make_temporary_folder
 from cortex.code.journal import targets
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import EXECUTABLE, LINK, FileEntry
 from cortex.errors import TooLarge, Unavailable
-
-_PREFIX = "cortex-scratch-"
-# No command may run this long, so an older folder was left behind by a killed process.
-_ABANDONED_SECONDS = 24 * 3600
 
 
 @contextmanager
 def make_scratch_folder() -> Iterator[Path]:
     """Create a private temporary folder and remove it on exit. An OSError in the block becomes Unavailable."""
     try:
-        _remove_abandoned()
-        with tempfile.TemporaryDirectory(prefix=_PREFIX, ignore_cleanup_errors=True) as folder:
-            yield real_path(Path(folder))
+        with make_temporary_folder() as folder:
+            yield real_path(folder)
     except OSError as error:
         raise Unavailable(f"cannot write to a temporary folder: {error}", "free some disk space") from None
 
@@ -46,10 +39,3 @@ def export_files(folder: Path, files: Mapping[str, FileEntry], read: Callable[[s
             (folder / path).touch(0o777 if entry.mode == EXECUTABLE else 0o666, exist_ok=False)
             (folder / path).write_bytes(content)
     return sorted(left_out)
-
-
-def _remove_abandoned() -> None:
-    for folder in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
-        with suppress(OSError):  # the folder belongs to another user, or is already gone
-            if time.time() - folder.lstat().st_mtime > _ABANDONED_SECONDS:
-                shutil.rmtree(folder)

@@ -10,13 +10,13 @@ import msgspec
 from cortex.code.context import JobContext
 from cortex.code.flush.destinations import Destination, FlushOrder, open_destination
 from cortex.code.flush.jobs import FlushJob
-from cortex.code.flush.merged_lines import locate_merged_lines
 from cortex.code.flush.model import FileAction, FlushConflict, FlushedFile, FlushReport
 from cortex.code.flush.sources import open_source
 from cortex.code.journal import targets
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.migrations import find_rival_migrations
+from cortex.code.sessions.merged_lines import add_updated_lines, locate_merged_lines
 from cortex.code.trees import paths
 from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.trees.spelling import FoldedPaths
@@ -73,10 +73,17 @@ class FlushPlan:
             untracked=list(self.source.untracked),
             uncommitted=[change.path for change in self.changes if change.path in self._uncommitted],
             left_out=self._left_out,
-            auto_resolved=list(self._list_auto_resolved()),
+            auto_resolved=self._list_auto_resolved(),
         )
 
-    def _list_auto_resolved(self) -> Iterator[AutoResolution]:
+    def _list_auto_resolved(self) -> list[AutoResolution]:
+        resolved = list(self._locate_resolutions())
+        if session := self.source.session:
+            resolved = add_updated_lines(self.workspace, session, self.source.content, self.target.tree, resolved)
+        changed = {change.path for change in self.changes}
+        return [one for one in resolved if one.path in changed]
+
+    def _locate_resolutions(self) -> Iterator[AutoResolution]:
         for change in self.changes:
             merged = self.merged_lines.get(change.path)
             if merged is None or change.new is None:

@@ -5,7 +5,6 @@ from contextlib import closing, suppress
 
 from cortex.code.context import JobContext
 from cortex.code.flush.jobs import ResolveFlush
-from cortex.code.flush.merged_lines import join_spans, locate_merged_lines
 from cortex.code.flush.model import ResolvedFlush
 from cortex.code.flush.plans import FlushPlan, open_plan
 from cortex.code.merge.resolution import list_auto_resolved
@@ -13,6 +12,7 @@ from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.merge_orders import MergeOrder
 from cortex.code.sessions.flush_marks import FlushMark, MergedLines, ResolvedEntry
+from cortex.code.sessions.merged_lines import join_spans, locate_merged_lines
 from cortex.code.storage import transaction
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.model import LINK, FileEntry, PathChange

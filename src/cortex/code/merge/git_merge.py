@@ -9,12 +9,12 @@ import os
 import re
 import subprocess
 import sys
-import tempfile
 import zlib
 from pathlib import Path
 from typing import NamedTuple
 
 from cortex.base.system.git_program import find_git, read_neutral_environment
+from cortex.base.system.temporary_folders import make_temporary_folder
 from cortex.code.merge.versions import VERSION_NAMES, Three
 
 # The line that replaces a conflict in `GitMerge.outline`. No text file contains it.
@@ -50,8 +50,7 @@ def merge_with_git(contents: Three[bytes]) -> GitMerge | None:
         return None
     if any(b"\0" in content[:_SNIFFED_BYTES] for content in contents):
         return GitMerge((), CONFLICT_LINE)
-    with tempfile.TemporaryDirectory(prefix="cortex-merge-", ignore_cleanup_errors=True) as name:
-        folder = Path(name)
+    with make_temporary_folder() as folder:
         base, ours, theirs = _create_repository(folder, contents)
         _run_git(git, folder, "read-tree", "--reset", "-u", ours)
         _run_git(git, folder, "merge-recursive", "--histogram", base, "--", ours, theirs)

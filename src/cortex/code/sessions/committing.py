@@ -17,8 +17,8 @@ from cortex.code.merge.worktree.decisions import MergeDecisions
 from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.model import CodeSession, ConflictResolution, SessionMergeRecord
 from cortex.code.sessions import ending, flush_marks, following, opening, owners, planning, reports, scripts, sides
-from cortex.code.sessions.commits.committer import Committer, wants_commits
-from cortex.code.sessions.jobs import MergeJob, MergeSession
+from cortex.code.sessions.commits.committer import Committer, is_committing, wants_commits
+from cortex.code.sessions.jobs import MergeJob, MergeSession, PreviewMerge, ResolveConflict
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.results import MergeCheck, SessionCollision, SessionMerge
@@ -97,10 +97,15 @@ def _run_attempts(ctx: JobContext, run: _MergeRun) -> SessionMerge:
 
 
 def make_plan(
-    ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeJob[Any], *tried: ConflictResolution
+    ctx: JobContext,
+    workspace: Workspace,
+    session: CodeSession,
+    job: PreviewMerge | ResolveConflict,
+    *tried: ConflictResolution,
 ) -> MergePlan:
     session_guards.require_open(session)
-    return _plan_into(ctx, workspace, session, job, tried, _open_into(ctx, workspace, job))
+    into = _open_into(ctx, workspace, job)
+    return _plan_into(ctx, workspace, session, job, tried, into, with_commits=is_committing(ctx, job.commit))
 
 
 def _open_into(ctx: JobContext, workspace: Workspace, job: MergeJob[Any]) -> Tree | None:

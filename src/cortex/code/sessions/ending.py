@@ -9,6 +9,7 @@ from typing import Literal
 from cortex.base import times
 from cortex.base.quoting import format_label
 from cortex.base.system.folder_users import find_folder_user
+from cortex.base.system.temporary_folders import remove_abandoned_folders
 from cortex.code.context import JobContext
 from cortex.code.jobs import JobCaller
 from cortex.code.journal import branch_moves
@@ -130,6 +131,7 @@ def forget_ending(ctx: JobContext, record: WorkspaceRecord, session: CodeSession
 
 def finish_interrupted(ctx: JobContext, record: WorkspaceRecord) -> None:
     """Remove the folders and branches that killed merges left. This runs `teardown`, so not every caller may do it."""
+    remove_abandoned_folders()
     folder = ctx.settings.folder / record.id
     markers = list((folder / _ENDINGS_NAME).glob("*"))
     if not markers or not (ctx.caller.folder or ctx.caller.may_register):

@@ -19,7 +19,7 @@ from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_trees
 from cortex.code.model import CodeSession
-from cortex.code.sessions import flush_marks, planning, sides
+from cortex.code.sessions import flush_marks, merged_lines, planning, sides
 from cortex.code.sessions.copied_work import CommittedCopies, find_committed_copies
 from cortex.code.sessions.head_moves import HeadMove, plan_large_files, plan_move
 from cortex.code.sessions.line_merges import try_git_merge
@@ -54,6 +54,8 @@ class _Update(NamedTuple):
     notes: list[str]
     large_files: list[LargeFile]
     auto_resolved: list[AutoResolution]
+    # These resolutions together with those of earlier updates.
+    undelivered: list[AutoResolution]
 
 
 class UpdateOutcome(NamedTuple):
@@ -123,7 +125,7 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
         move.apply(target)
         update.base.head = target.head._replace(branch=None)
         with transaction(workspace.work_db):
-            sides.save_snapshot(workspace, session, "base", update.base)
+            _save_base(workspace, session, update)
         notes.append(move.note)
     if blocking:
         notes.append(f"Its branch was not moved, since the target's commits change {name_some(blocking)}.")
@@ -186,9 +188,19 @@ def _plan_update(
     incoming = compare_files(trees.theirs.files, merged.tree.files)
     resolved = {one.path: one for one in move.auto_resolved} if move else {}
     resolved |= {one.path: one for one in merger.auto_resolved if one.path not in skipped}
+    undelivered = merged_lines.add_updated_lines(workspace, session, merged.tree, ours, resolved.values())
     has_advanced = ours.revision != started.revision
     return _Update(
-        ours, has_advanced, merged.tree, incoming, skipped, obstacles, notes, large_files, [*resolved.values()]
+        ours,
+        has_advanced,
+        merged.tree,
+        incoming,
+        skipped,
+        obstacles,
+        notes,
+        large_files,
+        [*resolved.values()],
+        undelivered,
     )
 
 
@@ -207,7 +219,7 @@ def _write_update(
     ctx: JobContext, workspace: Workspace, session: CodeSession, opened: sides.SessionSides, update: _Update
 ) -> None:
     def record(tx: Tx) -> None:
-        sides.save_snapshot(workspace, session, "base", update.base)
+        _save_base(workspace, session, update)
         flush_marks.clear_marks(workspace, session, opened)
         read = session_rows.list_reads(tx, session).keys() & {change.path for change in update.incoming}
         session_rows.save_reads(tx, session, read, outdated=True)
@@ -216,6 +228,11 @@ def _write_update(
         writes = planning.list_writes(update.result, update.incoming)
         batch = WriteBatch(writes, ctx.caller.actor, FOLLOW_CAUSE, opened.tree.revision, record=record)
         write_files(workspace, opened.tree, batch)
+
+
+def _save_base(workspace: Workspace, session: CodeSession, update: _Update) -> None:
+    sides.save_snapshot(workspace, session, "base", update.base)
+    merged_lines.save_updated_lines(workspace, session, update.result, update.undelivered)
 
 
 def _drop_uncommitted(workspace: Workspace, base: Tree, target: Tree, side: DraftTree) -> list[str]:

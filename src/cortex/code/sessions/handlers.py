@@ -1,6 +1,7 @@
 """Job handlers for work sessions."""
 
 import re
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import asdict, replace
@@ -12,15 +13,17 @@ from cortex.code.sessions import committing, ending, following, jobs, opening, r
 from cortex.code.sessions.bases import skip_pulled_commits
 from cortex.code.sessions.finished import DONE_NOTE
 from cortex.code.sessions.local_files import warn_of_links
+from cortex.code.sessions.passed_paths import find_passed_paths
+from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
-from cortex.code.trees.model import PathChange, name_some
+from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import Invalid, NotFound
+from cortex.errors import Conflict, Invalid, NotFound
 
 _CONFLICT_MARKER = re.compile(r"^(<{7}|>{7})( |$)", re.MULTILINE)
 
@@ -91,7 +94,8 @@ def preview_merge(ctx: JobContext, job: jobs.PreviewMerge) -> results.SessionMer
         plan = committing.make_plan(ctx, workspace, session, job)
         report = committing.preview_plan(ctx, workspace, plan, job, plan.trees.tree.locate(job.path or ""))
         files = reports.add_patches(plan.target, plan.result, report.files) if job.patch else report.files
-        return replace(report, files=files, omitted=report.omitted + len(report.files) - len(files))
+        notes = report.notes + _describe_passed(workspace, plan)
+        return replace(report, files=files, notes=notes, omitted=report.omitted + len(report.files) - len(files))
 
     with opening.open_session(ctx, job) as (workspace, session):
         return workspace.retry(describe)
@@ -115,6 +119,20 @@ def resolve_conflict(ctx: JobContext, job: jobs.ResolveConflict) -> results.Sess
         session_rows.save_resolution(workspace.work_db, session, replace(resolution, path=conflict.path))
         plan = plan._replace(session=session_rows.update_session(workspace.work_db, session, state="merging"))
         return results.SessionResolved(**asdict(reports.describe_plan(workspace, plan, job.limit)))
+
+
+def _describe_passed(workspace: Workspace, plan: MergePlan) -> list[str]:
+    """Name the changes that only commits deliver, whether the plan leaves them to git or has conflicts for them."""
+    if any(plan.passed):
+        own, aimed = (workspace.trees.open_commit(tree.head.commit) for tree in (plan.trees.tree, plan.target))
+        return plan.passed.describe(
+            plan.passed.submodules | {one.path for one in compare_files(aimed.files, own.files)}
+        )
+    blocked = {one.path for one in plan.decisions.open if one.kind in {"unreadable", "submodule", "untracked"}}
+    with suppress(Conflict):  # a merge with commits would stop too
+        if blocked and (names := sorted(blocked & find_passed_paths(workspace, plan.session, plan.trees).opaque)):
+            return [f"A merge with commits has no conflict in {name_some(names)}. Pass `--commit` to preview it."]
+    return []
 
 
 def _describe_status(

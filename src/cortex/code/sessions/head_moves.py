@@ -19,7 +19,7 @@ from cortex.code.sessions.landing import OWN_COMMITS_MAX, read_commit_changes
 from cortex.code.sessions.passed_paths import select_uncommitted
 from cortex.code.sessions.replaying import CommitWriter
 from cortex.code.sessions.selection import is_copy_of_target
-from cortex.code.sessions.undone_work import has_edit, is_ancestor
+from cortex.code.sessions.undone_work import has_edit
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
@@ -170,7 +170,7 @@ def _choose_picks(
     for commit, versions in amended.items():
         for version in versions:
             is_contained = version.changes and all(has_edit(aimed, change) for change in version.changes)
-            if commit not in picked and (is_contained or is_ancestor(workspace, version.id, aimed.head.commit)):
+            if commit not in picked and (is_contained or history.is_ancestor(git, version.id, aimed.head.commit)):
                 parents[commit] = version.id
     return [(commit.id, parents[commit.id]) for commit in missing if commit.id in parents]
 
@@ -181,7 +181,7 @@ def _find_rewritten_start(workspace: Workspace, session: CodeSession, tree: Disk
     Either the target's branch had it before an amend or rebase, or it is the session's own and was merged as a copy.
     """
     git, started, branch = tree.git, sides.get_base_row(workspace, session).commit, target.head.branch
-    if not (git and started and branch) or history.find_shared_commit(git, started, str(target.head.commit)) == started:
+    if not (git and started and branch) or history.is_ancestor(git, started, target.head.commit):
         return []
     own = str(tree.head.commit)
     local = history.list_local_commits(git, sides.make_work_line(tree.root, tree.head.branch), own) or ()

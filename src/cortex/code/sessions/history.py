@@ -12,7 +12,7 @@ from cortex.errors import Unavailable
 
 _CACHED_ANSWERS = 512
 _CACHED_OUTLINES = 64
-REFLOG_ENTRIES_MAX = 1_000
+_REFLOG_ENTRIES_MAX = 1_000
 # No path starts with a slash. The other options undo what a user may have configured for `git log`.
 _OUTLINE = (
     *("-c", "log.diffMerges=separate", "-c", "log.showRoot=true", "log", "--format=/%P", "--name-only", "-z", "-m"),
@@ -90,18 +90,24 @@ def find_shared_commit(git: Git, one: str, *others: str) -> str | None:
 @lru_cache(_CACHED_ANSWERS)
 def list_local_commits(git: Git, line: WorkLine, _head: str) -> tuple[LocalCommit, ...] | None:
     """Return the commits that were created in a worktree, newest first, or None if git keeps no reflog for it."""
-    options = ("--walk-reflogs", "--ignore-missing", f"--max-count={REFLOG_ENTRIES_MAX}", "--format=%H %gs")
-    entries = [
-        entry.partition(" ")
-        for reflog in line.reflogs
-        for entry in git.run("log", "--no-show-signature", *options, reflog, "--").split("\n")[:-1]
-    ]
+    entries = [entry for reflog in line.reflogs for entry in read_reflog(git, reflog)]
     created = (
         LocalCommit(commit, _AUTHORED.match(message) is not None)
-        for commit, _, message in entries
+        for commit, message in entries
         if _AUTHORED.match(message) or _REWRITTEN.match(message)
     )
     return tuple(created) if entries else None
+
+
+def read_reflog(git: Git, reference: str) -> list[tuple[str, str]]:
+    """Return the commit and the message of each entry, newest first."""
+    options = ("--walk-reflogs", "--ignore-missing", f"--max-count={_REFLOG_ENTRIES_MAX}", "--format=%H %gs")
+    lines = git.run("log", "--no-show-signature", *options, reference, "--").split("\n")[:-1]
+    return [line.partition(" ")[::2] for line in lines]
+
+
+def is_ancestor(git: Git | None, commit: str | None, other: str | None) -> bool:
+    return bool(git and commit and other and find_shared_commit(git, commit, other) == commit)
 
 
 def list_commits(git: Git, commit: str, excluded: Iterable[str], *options: str) -> list[str]:
@@ -126,7 +132,7 @@ def _divide(
     start, *rest = sorted(frontier, key=lambda one: one == common)
     in_target = find_landed_commit(git, start, commit, aimed)
     landed = (upstream not in {None, aimed} and find_landed_commit(git, start, commit, str(upstream))) or in_target
-    if landed and in_target and find_shared_commit(git, landed, in_target) == landed:
+    if is_ancestor(git, landed, in_target):
         landed = in_target
     settled = _drop_ancestors(git, (landed, *rest)) if landed else (start, *rest)
     return SessionHistory(settled, (start == common and in_target) or common, landed is not None)

@@ -28,6 +28,7 @@ _Globs = Annotated[list[_Line], Meta(max_length=100)]
 _Ttl = Annotated[int, Meta(ge=1, le=TTL_SECONDS_MAX, description="Seconds until it expires.")]
 _Limit = Annotated[int, Meta(ge=1, le=10_000, description="Maximum number of items in each list.")]
 _Into = Annotated[_Line, Meta(description="The worktree or virtual tree to merge into.")]
+_PreviewsCommits = Annotated[bool, Meta(description="Plan a merge with commits (default: code.commit_merges).")]
 
 SessionField = Annotated[_Line, Meta(description="Session (default: this folder's, or your only one).")]
 PurposeField = Annotated[str, Meta(max_length=1_000, description="Purpose of the session.")]
@@ -159,6 +160,7 @@ class PreviewMerge(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
 
     path: PathField | None = None
     patch: Annotated[bool, Meta(description="Include the patch of each file.")] = False
+    commit: _PreviewsCommits | None = None
 
 
 class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
@@ -193,6 +195,7 @@ class ResolveConflict(MergeJob[results.SessionResolved], frozen=True, kw_only=Tr
     conflict: ConflictField
     take: ChoiceField = "text"
     text: TextField | None = None
+    commit: _PreviewsCommits | None = None
 
     def check(self) -> None:
         if (self.take == "text") != (self.text is not None):

@@ -8,17 +8,19 @@ from typing import NamedTuple
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.history import (
-    REFLOG_ENTRIES_MAX,
     WorkLine,
     find_shared_commit,
+    is_ancestor,
     list_commits,
     list_local_commits,
+    read_reflog,
 )
 from cortex.code.sessions.landing import read_commit_changes
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.model import PathChange
 from cortex.code.trees.remotes import read_remotes
 from cortex.code.trees.tree import Tree
+from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge
 
@@ -50,8 +52,8 @@ class OwnCommit(NamedTuple):
 class PendingCommits(NamedTuple):
     """The commits that the target lacks, oldest first and without merges.
 
-    `plain` has all that were not pulled from a remote. `own` also omits those that were squashed or merged earlier,
-    and those that the session started from.
+    `plain` has all that were neither pulled from a remote nor delivered by an earlier merge. `own` also omits those
+    that were squashed or merged elsewhere, and those that the session started from.
     """
 
     own: list[OwnCommit]
@@ -63,6 +65,13 @@ class PendingCommits(NamedTuple):
             raise TooLarge(f"the session has more than {COMMITS_MAX:,} commits", "merge its branch with git")
 
 
+class _Delivery(NamedTuple):
+    """The last commit that a merge took from a worktree, and the target's commit after that merge."""
+
+    original: str
+    copy: str
+
+
 def read_session_log(workspace: Workspace, session: CodeSession, tree: Tree, target: Tree) -> PendingCommits:
     git = workspace.trees.git
     tip = tree.head.commit
@@ -72,7 +81,8 @@ def read_session_log(workspace: Workspace, session: CodeSession, tree: Tree, tar
     settled = divided.settled if divided else ()
     started = sides.get_base_row(workspace, session).commit
     pulled = settled if divided and divided.is_target_behind else ()
-    return _read_session_log(git, tip, target.head.commit, (*settled, started), pulled)
+    delivery = _find_delivery(workspace, git, session.folder, started, target.head.commit)
+    return _read_session_log(git, tip, target.head.commit, (*settled, started), pulled, delivery)
 
 
 def list_missing(git: Git, tip: str, aimed: str | None, excluded: Sequence[str] = ()) -> list[OwnCommit]:
@@ -138,11 +148,44 @@ def find_pulled_commit(git: Git, target: GitHead, tip: str | None) -> str | None
     return pulled if is_ahead else None
 
 
+def _find_delivery(
+    workspace: Workspace, git: Git, folder: str, started: str | None, aimed: str | None
+) -> _Delivery | None:
+    """Return the merge that delivered the commits up to `started`, if the target still has it."""
+    for merge in session_rows.list_folder_merges(workspace.work_db, folder):
+        if started and merge.commit and merge.merged_commit == started and is_ancestor(git, merge.commit, aimed):
+            return _Delivery(started, merge.commit)
+    return None
+
+
+def _list_undelivered(git: Git, tip: str, aimed: str, pulled: Sequence[str], delivery: _Delivery) -> list[OwnCommit]:
+    """Return the commits that `git rebase` would replay if the delivery had rebased the session's branch.
+
+    A new commit can repeat the patch of a delivered one, as the revert of a revert does. That does not make it a copy.
+    """
+    excluded = [*pulled, delivery.original]
+    commits = list_missing(git, tip, aimed, excluded)
+    repeated = [one for one in commits if one.is_copied]
+    if not repeated:
+        return commits
+    copied = {one.id for one in list_missing(git, tip, aimed, [*excluded, delivery.copy]) if one.is_copied}
+    copied.update(find_twins(git, repeated, tip, aimed))
+    return [one._replace(is_copied=one.id in copied) for one in commits]
+
+
 @lru_cache(_CACHED_LOGS)
 def _read_session_log(
-    git: Git, tip: str, aimed: str | None, settled: tuple[str | None, ...], pulled: tuple[str, ...]
+    git: Git,
+    tip: str,
+    aimed: str | None,
+    settled: tuple[str | None, ...],
+    pulled: tuple[str, ...],
+    delivery: _Delivery | None,
 ) -> PendingCommits:
-    plain = list_missing(git, tip, aimed, pulled)
+    if aimed and delivery:
+        plain = _list_undelivered(git, tip, aimed, pulled, delivery)
+    else:
+        plain = list_missing(git, tip, aimed, pulled)
     lines = list_commits(git, tip, filter(None, (aimed, *settled)), "--parents")
     parents = {commit: rest for commit, *rest in map(str.split, lines)}
     own = [commit for commit in plain if commit.id in parents]
@@ -163,14 +206,8 @@ def _find_rebased_in_place(git: Git, commits: Sequence[OwnCommit], started: str)
 
 
 def _read_amends(git: Git, line: WorkLine) -> dict[str, str]:
-    options = ("--walk-reflogs", "--ignore-missing", f"--max-count={REFLOG_ENTRIES_MAX}", "--format=%H %gs")
-    replaced = {}
-    for reflog in line.reflogs[:1]:
-        lines = git.run("log", "--no-show-signature", *options, reflog, "--").split("\n")[:-1]
-        for (new, _, message), (old, _, _) in pairwise(entry.partition(" ") for entry in lines):
-            if message.startswith("commit (amend)") and new != old:
-                replaced[new] = old
-    return replaced
+    steps = pairwise(read_reflog(git, line.reflogs[0]) if line.reflogs else ())
+    return {new: old for (new, message), (old, _) in steps if message.startswith("commit (amend)") and new != old}
 
 
 def _is_rewrite(git: Git, old: OwnCommit, new: OwnCommit) -> bool:

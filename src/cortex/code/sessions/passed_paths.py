@@ -48,12 +48,25 @@ class PassedPaths(NamedTuple):
         """Check whether the plan leaves a file's content to git."""
         return path in self.large or path in self.driven or paths.is_below(path, self.submodules)
 
+    def describe(self, changed: Collection[str]) -> list[str]:
+        """Return notes on those of the `changed` paths that are missing from a plan's list of files."""
+        remarks = {
+            "Large files in the commits": self.large - self.withheld,
+            "Submodules that the commits change (`git submodule update --init` checks them out)": self.submodules,
+            "Removed from git, but left on disk": self.untracked,
+            "Merged by git according to their `merge` attribute": self.driven,
+        }
+        named = {text: sorted(group.intersection(changed)) for text, group in remarks.items()}
+        return [f"{text}: {name_some(names)}." for text, names in named.items() if names]
+
 
 def find_passed_paths(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> PassedPaths:
     """Find the paths to leave to git. One with uncommitted changes or a stored decision remains part of the plan."""
     base, tree, target = trees
     git = workspace.trees.git
     if not (git and session.folder and target and base.head.commit and tree.head.commit):
+        return PassedPaths()
+    if target.root is None:  # a virtual tree gets no commits
         return PassedPaths()
     decided = {one.path for one in session_rows.list_resolutions(workspace.work_db, session)}
     committed = {change.path: change for change in read_tree_changes(git, base.head.commit, tree.head.commit)}

@@ -12,6 +12,7 @@ from cortex.code.merge.worktree.drafts import read_shareable
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.sessions import peers, sides
 from cortex.code.sessions.collisions import CollisionSearch, UnitCollision, quote_name
+from cortex.code.sessions.merged_lines import add_updated_lines
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.results import SessionCollision, SessionFile, SessionMerge
 from cortex.code.trees.blobs import decode_text
@@ -101,7 +102,8 @@ def describe_plan(workspace: Workspace, plan: MergePlan, limit: int, top: str = 
         [one if one.path == top else one.abridge(TEXT_CHARS_MAX) for one in group if is_at_or_below(one.path, top)]
         for group in (decisions.open, decisions.resolved)
     )
-    auto_resolved = [one for one in plan.auto_resolved if is_at_or_below(one.path, top)]
+    auto_resolved = add_updated_lines(workspace, plan.session, plan.result, plan.target, plan.auto_resolved)
+    auto_resolved = [one for one in auto_resolved if is_at_or_below(one.path, top)]
     return SessionMerge(
         workspace=workspace.record.name,
         session=plan.session,

@@ -4,25 +4,24 @@ A line that was added and removed again is no change against the base, so a merg
 the work to the base makes its removal a change like any other.
 """
 
-from contextlib import suppress
 from typing import NamedTuple
 
 from cortex.base import times
 from cortex.code.merge.versions import Three
-from cortex.code.merge.worktree.drafts import DraftTree, read_available
+from cortex.code.merge.worktree.drafts import DraftTree, read_available, read_entry
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
 from cortex.code.sessions import own_commits, sides
-from cortex.code.sessions.history import find_shared_commit
+from cortex.code.sessions.history import is_ancestor
 from cortex.code.sessions.line_merges import includes_lines, try_merge_lines
 from cortex.code.sessions.own_commits import OwnCommit
+from cortex.code.sessions.submodules import has_submodule
 from cortex.code.trees import paths
-from cortex.code.trees.model import SUBMODULE, FileEntry, PathChange, compare_files, name_some
+from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import TooLarge
 
 
 class SharedEdits(NamedTuple):
@@ -66,7 +65,7 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
         if commit.id in twins and not commit.is_copied:
             shared.altered.extend(_list_altered(tree, target, commit, twins[commit.id]))
     renames = _find_target_renames(base, target, log.plain)
-    picked.update(one.id for each in amended.values() for one in each if is_ancestor(workspace, one.id, aimed))
+    picked.update(one.id for each in amended.values() for one in each if is_ancestor(git, one.id, aimed))
     own = {commit.id for commit in log.own}
     for commit in log.plain:
         versions = amended.get(commit.id, []) + [commit] * (commit.id in own)
@@ -81,8 +80,8 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
         shared.warnings.append(
             f"The session changed or undid earlier edits that the target has too: {name_some(undone)}."
         )
-    is_shared = started and started not in picked and is_ancestor(workspace, started, aimed)
-    if started and is_shared and not is_ancestor(workspace, started, tip):
+    is_shared = started and started not in picked and is_ancestor(git, started, aimed)
+    if started and is_shared and not is_ancestor(git, started, tip):
         shared.warnings.append(
             f"The session dropped the commit {started[:8]}, from which it started. The target keeps its changes; "
             "use `git revert` to undo them."
@@ -102,18 +101,17 @@ def continue_base(workspace: Workspace, earlier: CodeSession, trees: sides.Sessi
     """Return the base for a worktree that is adopted again: its merge base, plus the work that it has delivered."""
     base, tree, target = trees
     assert target is not None
+    git = workspace.trees.git
     merges = session_rows.list_merges(workspace.work_db, earlier)
     row = tree_rows.find_tree(workspace.work_db, sides.name_snapshot(earlier, "last"))
     if not (earlier.state == "merged" and merges and row and row.branch == tree.head.branch):
         return base
-    if not (
-        is_ancestor(workspace, base.head.commit, row.commit) and is_ancestor(workspace, row.commit, tree.head.commit)
-    ):
+    if not (is_ancestor(git, base.head.commit, row.commit) and is_ancestor(git, row.commit, tree.head.commit)):
         return base
     last = workspace.store.open_tree(row)
     committed = workspace.trees.open_commit(row.commit)
     declined = {one.path for merge in merges for one in merge.decisions if one.choice in {"ours", "base"}}
-    is_kept = merges[-1].merged_commit and is_ancestor(workspace, merges[-1].commit, target.head.commit)
+    is_kept = merges[-1].merged_commit and is_ancestor(git, merges[-1].commit, target.head.commit)
     continued = DraftTree(committed if is_kept and not declined else base)
     for change in compare_files(committed.files, last.files):
         is_delivered = (is_kept and change.path not in declined) or has_edit(target, change)
@@ -121,11 +119,6 @@ def continue_base(workspace: Workspace, earlier: CodeSession, trees: sides.Sessi
         if is_delivered and is_stored:
             _apply_edit(workspace, continued, change)
     return continued
-
-
-def is_ancestor(workspace: Workspace, commit: str | None, other: str | None) -> bool:
-    git = workspace.trees.git
-    return bool(git and commit and other and find_shared_commit(git, commit, other) == commit)
 
 
 def has_edit(tree: Tree, change: PathChange) -> bool:
@@ -195,13 +188,7 @@ def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bo
 
 
 def _read_versions(tree: Tree, change: PathChange) -> Three[bytes | None]:
-    return Three(_read_entry(tree, change.old), read_available(tree, change.path), _read_entry(tree, change.new))
-
-
-def _read_entry(tree: Tree, entry: FileEntry | None) -> bytes | None:
-    with suppress(TooLarge):
-        return tree.read_blob(entry.blob) if entry else b""
-    return None
+    return Three(read_entry(tree, change.old), read_available(tree, change.path), read_entry(tree, change.new))
 
 
 def _use_line_feeds(text: bytes) -> bytes:
@@ -209,5 +196,4 @@ def _use_line_feeds(text: bytes) -> bytes:
 
 
 def _is_file(change: PathChange) -> bool:
-    is_submodule = any(entry and entry.mode == SUBMODULE for entry in (change.old, change.new))
-    return not is_submodule and paths.printable(change.path) == change.path
+    return not has_submodule(change.old, change.new) and paths.printable(change.path) == change.path

@@ -132,6 +132,13 @@ def list_merges(db: Tx, session: CodeSession) -> list[SessionMergeRecord]:
     return [msgspec.json.decode(record, type=SessionMergeRecord) for (record,) in rows]
 
 
+def list_folder_merges(db: Tx, folder: str) -> list[SessionMergeRecord]:
+    """Return the merges of all the sessions that a worktree has had, newest first."""
+    query = "SELECT record FROM session_merge WHERE session IN (SELECT id FROM session WHERE folder = ?)"
+    rows = db.execute(f"{query} ORDER BY id DESC", (folder,))
+    return [msgspec.json.decode(record, type=SessionMergeRecord) for (record,) in rows]
+
+
 def insert_merge(tx: Tx, session: CodeSession, record: SessionMergeRecord) -> None:
     tx.execute("INSERT INTO session_merge VALUES (NULL, ?, ?)", (session.id, msgspec.json.encode(record)))
 

@@ -54,3 +54,11 @@ def read_shareable(tree: Tree, path: str | None) -> bytes | None:
     """Read like `read_available`, but also return None for a secrets file."""
     content = read_available(tree, path)
     return None if path is None or content is None or is_secret_file(path, content) else content
+
+
+def read_entry(tree: Tree, entry: FileEntry | None) -> bytes | None:
+    """Return the content of any stored version, or None if it is unavailable or too large. A missing file is empty."""
+    try:
+        return tree.read_blob(entry.blob) if entry else b""
+    except TooLarge:
+        return None

@@ -18,6 +18,7 @@ from cortex.code.sessions.folders import have_same_content
 from cortex.code.sessions.passed_paths import select_uncommitted
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.sides import list_sparse_files
+from cortex.code.sessions.submodules import has_submodule
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
@@ -44,7 +45,7 @@ def build_pulled_tree(
 ) -> Tree | None:
     """Return the checkout as a fast-forward would leave it, or None if uncommitted or huge files are in the way."""
     changes = repository.list_changes(checkout.head.commit, pulled)
-    changes = [one for one in changes if all(entry is None or entry.mode != SUBMODULE for entry in (one.old, one.new))]
+    changes = [one for one in changes if not has_submodule(one.old, one.new)]
     dirty = {change.path for change in workspace.changes(checkout)}
     if any(
         one.path in dirty

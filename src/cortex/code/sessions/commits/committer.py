@@ -13,7 +13,7 @@ from cortex.code.journal import branch_moves
 from cortex.code.journal.branch_moves import JournaledMove
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.model import CodeSession
-from cortex.code.sessions import own_commits, sides
+from cortex.code.sessions import own_commits, sides, submodules
 from cortex.code.sessions.commits import checkouts, hooks
 from cortex.code.sessions.commits.pushing import advise_on_push
 from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
@@ -37,9 +37,13 @@ class _PlanInto(Protocol):
     def __call__(self, into: Tree | None, *, with_commits: bool = False) -> MergePlan: ...
 
 
+def is_committing(ctx: JobContext, choice: bool | None) -> bool:
+    return ctx.settings.commit_merges == "on" if choice is None else choice
+
+
 def wants_commits(ctx: JobContext, job: MergeSession) -> bool:
     """Check whether a merge should create commits. Raises Forbidden if the caller may not run git's hooks."""
-    if job.branch is None and not (ctx.settings.commit_merges == "on" if job.commit is None else job.commit):
+    if job.branch is None and not is_committing(ctx, job.commit):
         if job.message is not None:
             raise Invalid("a message applies only to a merge that commits", "pass commit or branch too")
         return False
@@ -63,6 +67,8 @@ class Committer:
         self._inputs: object = None
         self._created: hooks.CreatedCommits | None = None
         self._undecided: set[str] = set()
+        # The submodules whose delivered commits are on no remote.
+        self._unpushed: list[str] = []
         # The plan before pulled commits and the changes of hooks are added to it.
         self._own_plan: MergePlan | None = None
         # False if committing is only the default, and the target is not a git worktree.
@@ -141,7 +147,7 @@ class Committer:
         created, notes = self._created, list(self._series.notes)
         if created and created.failure:
             return replace(report, ok=False, commit_failure=created.failure, notes=[*report.notes, str(created.advice)])
-        report = self._describe_passed(replace(report, auto_resolved=report.auto_resolved + self._series.auto_resolved))
+        report = replace(report, auto_resolved=report.auto_resolved + self._series.auto_resolved)
         if edits := self._list_edits(workspace, self._series.final):
             notes.append(f"Changed by git hooks: {_name_edits(edits)}.")
             if self._job.keep_open and not self._job.branch:
@@ -177,6 +183,9 @@ class Committer:
         if tip is None or (tip == checkout.head.commit and not name):
             yield
             return
+        assert self._series is not None
+        versions = (version for draft in self._series.drafts for version in draft.files.items())
+        self._unpushed = submodules.copy_unpushed_commits(plan.trees.tree, repository.origin, versions)
         move = JournaledMove(
             root=str(checkout.root),
             reference=f"refs/heads/{branch}" if (branch := name or checkout.head.branch) else "HEAD",
@@ -208,6 +217,9 @@ class Committer:
             notes += advise_on_push(self._get_repository().origin, plan, name, str(self.tip))
         elif commits and plan.target.head.branch is None:
             notes.append("The target's HEAD is detached, so the commits are on no branch.")
+        if self._unpushed:
+            names = name_some(self._unpushed)
+            notes.append(f"Copied unpushed commits into the target's submodules. Push those first: {names}.")
         return replace(
             report,
             committed=True,
@@ -292,24 +304,8 @@ class Committer:
             edit
             for edit in edits
             if edit.planned != edit.committed and edit.path not in opaque
-            if all(entry is None or entry.mode != SUBMODULE for entry in (edit.planned, edit.committed))
+            if not submodules.has_submodule(edit.planned, edit.committed)
         ]
-
-    def _describe_passed(self, report: SessionMerge) -> SessionMerge:
-        """Add the changes that only the commits have."""
-        assert self._own_plan is not None
-        assert self._series is not None
-        passed = self._own_plan.passed
-        final = self._series.final
-        remarks = {
-            "Large files in the commits": passed.large,
-            "Submodules that the commits change (`git submodule update --init` checks them out)": passed.submodules,
-            "Removed from git, but left on disk": passed.untracked,
-        }
-        notes = [
-            f"{text}: {name_some(names)}." for text, group in remarks.items() if (names := sorted(group & final.keys()))
-        ]
-        return replace(report, notes=report.notes + notes)
 
 
 @contextmanager

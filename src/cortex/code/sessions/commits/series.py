@@ -7,7 +7,7 @@ from typing import NamedTuple
 from cortex.base.quoting import quote
 from cortex.code.merge.auto_resolved import describe_edits
 from cortex.code.merge.results import AutoResolution
-from cortex.code.merge.worktree.drafts import read_available
+from cortex.code.merge.worktree.drafts import read_available, read_entry
 from cortex.code.sessions import own_commits
 from cortex.code.sessions.commits import rebasing
 from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits
@@ -18,6 +18,7 @@ from cortex.code.sessions.commits.scratch_repository import Entries
 from cortex.code.sessions.commits.versions import VersionMerger
 from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.sessions.planning import MergePlan
+from cortex.code.sessions.submodules import has_submodule
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import SUBMODULE, FileEntry, compare_files, name_some
@@ -25,7 +26,7 @@ from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FOLLOW_CAUSE
-from cortex.errors import Conflict, TooLarge
+from cortex.errors import Conflict
 
 _SUBJECT_CHARS_MAX = 60
 
@@ -70,9 +71,7 @@ class SeriesDrafter:
         changes = [change for commit in self._log.plain for change in commit.changes]
         self._touched = {change.path for commit in self._log.own for change in commit.changes}
         # Only git can deliver these paths, since a plan has no content for them.
-        self._opaque = plan.passed.opaque | {
-            one.path for one in changes if any(entry and entry.mode == SUBMODULE for entry in (one.old, one.new))
-        }
+        self._opaque = plan.passed.opaque | {one.path for one in changes if has_submodule(one.old, one.new)}
         self._refuse_unreadable()
         self._stored = store_sides(merger, plan, checkout, self._commits, self._touched, self._opaque)
         self._planned = compute_final_files(merger, plan, self._stored, self._commits.start, undecided)
@@ -97,13 +96,13 @@ class SeriesDrafter:
         drafts = draft_commits(self._merger, self._own, self._commits, self._stored, planned, self._is_withheld)
         for draft, step in zip(drafts, replay.steps, strict=True):
             draft.files.update((one.path, one.new) for one in step if one.path not in replaced)
-        self._drop_replaced_keys(drafts)
+        notes = self._drop_replaced_secrets(drafts)
         self._guard_opaque_files(drafts)
         _refuse_displacement(self._commits.start.files, drafts)
         if self._log.plain and self._plan.decisions.strategy not in {"theirs", "force"}:
             excused = rebasing.add_renamed(guarded | plain.redirected | self._list_held_back(), plain, self._stored)
             rebasing.require_agreement(plain, self._commits.start.files, _list_final(drafts), excused)
-        return self._describe(drafts, replay.unmerged - guarded)
+        return self._describe(drafts, replay.unmerged - guarded, notes)
 
     def _replay(self, check_cancelled: Callable[[], None]) -> tuple[Replay, Replay]:
         """Replay the session's own commits, and those that a plain `git rebase` would choose."""
@@ -126,16 +125,26 @@ class SeriesDrafter:
             chosen = [one for one in self._log.plain if not one.is_copied]
             return replay, replay if chosen == self._own else rebase.replay(chosen)
 
-    def _drop_replaced_keys(self, drafts: list[DraftCommit]) -> None:
-        """Leave out the versions of an ordinary file that hold a private key, if a later commit takes the key out."""
+    def _drop_replaced_secrets(self, drafts: list[DraftCommit]) -> list[str]:
+        """Leave out the versions of secrets files that a later commit replaces, and return a note on them.
+
+        A review of the result cannot show them. A draft's version may be merged, so its own content is checked.
+        """
         final = _list_final(drafts)
-        for original, versions in self._secrets.items():
-            path = self._stored.target_renames.get(original, original)
-            if is_secret_file(path) or final.get(path) in versions:
-                continue
-            for draft in drafts:
-                if draft.files.get(path) in versions:
+        renames = self._stored.target_renames
+        originals = {path: path for path in self._redirected} | {renames.get(one, one): one for one in self._secrets}
+        dropped = set()
+        for draft in drafts:
+            for path in draft.files.keys() & originals.keys():
+                entry = draft.files[path]
+                if entry is None or entry == final[path]:
+                    continue
+                if is_secret_file(originals[path], self._merger.repository.read_version(path, entry) or b""):
                     del draft.files[path]
+                    dropped.add(path)
+        if not dropped:
+            return []
+        return [f"Left out the versions of secrets files that later commits replace: {name_some(sorted(dropped))}."]
 
     def _guard_opaque_files(self, drafts: list[DraftCommit]) -> None:
         """Keep secrets and the user's work out of the files that the plan has no content for."""
@@ -205,18 +214,10 @@ class SeriesDrafter:
         return not session_guards.may_write(self._plan.session, path)
 
     @cached_property
-    def _secrets(self) -> dict[str, set[FileEntry]]:
-        """The versions in the session's commits that are secrets files, by path."""
+    def _secrets(self) -> set[str]:
+        """The paths that hold a secrets file in one of the session's commits."""
         versions = {(change.path, change.new) for commit in self._own for change in commit.changes if change.new}
-        secrets: dict[str, set[FileEntry]] = {}
-        for path, entry in versions:
-            try:
-                content = self._workspace.trees.read_blob(entry.blob)
-            except TooLarge:
-                content = None
-            if is_secret_file(path, content or b""):
-                secrets.setdefault(path, set()).add(entry)
-        return secrets
+        return {path for path, entry in versions if is_secret_file(path, read_entry(self._commits.tip, entry) or b"")}
 
     @cached_property
     def _decided(self) -> set[str]:
@@ -255,16 +256,17 @@ class SeriesDrafter:
         if inside := [path for path in changed if paths.is_below(path, submodules)]:
             raise Conflict(f"cannot commit {name_some(inside)}: it belongs to a submodule", "merge without commits")
 
-    def _describe(self, drafts: list[DraftCommit], conflicted: set[str]) -> Series:
+    def _describe(self, drafts: list[DraftCommit], conflicted: set[str], notes: list[str]) -> Series:
         start = self._commits.start.head.commit
         kept = [one for one in drafts if one.files or (one.source and not one.source.changes)]
         dropped = [one.source for one in drafts if one.source and one.source.changes and not one.files]
-        notes = [f"Left out, since none of its changes remain to commit: {name_commit(one)}." for one in dropped]
+        notes += [f"Left out, since none of its changes remain to commit: {name_commit(one)}." for one in dropped]
         touched = {change.path for one in self._own for change in one.changes} - self._stored.target_renames.keys()
         final = _list_final(drafts)
         if left_out := sorted(touched - final.keys()):
             reasons = "your own uncommitted work, a secret, declined, or already committed"
             notes.append(f"Left out of the commits ({reasons}): {name_some(left_out)}.")
+        notes += self._plan.passed.describe(final)
         if start != self._checkout.head.commit:
             notes.append(f"Includes the commits that the session pulled, up to {str(start)[:8]}.")
         unreported = (final.keys() & {*conflicted, *self._separated}) - {one.path for one in self._plan.auto_resolved}

@@ -56,7 +56,7 @@ async def abandon_session(visit: WorkspaceVisit) -> Response:
 async def preview_merge(visit: WorkspaceVisit, fault: CortexError | None = None) -> Response:
     """Show what a merge would do now. `fault` is the error from the form that was just submitted."""
     job = jobs.PreviewMerge(
-        session=visit.read_text("session"), strategy=_read_strategy(visit), patch=True, limit=_FILES_SHOWN
+        session=visit.read_text("session"), strategy=_read_strategy(visit), patch=True, limit=_FILES_SHOWN, commit=False
     )
     return _render_merge(visit, await visit.run_job(job), fault)
 
@@ -85,7 +85,7 @@ async def resolve_conflict(visit: WorkspaceVisit) -> Response:
     conflict, strategy = visit.read_text("conflict"), _read_strategy(visit)
     try:
         await visit.run_job(
-            jobs.ResolveConflict(session=name, strategy=strategy, conflict=conflict, take=take, text=text)
+            jobs.ResolveConflict(session=name, strategy=strategy, conflict=conflict, take=take, text=text, commit=False)
         )
     except (Conflict, Invalid, NotFound) as error:
         return await preview_merge(visit, error)
