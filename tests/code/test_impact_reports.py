@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from tests.mcp.client import Client, connected
 
 from cortex.base import token_count
+from cortex.code.answers.budget import shorten_answer
 from cortex.code.answers.questions import AssessImpact, FindCallers, FindTests
 from cortex.code.answers.text import format_answer
 from repositories import CodeHome, Repository
@@ -114,6 +115,14 @@ def test_small_json_budget_gets_a_shorter_command(client: Client, mode: str) -> 
     report = client.call("cortex_code_callers", {"name": "core", "mode": mode, "max_tokens": 200})
 
     assert ["python -m pytest"] == report["commands"]
+
+
+@pytest.mark.parametrize("tokens", [200, 400])
+def test_long_notes_do_not_crowd_out_the_command(shop: Repository, tokens: int) -> None:
+    report = replace(shop.ask(AssessImpact(name="core")), notes=["A long note. " * 30] * 6)
+    short = shorten_answer(report, lambda part: token_count.count("\n".join(format_answer(part))) <= tokens)
+
+    assert list_commands("\n".join(format_answer(short)))
 
 
 def test_text_pages_list_each_affected_symbol_once(shop: Repository) -> None:

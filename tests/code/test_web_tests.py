@@ -416,3 +416,23 @@ class Others(Base):
     report = repository.write(DJANGO | {"shop/tests.py": tests}).ask(FindTests(name="confirm"))
 
     assert ["python manage.py test shop.tests.Confirms.test_it"] == report.commands
+
+
+def test_command_may_be_named_in_a_variable(repository: Repository) -> None:
+    tests = "def test_all():\n    arguments = ('restock', '--all')\n    call_command(*arguments)\n"
+    repository.write(DJANGO | {"shop/tests.py": tests})
+    report = repository.ask(FindTests(name="shop/management/commands/restock.py:Command.handle"))
+
+    assert {"test_all", "test_restock"} == {test.name for test in report.tests}
+
+
+def test_method_of_a_user_model_selects_only_its_callers(repository: Repository) -> None:
+    files = {
+        "shop/people.py": "from django.contrib.auth.models import AbstractUser\n"
+        "class User(AbstractUser):\n    def archive(self): pass\n",
+        "shop/views.py": DJANGO["shop/views.py"].replace("year): pass", "year): request.user.archive()"),
+        "shop/tests.py": "from shop.people import User\ndef test_user(): User()\n",
+    }
+    report = repository.write(DJANGO | files).ask(FindTests(name="User.archive"))
+
+    assert ["test_archive"] == [test.name for test in report.tests]

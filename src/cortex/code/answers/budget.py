@@ -114,15 +114,18 @@ def _shorten_remarks(report: CallReport) -> CallReport:
 
 def _shorten_impact(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:
     """Lower the budget of the report's text. If its data must fit too, cut the lists, and the commands last."""
-    if fits(replace(report, max_tokens=limits.RECALL_TOKENS_MIN)):
-        maximum = report.max_tokens or limits.RECALL_TOKENS_MAX
-        tokens = _find_largest(maximum, lambda count: fits(replace(report, max_tokens=count)))
+
+    def set_budget(tokens: int) -> CallReport:
         return replace(report, max_tokens=max(tokens, limits.RECALL_TOKENS_MIN))
+
+    if fits(set_budget(0)):
+        maximum = report.max_tokens or limits.RECALL_TOKENS_MAX
+        return set_budget(_find_largest(maximum, lambda tokens: fits(set_budget(tokens))))
 
     def fits_page(page: CallReport) -> bool:
         return fits(_name_few_files(page))
 
-    report = shorten_commands(report, lambda short: fits_page(_empty_lists(short)))
+    report = shorten_commands(_shorten_remarks(report), lambda short: fits_page(_empty_lists(short)))
     report = _name_few_files(_cut_lists(report, _IMPACT_LISTS, fits_page))
     if fits(report):
         return report
@@ -144,9 +147,7 @@ def _empty_lists(report: CallReport) -> CallReport:
 
 def _keep_commands(report: CallReport, fits: Callable[[CallReport], bool]) -> CallReport:
     """Reduce a report to its commands, its totals, and as much of each note as fits."""
-    bare = replace(
-        _shorten_remarks(report), units=[], remaining=[], risk=report.risk and replace(report.risk, reasons=[])
-    )
+    bare = replace(report, units=[], remaining=[], risk=report.risk and replace(report.risk, reasons=[]))
 
     def cut_notes(chars: int) -> CallReport:
         return replace(bare, notes=[abridge(note, chars) for note in bare.notes])

@@ -47,7 +47,7 @@ def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallRepor
     selection: dict[str, Any] = {"name": name, "limit": question.limit, "path": question.path}
     if question.mode == "tests":
         return find_tests(inquiry, questions.FindTests(depth=depth or questions.TESTS_DEPTH, **selection))
-    page = selection | {"offset": question.offset}
+    page: dict[str, Any] = selection | {"offset": question.offset}
     if question.mode == "impact":
         return assess_impact(inquiry, questions.AssessImpact(depth=depth or questions.IMPACT_DEPTH, **page))
     assert name is not None, "the question's check requires it"

@@ -26,6 +26,7 @@ _CUT_LINE_TOKENS_MIN = 12
 _COMMAND_SHARE = 0.6
 _FRAME_TOKENS_MIN = 130
 _NAMED_FILES_MAX = 5
+_BARE_NOTE = "The notes did not fit. Tests may be missing."
 _SHORTER_NOTE = "Widened the command to shorten it."
 
 
@@ -62,10 +63,12 @@ def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[st
     title, *closing = _cut_lines([_format_title(report), *_format_risk(report), *footer], frame_room)
     risk, notes = closing[: len(closing) - len(footer)], closing[len(closing) - len(footer) :]
     room -= _count_tokens([title, *closing, longest_omission])
-    # The first command is worth more than the last notes, if dropping them makes it fit.
-    if 0 < _count_tokens(commands[:1]) - room <= _count_tokens(notes[1:]):
-        while _count_tokens(commands[:1]) > room:
-            room += _count_tokens([notes.pop()])
+    if commands and room < _count_tokens(commands[:1]):
+        # The first command is worth more than the title and the notes.
+        others = _describe_omissions(report, len(commands) - 1, 0, tests_total, affected_total)
+        bare = [commands[0], *filter(None, [others]), _BARE_NOTE]
+        if _count_tokens(bare) <= max_tokens:
+            return bare
 
     command_lines = []
     for line in commands:

@@ -27,10 +27,14 @@ _HOOK = re.compile(
     r"|get_(queryset|object|context\w*|form\w*|serializer\w*|initial|\w+_url)"
 )
 _HOOK_DECORATOR = re.compile(r"\.setter|validat|serializer|computed_field|(pre|post)_(load|dump)")
-_DJANGO_HOOKS = frozenset({"save", "create", "update", "delete"})
+_DJANGO_HOOK = re.compile(
+    r"save|create|update|delete|has_\w*perms?|\w+_password|get_(\w*name|\w+_permissions|session_\w+)"
+    r"|is_(active|staff|superuser|authenticated|anonymous)"
+)
+_INVOCATION = re.compile(r"(command|invoke)\w*\(")
 _CONTEXT_OBJECT = r"\b(?:current_user|objects|query|(?:g|request|state|current_app)\.\w+)(?:\.\w+)?"
 _FORM_MEMBER = re.compile(r"(Form|Serializer|Schema|Filter|View|ViewSet|Meta)\.\w+$")
-_MODEL_BASES = ("Model", "Base", "Query", "QuerySet")
+_MODEL_BASES = ("Model", "Base", "Query", "QuerySet", "AbstractUser", "AbstractBaseUser")
 _PLAIN_BASES = frozenset({"object", "ABC", "Generic", "Protocol", "NamedTuple", "Enum", "Exception"})
 
 
@@ -77,7 +81,7 @@ class WebUsers:
         if routes := self._views.list_routes(unit_id):
             kind = "route"
             # `client.get` and `session.delete` are not calls of a view with that name.
-            users.steps[:] = [step for step in users.steps if not step.is_guess]
+            users.steps[:] = [step for step in users.steps if not step.is_guess and not self._is_wrapper(step)]
             is_followed = self._add_requests(unit_id, routes, users)
         elif kind == "command":
             users.steps.extend(self._find_invocations(unit_id))
@@ -167,6 +171,11 @@ class WebUsers:
         scopes = self._inquiry.get_unit(edge.source).qualified_name.split(".")
         return edge.certainty != "certain" and not decorators.isdisjoint(scopes)
 
+    def _is_wrapper(self, step: UnitStep) -> bool:
+        """Check whether a view is only handed to a decorator's wrapper, whose other users serve other routes."""
+        decorators = self._inquiry.get_unit(step.unit).decorators
+        return step.relation == "callback" and any("wraps(" in decorator for decorator in decorators)
+
     def _is_guessed_super_call(self, step: UnitStep) -> bool:
         if step.certainty != "possible":
             return False
@@ -243,13 +252,13 @@ class WebUsers:
         owner = UnitId(unit_id.path, unit.parent)
         if unit.kind not in CALLABLE_KINDS or inquiry.get_unit(owner).kind != "class" or unit.name.endswith("__"):
             return True
-        callers = [step for step in steps if inquiry.get_unit(step.unit).name != unit.name]
+        callers = [step for step in steps if not inquiry.get_unit(step.unit).qualified_name.endswith(f".{unit.name}")]
         if not callers or any(map(_HOOK_DECORATOR.search, unit.decorators)):
             return True
         bases = {edge.name.rpartition(".")[2] for edge in self._list_bases(owner) if edge.target is None}
         if not bases - _PLAIN_BASES and not inquiry.get_unit(owner).name.endswith("Mixin"):
             return False
-        if unit.name in _DJANGO_HOOKS and "django" in self._frameworks:
+        if _DJANGO_HOOK.fullmatch(unit.name) and "django" in self._frameworks:
             return True
         if _HOOK.fullmatch(unit.name) or f").{unit.name}(" in read_code(inquiry, unit_id):
             return True
@@ -278,6 +287,10 @@ class WebUsers:
         for name in sorted({*names, names[0].replace("_", "-")}):
             pattern = rf"""(?:command|invoke)\([^()]*["']{re.escape(name)}["' ]"""
             yield from self._search_code(command, name, pattern, "command")
+            # A test may keep the arguments in a variable, or pass them to a helper.
+            for step in self._search_code(command, name, rf"""["']{re.escape(name)}["' ]""", "command"):
+                if is_test_code(step.site) and _INVOCATION.search(self._inquiry.read_text(step.site)):
+                    yield step
 
     def _find_context_users(self, unit_id: UnitId) -> Iterator[UnitStep]:
         """Find the uses of a method on an object that a library provides, as in `g.user.name`. They have no edge."""
