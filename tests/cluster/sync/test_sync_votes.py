@@ -72,6 +72,24 @@ def test_ballots_signed_offline_count_once_and_in_order(hub: Site, laptop: Site,
     assert [(1, "agent")] == [(vote.vote, vote.custody) for vote in hub.call(ReadVotes(id=fact.id)).votes]
 
 
+def test_private_database_error_also_reports_refused_votes(
+    hub: Site, laptop: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(ctx: object) -> None:
+        raise Unavailable("the disk is full")
+
+    fact = hub.store("one")
+    laptop.sync()
+    hub.online = False
+    laptop.call(CastVote(id=fact.id, vote=1))
+    hub.call(ReviseFact(id=fact.id, content="changed"))
+    hub.online = True
+    monkeypatch.setattr("cortex.ops.private.undone_shares.complete_shares", fail)
+
+    with pytest.raises(Unavailable, match=r"rejected 1 vote.*private database.*disk is full"):
+        laptop.sync()
+
+
 def test_vote_on_changed_text_is_reported_without_blocking_others(hub: Site, laptop: Site) -> None:
     facts = [hub.store("one"), hub.store("two")]
     laptop.sync()

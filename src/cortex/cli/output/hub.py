@@ -8,7 +8,7 @@ from cortex.base.plurals import format_count
 from cortex.cli.output import plain
 from cortex.cli.terminal import Screen, one_line
 from cortex.ops.node_state.devices import describe_device
-from cortex.ops.sync.hub_status import HubStatus, describe_lag
+from cortex.ops.sync.hub_status import HubStatus, describe_lag, describe_problems
 
 if TYPE_CHECKING:  # `status` should not import the hub operations
     from cortex.ops.sync.hub import HubSynced
@@ -16,7 +16,7 @@ if TYPE_CHECKING:  # `status` should not import the hub operations
 
 def render_status(status: HubStatus, screen: Screen) -> Iterator[str]:
     yield from plain.format_pairs(list(_list_status_rows(status)))
-    yield from _format_warnings(status.forked, status.clock_ahead)
+    yield from map(one_line, describe_problems(status.forked, status.clock_ahead))
     yield from map(one_line, status.notes)
 
 
@@ -24,9 +24,7 @@ def render_synced(result: "HubSynced", screen: Screen) -> Iterator[str]:
     received = format_count(result.received, "entry", "entries")
     votes = f" and {format_count(result.votes_sent, 'vote')}" if result.votes_sent else ""
     yield f"received {received}, sent {result.sent:,}{votes} in {result.ms / 1_000:.1f} s"
-    if result.votes_refused:
-        yield f"the hub rejected {format_count(result.votes_refused, 'vote')}: see `cortex hub status` for the reasons"
-    yield from _format_warnings(result.forked, result.clock_ahead)
+    yield from map(one_line, describe_problems(result.forked, result.clock_ahead, result.votes_refused))
     if result.pending and result.received:
         yield f"{format_count(result.pending, 'text')} not embedded yet: run `cortex embed`, unless a server is running"
 
@@ -44,10 +42,3 @@ def _list_status_rows(status: HubStatus) -> Iterator[tuple[str, str]]:
         yield "vote rejected", one_line(f"{shorten_id(vote.fact)} by {vote.agent}: {vote.why}")
     for device in status.device_states:
         yield "device", one_line(describe_device(device))
-
-
-def _format_warnings(forked: list[str], clock_ahead: list[str]) -> Iterator[str]:
-    for origin in forked:
-        yield f"SPLIT_VIEW: the hub has a different history of {one_line(origin)}; run `cortex cluster rejoin` here"
-    for origin in clock_ahead:
-        yield f"CLOCK_AHEAD: {one_line(origin)} has entries dated in the future; check the clocks on both machines"

@@ -26,7 +26,7 @@ from cortex.ops.operation import Cli, Operation, Request, operation
 from cortex.ops.private import enable, moving, sharing
 from cortex.ops.sync import admit, hub_file, leaving, private_changes, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
-from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, read_device_status
+from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, describe_problems, read_device_status
 from cortex.votes import log as votes_log
 
 PROBE_SECONDS = 5
@@ -345,7 +345,12 @@ async def sync_hub(ctx: Context, request: SyncHub) -> HubSynced:
         raise NotFound("no hub is set", "set one with `cortex hub set URL --key KEY`")
     if isinstance(result, CortexError):
         raise result
-    await private_changes.complete_changes(ctx)
+    try:
+        await private_changes.complete_changes(ctx)
+    except CortexError as error:
+        problems = describe_problems(result.forked, result.clock_ahead, result.votes_refused)
+        error.message = "; ".join([*problems, error.message])
+        raise
     pending = 0 if ctx.settings.embedder_kind == "none" else await ctx.database.read(ctx.semantic_index.count_pending)
     return HubSynced(ok=not (result.forked or result.votes_refused), pending=pending, **structs.asdict(result))
 

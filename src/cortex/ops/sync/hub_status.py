@@ -1,5 +1,6 @@
 """A device's sync status, as recorded in its database."""
 
+from collections.abc import Iterator
 from typing import Annotated, Any
 
 import msgspec
@@ -89,6 +90,16 @@ def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None)
         devices=hub_state.list_devices(tx),
         device_states=list_states(tx, ctx.now()),
     )
+
+
+def describe_problems(forked: list[str], clock_ahead: list[str], votes_refused: int = 0) -> Iterator[str]:
+    """Describe the problems that a sync found, each with its remedy."""
+    if votes_refused:
+        yield f"the hub rejected {format_count(votes_refused, 'vote')}: see `cortex hub status` for the reasons"
+    for origin in forked:
+        yield f"SPLIT_VIEW: the hub has a different history of {origin}; run `cortex cluster rejoin` here"
+    for origin in clock_ahead:
+        yield f"CLOCK_AHEAD: {origin} has entries dated in the future; check the clocks on both machines"
 
 
 def describe_lag(status: HubStatus) -> str:
