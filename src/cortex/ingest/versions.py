@@ -20,7 +20,7 @@ def continue_statement(tx: Tx, log: LogAppender, earlier_id: str, later_id: str,
     histories.join(tx, log, earlier_id, later_id, project)
     pins.pass_pin(tx, log, earlier_id, later_id, project)
     entry_marks.pass_restated(tx, log, earlier_id, later_id, project)
-    if marks.can_mark(tx, log.actor):
+    if marks.is_in_use(tx, DECISION) and marks.can_mark(tx, log.actor):
         _pass_review_decisions(tx, log, earlier_id, later_id, project)
 
 

@@ -16,6 +16,8 @@ def list_marked(tx: Tx, mark: str) -> set[str]:
 
 
 def is_marked(tx: Tx, mark: str, fact_id: str) -> bool:
+    if not marks.was_marked(tx, mark, fact_id):  # a much cheaper query
+        return False
     query = f"SELECT {marks.build_is_marked_sql(mark)} FROM (SELECT ? AS fact_id) AS r"
     return tx.execute(query, (fact_id,)).fetchall() == [(1,)]
 

@@ -206,10 +206,12 @@ def get_current(tx: Tx, fact_id: str, known_at: str | None = None) -> Fact:
     return Fact(**decode_row(row, credits_git=False))  # ballots name the author that the ledger has
 
 
+_HISTORY = f"SELECT {COLUMNS.replace(_AUTHOR, 'r.actor')} {FROM} WHERE r.fact_id = ? ORDER BY r.number"
+
+
 def read_history(tx: Tx, fact_id: str) -> list[Fact]:
     """Return every revision of a fact, oldest first, each with the agent that recorded it."""
-    recorded = COLUMNS.replace(_AUTHOR, "r.actor")
-    rows = tx.execute(f"SELECT {recorded} {FROM} WHERE r.fact_id = ? ORDER BY r.number", (fact_id,))
+    rows = tx.execute(_HISTORY, (fact_id,))
     return [Fact(**decode_row(row, credits_git=False)) for row in rows]
 
 

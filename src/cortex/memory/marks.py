@@ -26,6 +26,7 @@ _COUNTER = slice(16, 24)
 _COUNTER_MAX = 2**64 - 1
 # True if an entry aliased `m` is a mark by a vouched agent.
 COUNTS = f"m.kind = '{ENTRY_KIND}' AND NOT {build_unvouched_sql('m.actor')}"
+_LATEST = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {COUNTS}"
 
 
 def is_mark(kind: str, subject: str | None) -> bool:
@@ -59,13 +60,19 @@ def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, projec
 
 def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
     subject = mark + fact_id[8:]
-    last = query_value(tx, f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {COUNTS}", (subject,))
+    last = query_value(tx, _LATEST, (subject,))
     return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])
 
 
 def was_marked(tx: Tx, mark: str, fact_id: str) -> bool:
     """Check whether any agent, vouched for or not, has ever written this mark."""
     return query_value(tx, "SELECT 1 FROM transactions WHERE subject = ?", (mark + fact_id[8:],)) is not None
+
+
+def is_in_use(tx: Tx, mark: str) -> bool:
+    """Check whether this kind of mark was written for any fact before the present transaction."""
+    query = f"SELECT 1 FROM transactions AS m WHERE {mark_entries.is_of_kind_sql(mark)} LIMIT 1"
+    return query_value(tx, query) is not None
 
 
 def build_is_marked_sql(mark: str) -> str:

@@ -255,4 +255,5 @@ def _check_depth(value: object, depth_left: int) -> None:
         raise Invalid(f"meta is nested more than {limits.META_DEPTH_MAX} levels deep", "flatten it")
     inner = value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else ()
     for part in inner:
-        _check_depth(part, depth_left - 1)
+        if depth_left == 1 or type(part) not in (str, int):  # saves most of the calls
+            _check_depth(part, depth_left - 1)

@@ -48,7 +48,7 @@ async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, 
 
     def read(tx: Tx) -> tuple[list[Ending], list[Fact]]:
         now = compute_effective_now(tx, ctx.now())
-        fact_ids = DocumentIndex(project).list_ids(tx, name)
+        fact_ids = DocumentIndex(project, only_name=name).list_ids(tx, name)
         endings = [
             Ending(fact)
             for is_current, fact in document_facts.read_facts(tx, fact_ids, now, ctx.reach)
@@ -89,6 +89,8 @@ def decide_endings(tx: Tx, endings: Sequence[Ending], now: str) -> tuple[list[En
 
 
 def _must_stay(tx: Tx, fact: Fact, now: str) -> bool:
+    if statements.is_as_imported(tx, fact):
+        return False
     statement = statements.read_statement(tx, fact.id, now)
     if statement is None or statement.dismissal:  # a replaced fact would otherwise return with its key
         return False

@@ -29,6 +29,7 @@ _PROJECT = "(SELECT id FROM project WHERE name = :project)"
 _RUNS = (
     "SELECT i.name, i.format, i.digest, i.stored, i.finished_at, i.log, t.batch, i.idx, t.actor FROM import_run AS i"
     f" CROSS JOIN transactions AS t ON t.log = i.log AND t.idx = i.idx WHERE i.project_id = {_PROJECT}"
+    " AND (:name IS NULL OR i.name = :name)"
     " AND i.stored > 0 AND i.name <> '' AND i.format NOT LIKE 'cortex-markdown:%'"
 )
 _STORED_SINCE = (
@@ -69,9 +70,13 @@ class _Run(NamedTuple):
 
 
 class DocumentIndex:
-    """The facts of a project's files. No SQL index covers them, so one scan serves all the files of an import."""
+    """The facts of a project's files. No SQL index covers them, so one scan serves all the files of an import.
 
-    def __init__(self, project: str) -> None:
+    With `only_name`, the index serves only that file, and is cheaper to build.
+    """
+
+    def __init__(self, project: str, only_name: str | None = None) -> None:
+        self._only_name = only_name
         self._project = project
         self._runs: dict[str, list[_Run]] | None = None
         self._marked: dict[str, dict[str, None]] | None = None
@@ -134,7 +139,7 @@ class DocumentIndex:
     def _read_runs(self, tx: Tx) -> dict[str, list[_Run]]:
         if self._runs is None:
             self._runs = defaultdict(list)
-            rows: Any = tx.execute(_RUNS, {"project": self._project})
+            rows: Any = tx.execute(_RUNS, {"project": self._project, "name": self._only_name})
             for run in map(_Run._make, rows):
                 self._runs[run.name].append(run)
         return self._runs

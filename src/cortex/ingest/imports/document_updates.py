@@ -315,12 +315,8 @@ class DocumentUpdate:
                 await task.decisions.save_learned(task.ctx)
         if not (self._known.by_id or self._rewritten or self._shared):
             return
-        rewrites, revisions = await task.ctx.database.read(self._plan_revisions)
-        # These facts were counted as duplicates, unless they were stored again for a more trusted agent.
-        revisions = revisions[: task.duplicates]
-        await commit_changes(task, run, [*rewrites, *revisions])
-        task.duplicates -= len(revisions)
-        self.repeats.rewritten_ids.update(change.new.id for change in rewrites)
+        if self._rewritten or self._changed:
+            await self._revise_changed(run)
         self._seen.update(self.repeats.by_fact_id)
         shares = [
             document_endings.list_in_files(task.ctx, fact, _add_file(fact, task.name)) for fact in self._shared.values()
@@ -332,6 +328,15 @@ class DocumentUpdate:
         unseen = [one for one in self._known.by_id if one not in self._seen and one not in self._continued]
         if unseen and not self._is_cut_off:
             await self._end_missing(unseen)
+
+    async def _revise_changed(self, run: ImportRun) -> None:
+        task = self._task
+        rewrites, revisions = await task.ctx.database.read(self._plan_revisions)
+        # These facts were counted as duplicates, unless they were stored again for a more trusted agent.
+        revisions = revisions[: task.duplicates]
+        await commit_changes(task, run, [*rewrites, *revisions])
+        task.duplicates -= len(revisions)
+        self.repeats.rewritten_ids.update(change.new.id for change in rewrites)
 
     def list_outdated(self) -> list[str] | None:
         """List the facts whose entries could not be imported. Return None if the file is too damaged to tell."""
@@ -702,7 +707,7 @@ def _measure(entry: Entry) -> int:
     if not isinstance(entry, Item):
         return _ENTRY_BYTES
     earlier = entry.origin.earlier if entry.origin else ()
-    return _ENTRY_BYTES + len(entry.content) + len(fields.encode_meta(entry.meta) or "") + sum(map(_measure, earlier))
+    return _ENTRY_BYTES + len(entry.content) + len(str(entry.meta or "")) + sum(map(_measure, earlier))
 
 
 def _hash_own_text(person: str | None, text: str) -> str:

@@ -58,7 +58,7 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
             elif change.retract:
                 facts.retract(tx, log, change.new.id, change.if_revision)
             else:
-                facts.revise(tx, log, change.new, change.if_revision)
+                facts.add_revision(tx, log, change.new, change.if_revision)
         written = len(self.changes) - duplicates
         run = structs.replace(self.run, position=written, stored=written, duplicates=0, skipped=0, finished=True)
         import_runs.advance(tx, log, run, ())

@@ -239,7 +239,7 @@ class EntryJudge:
 
     def _judge_text(self, new: RevisionContent, earlier_id: str | None) -> Verdict:
         earlier = statements.read_statement(self._tx, earlier_id, self._now) if earlier_id else None
-        if earlier is not None and to_part(earlier.entry).identify() == to_part(new).identify():
+        if earlier is not None and (not self._list_same(new) or _has_same_identity(new, earlier.entry)):
             return self._continue(new, earlier)
         same = self._find_same(new)
         if same is not None and same.decision == "dismissed":
@@ -265,7 +265,7 @@ class EntryJudge:
             statement = self._follow_undos(fact_id)
             if statement is None or not _has_same_details(new, statement.entry):
                 continue
-            if statement.decision == "dismissed" or to_part(statement.entry).identify() == to_part(new).identify():
+            if statement.decision == "dismissed" or _has_same_identity(new, statement.entry):
                 found.append(statement)
         return max(found, key=lambda one: (one.entry.key == new.key, one.entry.recorded_at), default=None)
 
@@ -280,6 +280,8 @@ class EntryJudge:
         return statement
 
     def _continue(self, new: RevisionContent, earlier: StoredStatement) -> Verdict:
+        if self._is_untouched(earlier):
+            return Verdict(new, earlier=earlier.fact)
         part = to_part(new)
         body = statements.split_label(part)[1]
         source, statement = self._describe(earlier, body)
@@ -297,12 +299,19 @@ class EntryJudge:
             return _skip_revised(new, earlier)
         return self._build_version(new, source, outcome)._replace(earlier=earlier.fact)
 
+    def _is_untouched(self, earlier: StoredStatement) -> bool:
+        """Check that no decision applies to a statement, so that any entry continues it as it is."""
+        fact = earlier.fact
+        if earlier.decision != "none" or earlier.edits or earlier.has_lapsed or fact.resolved:
+            return False
+        return OVERRULES_KEY not in (fact.meta or ()) and not statements.may_have_earlier_decisions(self._tx, fact.id)
+
     def _describe(self, earlier: StoredStatement, body: str) -> tuple[StoredStatement, Statement]:
         """Describe a statement with the decisions in its whole history. Also return the version that they are from."""
         if earlier.fact.resolved and earlier.fact.verdict != "verified":
             earlier = earlier._replace(decision="dismissed", dismissal="it was resolved as false here")
         statement = earlier.describe()
-        if statement.last_read == body:
+        if statement.last_read == body or not statements.may_have_earlier_decisions(self._tx, earlier.fact.id):
             return earlier, statement
         source = earlier
         retracted: frozenset[Words] = frozenset()
@@ -399,6 +408,10 @@ def _skip_revised(new: RevisionContent, statement: StoredStatement) -> Verdict:
     return Verdict(
         new, f"it was {'partly retracted' if is_held_back else 'revised'} here (fact {fact.id[-8:]})", kept=fact.id
     )
+
+
+def _has_same_identity(new: RevisionContent, entry: Fact) -> bool:
+    return to_part(entry).identify() == to_part(new).identify()
 
 
 def _has_same_details(new: RevisionContent, entry: Fact) -> bool:

@@ -19,7 +19,7 @@ from cortex.ingest import sentences
 from cortex.ingest.imports import document_facts
 from cortex.ingest.reconcile import Decision, Statement
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTATED
-from cortex.memory import entry_marks, histories, import_marks, lookup, record_values, slots, text_lines
+from cortex.memory import entry_marks, histories, import_marks, lookup, marks, record_values, slots, text_lines
 from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.text_lines import Words
@@ -57,6 +57,17 @@ _RETRACTED_COPY_ELSEWHERE = (
 )
 _HAS_RIVAL = (
     "SELECT 1 FROM revision WHERE project_id = (SELECT id FROM project WHERE name = ?) AND key = ? AND fact_id <> ?"
+    " AND retired_at IS NULL AND (valid_until IS NULL OR valid_until > ?)"
+)
+# Another version in a fact's history had more happen to it than that it was stored and then ended by an import.
+_HAS_TOUCHED_VERSION = (
+    f"{histories.WITH_LINKED} SELECT 1 FROM linked WHERE linked.id <> ?1 AND NOT EXISTS"
+    " (SELECT 1 FROM revision AS r CROSS JOIN revision AS n ON n.fact_id = r.fact_id AND n.number = 2"
+    " WHERE r.fact_id = linked.id AND r.number = 1 AND r.valid_until IS NOT n.valid_until"
+    f" AND (r.valid_from = r.recorded_at OR ({import_marks.build_is_import_sql('r.log', 'r.idx')}))"
+    " AND NOT EXISTS (SELECT 1 FROM revision WHERE fact_id = r.fact_id AND number > 2)"
+    " AND n.retired_at IS NULL AND n.valid_until <= n.recorded_at"
+    f" AND ({import_marks.build_is_import_sql('n.log', 'n.idx')})) LIMIT 1"
 )
 _UNDOS_MAX = 50
 _CLUE_CHARS = 24
@@ -107,6 +118,12 @@ def read_statement(tx: Tx, fact_id: str, now: str) -> StoredStatement | None:
     elif entry_marks.is_marked(tx, RESTATED, fact_id):
         decision = "restated"
     return StoredStatement(last, entry, edits, decision, dismissal, has_lapsed, undone)
+
+
+def is_as_imported(tx: Tx, fact: Fact) -> bool:
+    """Check cheaply that nobody corrected or restated a fact. If this is false, only `read_statement` can tell."""
+    is_original = fact.revision == 1 and fact.valid_from == fact.recorded_at
+    return is_original and not marks.was_marked(tx, RESTATED, fact.id)
 
 
 def get_statement(fact: Fact) -> tuple[object, ...]:
@@ -279,7 +296,7 @@ def _explain_dismissal(tx: Tx, last: Fact, entry: Fact, now: str) -> str:
 
 def find_replacement(tx: Tx, fact: Fact, now: str) -> str | None:
     """Return the fact that a person stored under an imported fact's key."""
-    if fact.key is None or not query_value(tx, _HAS_RIVAL, (fact.project, fact.key, fact.id)):
+    if fact.key is None or not query_value(tx, _HAS_RIVAL, (fact.project, fact.key, fact.id, now)):
         return None
     holder_id = slots.find_current_id(tx, fact.project, fact.key, now)
     if holder_id is None or holder_id == fact.id:
@@ -302,10 +319,13 @@ def _is_ended_by_import(tx: Tx, last: Fact) -> bool:
     return last.recorded_at <= latest and last.recorded_at < str(query_value(tx, _MARKED_SINCE))
 
 
+def may_have_earlier_decisions(tx: Tx, fact_id: str) -> bool:
+    """Check whether another version may be corrected or dismissed. This is far cheaper than reading them all."""
+    return bool(histories.list_earlier(tx, fact_id) and query_value(tx, _HAS_TOUCHED_VERSION, (fact_id,)))
+
+
 def list_earlier(tx: Tx, statement: StoredStatement, now: str) -> list[StoredStatement]:
     """Return the other versions of a statement, oldest first."""
     fact_id = statement.fact.id
-    if not histories.list_earlier(tx, fact_id):
-        return []
     others = [one for one in histories.list_versions(tx, fact_id) if one != fact_id]
     return [found for one in others[-VERSIONS_READ_MAX:] if (found := read_statement(tx, one, now))]

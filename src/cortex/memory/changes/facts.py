@@ -86,6 +86,13 @@ def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | 
 
 
 def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | None) -> Fact:
+    return _make_fact(*add_revision(tx, log, new, if_revision), log.actor)
+
+
+def add_revision(
+    tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | None
+) -> tuple[RevisionContent, int, EntryPosition]:
+    """Revise a fact without building the result. Return the stored revision, its number and its ledger position."""
     row_id, number, rev, project_id = _read_current(tx, new.id, if_revision)
     new = structs.replace(
         new, project=_read_project_name(tx, project_id)
@@ -105,7 +112,7 @@ def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | No
     next_id = _write_revision(tx, new, project_id, number + 1, rev, position, log.actor, mark, fingerprint)
     if passes_on:
         derived_data.pass_on(tx, row_id, next_id)
-    return _make_fact(new, number + 1, position, log.actor)
+    return new, number + 1, position
 
 
 def retract(tx: Tx, log: LogAppender, fact_id: str, if_revision: int | None) -> Fact:

@@ -16,7 +16,8 @@ from cortex.base import ids
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import lookup, pins
+from cortex.ledger.mark_entries import PIN
+from cortex.memory import lookup, marks, pins
 from cortex.memory.changes import bulk_insert, facts
 from cortex.memory.model import Fact, RevisionContent
 
@@ -83,7 +84,9 @@ def store_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> i
 
 def _pass_pins(tx: Tx, log: LogAppender, stored: list[RevisionContent]) -> None:
     keyed = [new for new in stored if new.key is not None]
-    for new in keyed if keyed and pins.list_pinned_rows(tx) else ():
+    if not (keyed and marks.is_in_use(tx, PIN) and pins.list_pinned_rows(tx)):
+        return
+    for new in keyed:
         pins.pass_pin_by_key(tx, log, new.id, new.project)
 
 

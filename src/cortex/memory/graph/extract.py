@@ -168,6 +168,8 @@ def _collect_stated_relation(collector: _Collector, subject: object, predicate: 
 def _collect_from_text(collector: _Collector, text: str) -> None:
     parsed = [sentence for sentence in sentences.read_sentences(text) if sentence.items]
     _demote_doubtful_names(parsed)
+    if next(_iter_names(parsed), None) is None:
+        return
     _expand_short_names(parsed)
     triples = [triple for sentence in parsed if not sentence.question for triple in _find_triples(sentence.items)]
     for subject, predicate, object_ in triples:

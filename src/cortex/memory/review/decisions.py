@@ -11,7 +11,7 @@ import msgspec
 
 from cortex.base.ids import add_dashes
 from cortex.db.connect import Tx, query_value
-from cortex.ledger.mark_entries import DECISION, UNDO_STEP, is_of_kind_sql
+from cortex.ledger.mark_entries import DECISION, UNDO_STEP
 from cortex.ledger.mark_entries import ENDING_DIGITS as ENDING_DIGITS  # noqa: PLC0414 - importers need these too
 from cortex.ledger.mark_entries import KEPT_REPEAT as KEPT_REPEAT  # noqa: PLC0414
 from cortex.ledger.mark_entries import REVIEWED as REVIEWED  # noqa: PLC0414
@@ -52,7 +52,7 @@ def make_subject(kind: str, fact_id: str, topic: str = "") -> str:
 
 def read_marks(tx: Tx, kind: str, fact_ids: Iterable[str]) -> dict[str, dict[str, TopicMark]]:
     by_fact: dict[str, dict[str, TopicMark]] = defaultdict(dict)
-    if query_value(tx, f"SELECT 1 FROM transactions AS m WHERE {is_of_kind_sql(kind)} LIMIT 1") is None:
+    if not marks.is_in_use(tx, kind):
         return by_fact
     ids = list(fact_ids)
     prefixes = msgspec.json.encode([make_subject(kind, fact_id) for fact_id in ids]).decode()
