@@ -149,8 +149,13 @@ async def check_shares(ctx: Context, ask: Run) -> None:
         rows = tx.execute("SELECT DISTINCT fact_id FROM forgotten_part").fetchall()
         return {histories.find_shared_id(tx, str(fact_id)) for (fact_id,) in rows}
 
-    dismissed: dict[str, bool] = {}
-    for shared_id in filter(None, await ctx.database.read(read)):
+    shared_ids = list(filter(None, await ctx.database.read(read)))
+    try:
+        current = await _find_current(ask, shared_ids)
+    except CortexError:  # Private imports work while the server is down.
+        return
+    dismissed = dict.fromkeys(current, False)
+    for shared_id in set(shared_ids) - current:
         try:
             history = await ask(ReadHistory(id=shared_id))
             latest = [history.revisions[-1]]
@@ -160,10 +165,23 @@ async def check_shares(ctx: Context, ask: Run) -> None:
         except NotFound as error:
             if "was forgotten" in error.message:  # rather than unknown to this server or API key
                 await ctx.journal.commit(ShareForgotten(actor=ctx.caller.actor, at=ctx.now(), shared_id=shared_id))
-        except CortexError:  # Private imports work while the server is down.
+        except CortexError:
             break
     if dismissed:
         await ctx.database.write(partial(forgotten_lines.mark_dismissed_shares, dismissed=dismissed))
+
+
+async def _find_current(ask: Run, fact_ids: list[str]) -> set[str]:
+    """Ask a server in bulk which facts are current, because reading their histories takes a request each."""
+    from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision  # `forget` does not need it
+
+    current: set[str] = set()
+    with suppress(NotFound):  # an older server lacks this operation
+        for start in range(0, len(fact_ids), LOOKUPS_MAX):
+            revisions = [ToldRevision(id=fact_id) for fact_id in fact_ids[start : start + LOOKUPS_MAX]]
+            result = await ask(LookUpToldFacts(revisions=revisions))
+            current.update(fact.id for fact in result.facts if fact and fact.state in ("current", "revised"))
+    return current
 
 
 def _merge_results(main: Any, results: list[Any], linked_ids: list[str]) -> Any:
