@@ -127,7 +127,7 @@ class EntryPairing:
         clues = task.decisions.read_past(self._tx, task.project).read_clues(self._tx)
         votes: Counter[str] = Counter()
         for entry in new[:IMPORT_COMPARED_MAX]:
-            for clue in statements.list_clues(entry.part):
+            for clue in statements.list_clues(entry.part, statements.find_document(entry.part)):
                 votes.update(itertools.islice(reversed(clues.get(clue, {})), _CANDIDATES_MAX))
         others = [name for name, _ in votes.most_common(_MOVES_TRIED + 1) if name != task.name]
         recent = times.add_seconds(self._now, seconds=-MOVED_WITHIN_SECONDS)

@@ -280,7 +280,7 @@ class EntryJudge:
         return statement
 
     def _continue(self, new: RevisionContent, earlier: StoredStatement) -> Verdict:
-        if self._is_untouched(earlier):
+        if self._is_untouched(earlier, new.key):
             return Verdict(new, earlier=earlier.fact)
         part = to_part(new)
         body = statements.split_label(part)[1]
@@ -299,10 +299,12 @@ class EntryJudge:
             return _skip_revised(new, earlier)
         return self._build_version(new, source, outcome)._replace(earlier=earlier.fact)
 
-    def _is_untouched(self, earlier: StoredStatement) -> bool:
-        """Check that no decision applies to a statement, so that any entry continues it as it is."""
+    def _is_untouched(self, earlier: StoredStatement, key: str | None) -> bool:
+        """Check that no decision applies to a statement, so that an entry with this key continues it as it is."""
         fact = earlier.fact
-        if earlier.decision != "none" or earlier.edits or earlier.has_lapsed or fact.resolved:
+        if earlier.decision != "none" or earlier.edits or fact.resolved or fact.content != earlier.entry.content:
+            return False
+        if earlier.has_lapsed and key == fact.key:  # a person may have used the key since
             return False
         return OVERRULES_KEY not in (fact.meta or ()) and not statements.may_have_earlier_decisions(self._tx, fact.id)
 

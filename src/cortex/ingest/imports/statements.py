@@ -172,15 +172,19 @@ def find_document(part: FilePart) -> str | None:
 
 def find_anchor(part: FilePart) -> str | None:
     """Return the headings or the record id in a part's key. A key that the file itself names is not an anchor."""
-    name = find_document(part)
-    return part.key.removeprefix(name) if name and part.key and part.key.startswith(f"{name}#") else None
+    return _cut_anchor(part.key, find_document(part))
 
 
-def list_clues(part: FilePart) -> list[Hashable]:
+def _cut_anchor(key: str | None, name: str | None) -> str | None:
+    return key.removeprefix(name) if name and key and key.startswith(f"{name}#") else None
+
+
+def list_clues(part: FilePart, document: str | None) -> list[Hashable]:
     """Return what may lead from an entry to the file that it was in: its text, its anchor and its file's name."""
     body = split_label(part)[1]
-    name = str(find_document(part)).rpartition("/")[2]
-    return [hash(body), hash(body[:_CLUE_CHARS]), hash(body[-_CLUE_CHARS:]), find_anchor(part), name[-_CLUE_CHARS:]]
+    name = str(document).rpartition("/")[2]
+    anchor = _cut_anchor(part.key, document)
+    return [hash(body), hash(body[:_CLUE_CHARS]), hash(body[-_CLUE_CHARS:]), anchor, name[-_CLUE_CHARS:]]
 
 
 def list_distinctive(text: str) -> list[Words]:
@@ -215,7 +219,7 @@ class PastEntries:
             self._clues_read_until = retired_at
             part = FilePart(*values)
             if name := find_document(part):
-                for clue in list_clues(part):
+                for clue in list_clues(part, name):
                     self._documents_by_clue[clue].pop(name, None)
                     self._documents_by_clue[clue][name] = None
         return self._documents_by_clue
