@@ -146,7 +146,7 @@ def _refuse_markers(
 def _list_suspect_changes(
     workspace: Workspace, session: CodeSession, trees: sides.SessionSides, changes: list[PathChange]
 ) -> dict[str, str]:
-    discarded = sides.list_discarded(workspace, trees.base, trees.tree, changes) if session.folder else []
+    discarded = sides.list_discarded(workspace, session, trees.base, trees.tree, changes) if session.folder else []
     unconfirmed = sides.list_unconfirmed(workspace, session, trees.tree)
     doubts = dict.fromkeys(unconfirmed, sides.UNCONFIRMED_REASON)
     return doubts | dict.fromkeys(discarded, "the session dropped uncommitted work that it began with")

@@ -18,6 +18,7 @@ from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.model import CodeSession, ConflictResolution, SessionMergeRecord
 from cortex.code.sessions import ending, flush_marks, following, opening, owners, planning, reports, scripts, sides
 from cortex.code.sessions.commits.committer import Committer, is_committing, wants_commits
+from cortex.code.sessions.copied_work import record_delivery
 from cortex.code.sessions.jobs import MergeJob, MergeSession, PreviewMerge, ResolveConflict
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.sessions.planning import MergePlan
@@ -306,6 +307,9 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _
         record = replace(record, commit=run.commits.tip, branch=branch, merged_commit=merged_commit)
         # A later merge then starts after the commits that this one has brought.
         offered.head = GitHead(None, merged_commit or offered.head.commit)
+        is_own_target = sides.name_target(workspace, plan.target) == session.target
+        if merged_commit and is_own_target and (job.keep_open or session.kind == "adopted"):
+            record_delivery(workspace, session, plan.trees.base, offered, run.commits.copied)
     if job.branch:
         record = replace(record, target=job.branch, revision_after=plan.target_revision)
     session_rows.insert_merge(tx, session, record)

@@ -4,20 +4,22 @@ Only the session's base shows whose work that is. An update replaces the base's 
 discarded the work. It must then take the copy out of the commits, or a merge would commit it as the session's.
 """
 
-from contextlib import suppress
+from collections.abc import Mapping
+from functools import partial
 from typing import NamedTuple
 
 from cortex.code.merge.versions import Three
-from cortex.code.merge.worktree.drafts import read_available
+from cortex.code.merge.worktree.drafts import DraftTree, read_available, read_entry
 from cortex.code.model import CodeSession
 from cortex.code.sessions import history, sides
 from cortex.code.sessions.landing import read_commit_changes
 from cortex.code.sessions.line_merges import try_merge_lines
+from cortex.code.sessions.undone_work import has_edit
 from cortex.code.trees.model import SUBMODULE, FileEntry, compare_files
 from cortex.code.trees.tree import Tree
+from cortex.code.versions.rows import delete_tree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import TooLarge
 
 
 class CleanVersion(NamedTuple):
@@ -49,11 +51,12 @@ def find_committed_copies(workspace: Workspace, session: CodeSession, trees: sid
         return copies
     if any(not merge.commit for merge in session_rows.list_merges(workspace.work_db, session)):
         return copies  # after a merge without commits, the base has the session's own work too
-    committed, aimed = workspace.trees.open_commit(started), workspace.trees.open_commit(target.head.commit)
+    committed = sides.open_committed_base(workspace, session, base)
+    aimed = workspace.trees.open_commit(target.head.commit)
     outdated = {
         change.path
         for change in compare_files(committed.files, base.files)
-        if change.new != target.files.get(change.path) and not _has_edits(Three(committed, aimed, base), change.path)
+        if change.new != target.files.get(change.path) and not has_edit(aimed, change)
     }
     outdated -= _list_flushed_paths(workspace, base, target) if outdated else set()
     lines = history.list_commits(git, own, [started, target.head.commit], "--parents") if outdated else []
@@ -67,6 +70,35 @@ def find_committed_copies(workspace: Workspace, session: CodeSession, trees: sid
     return copies
 
 
+def record_delivery(
+    workspace: Workspace, session: CodeSession, base: Tree, offered: Tree, copied: Mapping[str, str]
+) -> None:
+    """Store the commit of `offered`, which becomes the base, without the work that a merge kept out of its copies.
+
+    `copied` maps each file with such work to its path in `offered`.
+    """
+    committed = sides.open_committed_base(workspace, session, base)
+    delivered = DraftTree(workspace.trees.open_commit(offered.head.commit))
+    for origin, path in copied.items():
+        entry = committed.files.get(origin)
+        if entry is None or (path not in offered.files and origin in base.files):
+            delivered.remove_file(path)
+            continue
+        delivered.put_file(path, entry, partial(committed.read, origin))
+        texts = Three(read_available(base, origin), read_available(committed, origin), read_available(offered, path))
+        if (merged := try_merge_lines(texts)) is not None:
+            delivered.replace_content(path, merged, workspace.trees.algorithm)
+    save_committed_base(workspace, session, delivered)
+
+
+def save_committed_base(workspace: Workspace, session: CodeSession, tree: Tree) -> None:
+    """Store the result for `sides.open_committed_base`, unless it equals its commit."""
+    if tree.revision == workspace.trees.open_commit(tree.head.commit).revision:
+        delete_tree(workspace.work_db, sides.name_snapshot(session, "delivered"))
+    else:
+        sides.save_snapshot(workspace, session, "delivered", tree)
+
+
 def _list_flushed_paths(workspace: Workspace, base: Tree, target: Tree) -> set[str]:
     """Return the files whose version in the base reached the target by a flush, and so is not the user's work."""
     row = workspace.store.find_row(target)
@@ -75,25 +107,19 @@ def _list_flushed_paths(workspace: Workspace, base: Tree, target: Tree) -> set[s
     return {path for path, blob in flushed if blob == (entry.blob if (entry := base.files.get(path)) else None)}
 
 
-def _has_edits(trees: Three[Tree], path: str) -> bool:
-    """Check whether `ours` contains the edits that `theirs` made to a file."""
-    if trees.ours.files.get(path) == trees.theirs.files.get(path):
-        return True
-    texts = trees.map(lambda tree: read_available(tree, path))
-    return texts.ours is not None and try_merge_lines(texts) == texts.ours
-
-
 def _remove_copy(
     workspace: Workspace, base: Tree, committed: Tree, path: str, entry: FileEntry | None
 ) -> CleanVersion | None:
     copied, original = base.files.get(path), committed.files.get(path)
-    if entry in {copied, original}:
-        return CleanVersion(original)
+    if entry == original:
+        return CleanVersion(entry)
+    if entry == copied:
+        is_in_git = original == workspace.trees.open_commit(base.head.commit).files.get(path)
+        return CleanVersion(original, None if is_in_git else read_available(committed, path))
     if entry is None or copied is None or entry.mode == SUBMODULE:
         return CleanVersion(entry)
-    with suppress(TooLarge):
-        content = workspace.trees.read_blob(entry.blob)
-        merged = try_merge_lines(Three(read_available(base, path), read_available(committed, path), content))
-        if merged is not None:
-            return CleanVersion(entry, None if merged == content else merged)
-    return None
+    content = read_entry(base, entry)
+    merged = try_merge_lines(Three(read_available(base, path), read_available(committed, path), content))
+    if merged is None:
+        return None
+    return CleanVersion(entry, None if merged == content else merged)

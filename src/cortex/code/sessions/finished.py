@@ -36,7 +36,7 @@ def delete_merged_branch(workspace: Workspace, session: CodeSession) -> bool:
     if folders.delete_spare_branch(git, branch):
         return True
     tip, target = git.find_commit(f"refs/heads/{branch}"), _read_target_head(workspace, session)
-    line = history.WorkLine(branch, (f"refs/heads/{branch}",))
+    line = sides.make_work_line(workspace, None, branch)
     if tip and target.commit and tip in history.divide_history(git, tip, line, target).settled:
         folders.delete_branch(git, branch)
     return git.find_commit(f"refs/heads/{branch}") is None
@@ -50,7 +50,8 @@ def _were_commits_merged(workspace: Workspace, session: CodeSession) -> bool:
         own = GitHead(session.branch, git.find_commit(f"refs/heads/{session.branch}"))
     if not (git and started and own.commit) or own.commit == started:
         return False
-    target, line = _read_target_head(workspace, session), sides.make_work_line(root, own.branch or session.branch)
+    target = _read_target_head(workspace, session)
+    line = sides.make_work_line(workspace, root, own.branch or session.branch)
     if target.commit is None or session.target_branch not in {None, target.branch}:
         return False
     current = history.divide_history(git, own.commit, line, target)

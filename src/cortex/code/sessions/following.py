@@ -161,7 +161,7 @@ def _plan_update(
         merger = ContentMerger(workspace, trees, files, MergeDecisions())
         merged = merge_trees(merger)
     own = compare_files(started.files, trees.theirs.files)
-    discarded = sides.list_discarded(workspace, started, tree, own) if session.folder else []
+    discarded = sides.list_discarded(workspace, session, started, tree, own) if session.folder else []
     discarded += [change.path for change in undone]
     skipped = _list_skipped_paths(merged, trees.theirs, discarded, partial(_can_copy, workspace, opened))
     large_files = plan_large_files(workspace, opened, move) if move else []

@@ -166,11 +166,13 @@ def _choose_picks(
     picked = own_commits.find_twins(git, [one for one in missing if one.is_copied], tip, str(aimed.head.commit))
     started = sides.get_base_row(workspace, session).commit
     parents = {commit: parent for commit, parent in pairs if commit not in picked}
-    amended = own_commits.find_amended(git, sides.make_work_line(tree.root, tree.head.branch), missing, started)
-    for commit, versions in amended.items():
+    line = sides.make_work_line(workspace, tree.root, tree.head.branch)
+    for commit, versions in own_commits.find_amended(git, line, missing, started).items():
         for version in versions:
             is_contained = version.changes and all(has_edit(aimed, change) for change in version.changes)
-            if commit not in picked and (is_contained or history.is_ancestor(git, version.id, aimed.head.commit)):
+            delivery = line.find_delivery(git, version.id, aimed.head.commit)
+            is_shared = is_contained or delivery or history.is_ancestor(git, version.id, aimed.head.commit)
+            if commit not in picked and is_shared:
                 parents[commit] = version.id
     return [(commit.id, parents[commit.id]) for commit in missing if commit.id in parents]
 
@@ -184,6 +186,6 @@ def _find_rewritten_start(workspace: Workspace, session: CodeSession, tree: Disk
     if not (git and started and branch) or history.is_ancestor(git, started, target.head.commit):
         return []
     own = str(tree.head.commit)
-    local = history.list_local_commits(git, sides.make_work_line(tree.root, tree.head.branch), own) or ()
+    local = history.list_local_commits(git, sides.make_work_line(workspace, tree.root, tree.head.branch), own) or ()
     fork = git.run("merge-base", "--fork-point", f"refs/heads/{branch}", own).strip()
     return [started] if started in {fork, *(one.commit for one in local)} else []

@@ -54,11 +54,24 @@ class LocalCommit(NamedTuple):
     is_authored: bool
 
 
+class Delivery(NamedTuple):
+    """The last commit that a merge took from a worktree, and the target's commit after that merge."""
+
+    original: str
+    copy: str
+
+
 class WorkLine(NamedTuple):
-    """The branch of a worktree, and the references whose reflogs show the commits that were created there."""
+    """A worktree's branch, the reflogs that show the commits created there, and its merges, newest first."""
 
     branch: str | None
     reflogs: tuple[str, ...]
+    deliveries: tuple[Delivery, ...] = ()
+
+    def find_delivery(self, git: Git, commit: str | None, aimed: str | None) -> Delivery | None:
+        """Return the merge that delivered the commits up to `commit`, if the history of `aimed` still has it."""
+        matching = (one for one in self.deliveries if one.original == commit)
+        return next((one for one in matching if is_ancestor(git, one.copy, aimed)), None)
 
 
 def divide_history(git: Git, commit: str, line: WorkLine, target: GitHead) -> SessionHistory:
@@ -130,12 +143,27 @@ def _divide(
     if others := tuple(one for one in others if one.fetched not in tips):
         frontier = _add_pulled_branches(git, commit, line, frontier, others)
     start, *rest = sorted(frontier, key=lambda one: one == common)
-    in_target = find_landed_commit(git, start, commit, aimed)
-    landed = (upstream not in {None, aimed} and find_landed_commit(git, start, commit, str(upstream))) or in_target
+    in_target = _find_landed(git, line, start, commit, aimed)
+    landed = (upstream not in {None, aimed} and _find_landed(git, line, start, commit, str(upstream))) or in_target
     if is_ancestor(git, landed, in_target):
         landed = in_target
     settled = _drop_ancestors(git, (landed, *rest)) if landed else (start, *rest)
     return SessionHistory(settled, (start == common and in_target) or common, landed is not None)
+
+
+def _find_landed(git: Git, line: WorkLine, start: str, commit: str, tip: str) -> str | None:
+    """Find the newest landed commit. One that follows a delivery must have landed after it.
+
+    Otherwise a revert could pass for the delivered commits before the reverted one.
+    """
+    landed = find_landed_commit(git, start, commit, tip)
+    for original, copy in line.deliveries:
+        if landed is None or landed == original:
+            return landed
+        if is_ancestor(git, start, original) and is_ancestor(git, original, landed) and is_ancestor(git, copy, tip):
+            later = find_landed_commit(git, original, landed, tip, since=copy)
+            return later or _find_landed(git, line, start, original, tip)
+    return landed
 
 
 def _find_plain_start(git: Git, commit: str, tips: tuple[str, ...], others: Sequence[RemoteBranch]) -> str | None:

@@ -30,18 +30,21 @@ class _Commit(NamedTuple):
     parents: list[str]
 
 
-def find_landed_commit(git: Git, start: str, commit: str, tip: str) -> str | None:
+def find_landed_commit(git: Git, start: str, commit: str, tip: str, *, since: str | None = None) -> str | None:
     """Return the newest commit in `start..commit` whose changes since `start` all arrived in the history of `tip`.
 
     One commit of `tip` must contain all those changes. What later commits did to the lines does not matter. A commit
-    that undoes an earlier one has not arrived while `tip` has that earlier one.
+    that undoes an earlier one has not arrived while `tip` has that earlier one. The search skips the history
+    of `since`.
     """
     if start in {tip, commit}:
         return None
     own = _list_commits(git, "%at", ["--ancestry-path", f"--max-count={OWN_COMMITS_MAX}", commit, f"^{start}"])
     changes = read_commit_changes(git, [(one.id, start) for one in own])
     original = {change.path: change.old for each in changes.values() for change in each}
-    search, landed, before = _LandingSearch(git, commit, tip, original), None, original
+    search = _LandingSearch(git, [tip, f"^{commit}", f"^{since or commit}"], original)
+    landed = None
+    before = original
     # Parts of a branch can land separately. Each round compares with the part that was found last.
     while own:
         for place, one in enumerate(own):
@@ -86,16 +89,16 @@ def _parse_changes(listing: str) -> dict[str, list[PathChange]]:
 
 
 class _LandingSearch:
-    """The versions that some paths had in the commits of `tip` that `commit` lacks."""
+    """The versions that some paths had in a range of commits."""
 
-    def __init__(self, git: Git, commit: str, tip: str, paths: _Files) -> None:
+    def __init__(self, git: Git, revisions: list[str], paths: _Files) -> None:
         self._git = git
         self._original = paths
         self._merges_left = _LINE_MERGES_MAX
         self._contains = lru_cache(None)(self._check_containment)
         # Git reads one path from each line, and stops at the first empty one.
         names = [path for path in paths if "\n" not in path and "\r" not in path]
-        options = ["--first-parent", "--full-history", f"--max-count={LANDED_COMMITS_MAX}", tip, f"^{commit}"]
+        options = ["--first-parent", "--full-history", f"--max-count={LANDED_COMMITS_MAX}", *revisions]
         commits = [one for one in _list_commits(git, "%ct", options, names) if one.parents] if names else []
         changes = read_commit_changes(git, [(one.id, one.parents[0]) for one in commits])
         self._states: list[tuple[int, _State]] = []

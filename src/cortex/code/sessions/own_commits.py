@@ -3,14 +3,15 @@
 from collections.abc import Sequence
 from functools import lru_cache
 from itertools import pairwise
+from pathlib import Path
 from typing import NamedTuple
 
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.history import (
+    Delivery,
     WorkLine,
     find_shared_commit,
-    is_ancestor,
     list_commits,
     list_local_commits,
     read_reflog,
@@ -20,7 +21,6 @@ from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.model import PathChange
 from cortex.code.trees.remotes import read_remotes
 from cortex.code.trees.tree import Tree
-from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge
 
@@ -65,13 +65,6 @@ class PendingCommits(NamedTuple):
             raise TooLarge(f"the session has more than {COMMITS_MAX:,} commits", "merge its branch with git")
 
 
-class _Delivery(NamedTuple):
-    """The last commit that a merge took from a worktree, and the target's commit after that merge."""
-
-    original: str
-    copy: str
-
-
 def read_session_log(workspace: Workspace, session: CodeSession, tree: Tree, target: Tree) -> PendingCommits:
     git = workspace.trees.git
     tip = tree.head.commit
@@ -81,7 +74,8 @@ def read_session_log(workspace: Workspace, session: CodeSession, tree: Tree, tar
     settled = divided.settled if divided else ()
     started = sides.get_base_row(workspace, session).commit
     pulled = settled if divided and divided.is_target_behind else ()
-    delivery = _find_delivery(workspace, git, session.folder, started, target.head.commit)
+    line = sides.make_work_line(workspace, Path(session.folder), session.branch)
+    delivery = line.find_delivery(git, started, target.head.commit)
     return _read_session_log(git, tip, target.head.commit, (*settled, started), pulled, delivery)
 
 
@@ -148,17 +142,7 @@ def find_pulled_commit(git: Git, target: GitHead, tip: str | None) -> str | None
     return pulled if is_ahead else None
 
 
-def _find_delivery(
-    workspace: Workspace, git: Git, folder: str, started: str | None, aimed: str | None
-) -> _Delivery | None:
-    """Return the merge that delivered the commits up to `started`, if the target still has it."""
-    for merge in session_rows.list_folder_merges(workspace.work_db, folder):
-        if started and merge.commit and merge.merged_commit == started and is_ancestor(git, merge.commit, aimed):
-            return _Delivery(started, merge.commit)
-    return None
-
-
-def _list_undelivered(git: Git, tip: str, aimed: str, pulled: Sequence[str], delivery: _Delivery) -> list[OwnCommit]:
+def _list_undelivered(git: Git, tip: str, aimed: str, pulled: Sequence[str], delivery: Delivery) -> list[OwnCommit]:
     """Return the commits that `git rebase` would replay if the delivery had rebased the session's branch.
 
     A new commit can repeat the patch of a delivered one, as the revert of a revert does. That does not make it a copy.
@@ -180,7 +164,7 @@ def _read_session_log(
     aimed: str | None,
     settled: tuple[str | None, ...],
     pulled: tuple[str, ...],
-    delivery: _Delivery | None,
+    delivery: Delivery | None,
 ) -> PendingCommits:
     if aimed and delivery:
         plain = _list_undelivered(git, tip, aimed, pulled, delivery)

@@ -12,7 +12,6 @@ from cortex.code.merge.worktree.decisions import MergeDecisions, show_files
 from cortex.code.merge.worktree.drafts import DraftTree, read_shareable
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.references import check_merged_tree
-from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.merge.worktree.trees import merge_trees, overwrite_tree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, sides
@@ -20,7 +19,7 @@ from cortex.code.sessions.passed_paths import PassedPaths, find_passed_paths
 from cortex.code.sessions.selection import SelectedChanges, select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import find_ignored_clashes, list_untracked
-from cortex.code.sessions.undone_work import find_shared_edits, has_edit
+from cortex.code.sessions.undone_work import add_returned_work, find_shared_edits, has_edit
 from cortex.code.sessions.unfinished import check_markers, require_finished
 from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
@@ -73,6 +72,7 @@ def plan_merge(
         require_finished(side, "merge")
     passed = find_passed_paths(workspace, session, opened) if with_commits else PassedPaths()
     shared = find_shared_edits(workspace, session, opened)
+    opened = opened._replace(base=add_returned_work(workspace, session, opened, shared))
     flushed = flush_marks.advance_base(workspace, session, opened)
     base, unfit = shared.add_to(workspace, flushed)
     shared_base = base if flushed is opened.base else shared.add_to(workspace, opened.base)[0]
@@ -90,7 +90,7 @@ def plan_merge(
     if session.isolation == "serializable":
         _check_reads(workspace, session, Three(base, _add_pulled(workspace, session, opened, ours), theirs), decisions)
     if session.folder:
-        base = _protect_uncommitted(workspace, Three(base, ours, theirs), flushed, decisions)
+        base = _protect_uncommitted(workspace, session, Three(base, ours, theirs), flushed, decisions)
     trees = Three(base, ours, theirs)
     overwritten: list[str] = []
     auto_resolved: list[AutoResolution] = []
@@ -284,18 +284,19 @@ def _check_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree],
         decisions.decide(path, "stale_read", reason, trees.ours.files.get(path), choices=("accept",), **texts)
 
 
-def _protect_uncommitted(workspace: Workspace, trees: Three[Tree], started: Tree, decisions: MergeDecisions) -> Tree:
+def _protect_uncommitted(
+    workspace: Workspace, session: CodeSession, trees: Three[Tree], started: Tree, decisions: MergeDecisions
+) -> Tree:
     """Add a conflict for each file in which the session undid uncommitted work, which the base `started` has.
 
     Return a new base in which that work appears as the target's change, so that the merge keeps it.
     """
-    base, committed = DraftTree(trees.base), workspace.trees.open_commit(trees.base.head.commit)
+    base = DraftTree(trees.base)
+    committed = sides.open_committed_base(workspace, session, trees.base)
     changes = compare_files(started.files, trees.theirs.files)
-    discarded = sides.list_discarded(workspace, started, trees.theirs, changes)
-    renamed = find_renames(started, trees.theirs, changes) if discarded else {}
-    for path in discarded:
+    for path in sides.list_discarded(workspace, session, started, trees.theirs, changes):
         entries = [tree.files.get(path) for tree in trees]
-        if path not in renamed and entries[1] != entries[2]:
+        if entries[1] != entries[2]:
             reason = (
                 "the session undid uncommitted work that the target has, perhaps by git stash or reset; "
                 "ours keeps that work, and theirs removes it"

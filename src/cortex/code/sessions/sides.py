@@ -2,16 +2,18 @@
 
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple
 
 from cortex.code.locks import leases
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
+from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
 from cortex.code.sessions.bases import merge_file_lines, move_base
 from cortex.code.sessions.case_renames import stage_case_renames
-from cortex.code.sessions.history import SessionHistory, WorkLine, divide_history
+from cortex.code.sessions.history import Delivery, SessionHistory, WorkLine, divide_history
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
 from cortex.code.storage import transaction
@@ -32,6 +34,8 @@ UNCONFIRMED_REASON = "this uncommitted change may be outdated, since Cortex did 
 # The origin of the base of a session that started clean. No tree can have this name.
 _CLEAN_ORIGIN = "HEAD^{commit}"
 
+_SnapshotRole = Literal["base", "last", "delivered"]
+
 
 class SessionSides(NamedTuple):
     """The refreshed trees of a session. `target` is None if it is gone or the session has ended."""
@@ -50,11 +54,11 @@ def open_sides(workspace: Workspace, session: CodeSession, into: Tree | None = N
     return SessionSides(base, tree, target)
 
 
-def name_snapshot(session: CodeSession, role: Literal["base", "last"]) -> str:
+def name_snapshot(session: CodeSession, role: _SnapshotRole) -> str:
     return f"sessions/{session.id}/{role}"
 
 
-def save_snapshot(workspace: Workspace, session: CodeSession, role: Literal["base", "last"], tree: Tree) -> None:
+def save_snapshot(workspace: Workspace, session: CodeSession, role: _SnapshotRole, tree: Tree) -> None:
     """Store or replace a snapshot, in the caller's transaction."""
     is_clean = role == "base" and started_clean(workspace, session)
     tree_rows.delete_tree(workspace.work_db, name_snapshot(session, role))
@@ -194,14 +198,31 @@ def build_side(base: Tree, tree: Tree, changes: list[PathChange]) -> DraftTree:
     return side
 
 
-def list_discarded(workspace: Workspace, base: Tree, tree: Tree, changes: list[PathChange]) -> list[str]:
+def open_committed_base(workspace: Workspace, session: CodeSession, base: Tree) -> Tree:
+    """Return a base without the uncommitted work in it.
+
+    That is usually its commit. After a merge, that commit is the session's own, and may include the user's work.
+    """
+    row = tree_rows.find_tree(workspace.work_db, name_snapshot(session, "delivered"))
+    if row and row.commit == base.head.commit:
+        return workspace.store.open_base(row)
+    return workspace.trees.open_commit(base.head.commit)
+
+
+def list_discarded(
+    workspace: Workspace, session: CodeSession, base: Tree, tree: Tree, changes: list[PathChange]
+) -> list[str]:
     """Return the files that lost all their uncommitted work from the base, as after `git stash`, `reset` or `clean`."""
-    committed = workspace.trees.open_commit(base.head.commit)
+    committed = open_committed_base(workspace, session, base)
+    copied = [change.path for change in changes if change.old != committed.files.get(change.path)]
+    unmoved = DraftTree(tree)
+    if any(path not in tree.files for path in copied):
+        for old, new in find_renames(base, tree, changes).items():
+            unmoved.put_file(old, tree.files[new], partial(tree.read, new))
     return [
-        change.path
-        for change in changes
-        if change.old != (entry := committed.files.get(change.path))
-        and (change.new == entry or _lacks_edits(Three(committed, base, tree), change.path))
+        path
+        for path in copied
+        if unmoved.files.get(path) == committed.files.get(path) or _lacks_edits(Three(committed, base, unmoved), path)
     ]
 
 
@@ -290,13 +311,15 @@ def read_history(workspace: Workspace, tree: Tree, target: Tree, commit: str | N
     if not (git and commit and target.head.commit):
         return None
     branch = tree.row.branch if isinstance(tree, VirtualTree) else tree.head.branch
-    return divide_history(git, commit, make_work_line(tree.root, branch), target.head)
+    return divide_history(git, commit, make_work_line(workspace, tree.root, branch), target.head)
 
 
-def make_work_line(root: Path | None, branch: str | None) -> WorkLine:
+def make_work_line(workspace: Workspace, root: Path | None, branch: str | None) -> WorkLine:
     git_folders = find_git_folders(root) if root else None
     reflogs = (git_folders and f"{git_folders.tree_id}/HEAD", branch and f"refs/heads/{branch}")
-    return WorkLine(branch, tuple(filter(None, reflogs)))
+    merges = session_rows.list_worktree_merges(workspace.work_db, str(root) if root else None, branch)
+    deliveries = (Delivery(one.merged_commit, one.commit) for one in merges if one.merged_commit and one.commit)
+    return WorkLine(branch, tuple(filter(None, reflogs)), tuple(deliveries))
 
 
 def open_target_base(workspace: Workspace, session: CodeSession | None, trees: SessionSides) -> Tree:

@@ -16,6 +16,7 @@ from cortex.code.context import JobContext
 from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import folders, opening, owners, sides
+from cortex.code.sessions.copied_work import save_committed_base
 from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files, select_still_ignored
 from cortex.code.sessions.results import SessionDetails
@@ -188,7 +189,11 @@ def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tr
     name = _choose_name(workspace, job.name, re.sub(r"[^A-Za-z0-9_]+", "-", tree.name).strip("-_")[:64])
     draft = _draft_session(ctx, workspace, job, name, target)
     return _insert_with_base(
-        ctx, workspace, replace(draft, kind="adopted", folder=str(tree.root), branch=tree.head.branch), base
+        ctx,
+        workspace,
+        replace(draft, kind="adopted", folder=str(tree.root), branch=tree.head.branch),
+        base,
+        earlier=earlier,
     )
 
 
@@ -275,9 +280,15 @@ def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
 
 
 def _insert_with_base(
-    ctx: JobContext, workspace: Workspace, draft: CodeSession, base: Tree, *, clean: bool = False
+    ctx: JobContext,
+    workspace: Workspace,
+    draft: CodeSession,
+    base: Tree,
+    *,
+    clean: bool = False,
+    earlier: CodeSession | None = None,
 ) -> CodeSession:
-    """Store a session and its base snapshot.
+    """Store a session and its base snapshot. `earlier` is the previous session of an adopted worktree.
 
     For a new folder, skip the fsync: it would wait for the whole checkout, which git does not sync either.
     """
@@ -285,6 +296,8 @@ def _insert_with_base(
         session = session_rows.insert_session(tx, draft)
         owners.save_session_owner(tx, ctx.caller, session)
         sides.save_snapshot(workspace, session, "base", base)
+        if earlier:
+            save_committed_base(workspace, session, sides.open_committed_base(workspace, earlier, base))
         if clean:
             sides.mark_clean(workspace, session)
     return session

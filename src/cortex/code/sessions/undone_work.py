@@ -57,7 +57,7 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
     if base.revision == target.revision and base.head.commit == aimed:
         return shared
     log = own_commits.read_session_log(workspace, session, tree, target)
-    line = sides.make_work_line(tree.root, tree.head.branch or session.branch)
+    line = sides.make_work_line(workspace, tree.root, tree.head.branch or session.branch)
     amended = own_commits.find_amended(git, line, log.plain, started)
     twins = own_commits.find_twins(git, log.own, tip, aimed)
     picked = {one.id for one in log.own if one.is_copied and one.id in twins}
@@ -95,6 +95,30 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
             "use `git revert` to undo them."
         )
     return shared
+
+
+def add_returned_work(
+    workspace: Workspace, session: CodeSession, trees: sides.SessionSides, shared: SharedEdits
+) -> Tree:
+    """Add the user's uncommitted work to the base if the session dropped it before a merge, and has had it again since.
+
+    That merge took the work out of the base, so after `git stash pop` or a revert it would count as the session's.
+    """
+    base, tree, target = trees
+    merges = session_rows.list_merges(workspace.work_db, session)
+    kept = {one.path for merge in merges if merge.commit for one in merge.decisions if one.choice == "ours"}
+    if not (kept and session.folder and target):
+        return base
+    own = own_commits.read_session_log(workspace, session, tree, target).own
+    versions = [*(change for commit in own for change in commit.changes), *(change for change, _ in shared.edits)]
+    completed = DraftTree(base)
+    for change in workspace.changes(target):
+        if change.path not in kept or (change.new and read_entry(base, change.new) is None):
+            continue
+        earlier = (_make_tree(workspace, version) for version in versions if version.path == change.path)
+        if any(has_edit(one, change) for one in (tree, *earlier)):
+            _apply_edit(workspace, completed, change)
+    return completed
 
 
 def continue_base(workspace: Workspace, earlier: CodeSession, trees: sides.SessionSides) -> Tree:
@@ -167,11 +191,9 @@ def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bo
     """Apply a change to a tree, and return whether the tree now has it."""
     if has_edit(tree, change):
         return True
-    source = Tree("", "", "virtual", workspace.trees.read_blob)
-    source.apply([change])
     entry = tree.files.get(change.path)
     if entry == change.old:
-        tree.take_files(source, [change.path])
+        tree.take_files(_make_tree(workspace, change), [change.path])
         return True
     old, current, new = _read_versions(tree, change)
     if old is None or current is None or new is None or change.new is None:
@@ -185,6 +207,12 @@ def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bo
     if merged is not None:
         tree.replace_content(change.path, merged, workspace.trees.algorithm)
     return merged is not None
+
+
+def _make_tree(workspace: Workspace, change: PathChange) -> Tree:
+    tree = Tree("", "", "virtual", workspace.trees.read_blob)
+    tree.apply([change])
+    return tree
 
 
 def _read_versions(tree: Tree, change: PathChange) -> Three[bytes | None]:

@@ -20,6 +20,7 @@ _HAS_STATE = f":state IN ('all', {_STATE}, iif(ended_at IS NULL, 'open', 'ended'
 _INSERT = f"INSERT INTO session VALUES (NULL, {', '.join(f':{name}' for name in _FIELDS[1:])}, :tree) RETURNING id"
 # If no path is given, only this many of the latest versions are searched for active sessions.
 _RECENT_VERSIONS_MAX = 5_000
+_WORKTREE_MERGES_MAX = 20
 
 
 def find_session(db: Tx, name: str) -> CodeSession | None:
@@ -132,10 +133,11 @@ def list_merges(db: Tx, session: CodeSession) -> list[SessionMergeRecord]:
     return [msgspec.json.decode(record, type=SessionMergeRecord) for (record,) in rows]
 
 
-def list_folder_merges(db: Tx, folder: str) -> list[SessionMergeRecord]:
-    """Return the merges of all the sessions that a worktree has had, newest first."""
-    query = "SELECT record FROM session_merge WHERE session IN (SELECT id FROM session WHERE folder = ?)"
-    rows = db.execute(f"{query} ORDER BY id DESC", (folder,))
+def list_worktree_merges(db: Tx, folder: str | None, branch: str | None) -> list[SessionMergeRecord]:
+    """Return the latest merges of all the sessions of a worktree, newest first. Without a folder, go by its branch."""
+    sessions = f"SELECT id FROM session WHERE {'folder' if folder else 'branch'} = ?"
+    query = f"SELECT record FROM session_merge WHERE session IN ({sessions}) ORDER BY id DESC LIMIT ?"
+    rows = db.execute(query, (folder or branch, _WORKTREE_MERGES_MAX))
     return [msgspec.json.decode(record, type=SessionMergeRecord) for (record,) in rows]
 
 

@@ -88,6 +88,11 @@ class Committer:
     def is_complete(self) -> bool:
         return self._series is not None and not self._series.is_incomplete
 
+    @property
+    def copied(self) -> dict[str, str]:
+        assert self._series is not None
+        return self._series.copied
+
     def make_plan(
         self, workspace: Workspace, session: CodeSession, into: Tree | None, plan_into: _PlanInto
     ) -> MergePlan:

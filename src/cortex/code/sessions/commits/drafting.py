@@ -53,6 +53,12 @@ def draft_commits(
     return drafts
 
 
+def has_copied_work(merger: VersionMerger, commits: CommitTrees, sides: StoredSides, path: str) -> bool:
+    """Check whether the base has uncommitted work in a file, and the target has not committed it since."""
+    start = commits.start.files.get(sides.target_renames.get(path, path))
+    return merger.merge(path, sides.committed[path], start, sides.base[path]) != (start, True)
+
+
 def _list_edits(
     merger: VersionMerger, own: Sequence[OwnCommit], commits: CommitTrees, sides: StoredSides, final: Entries
 ) -> dict[str, list[_Edit]]:
@@ -63,23 +69,24 @@ def _list_edits(
     for path, entry in sides.session.items():
         if entry != commits.tip.files.get(path):
             raw[path].append(_Edit(len(own), commits.tip.files.get(path), entry))
-    origins = {new: old for old, new in sides.session_renames.items() if old in sides.base}
+    origins = {new: old for old, new in sides.session_renames.items() if old in sides.base} | sides.temporary_paths
     edits: dict[str, list[_Edit]] = defaultdict(list)
     for path, steps in raw.items():
         origin = origins.get(path, path)
         place = sides.target_renames.get(path, path)
         if place in final:
-            edits[place] += _remove_copied_work(merger, path, steps, commits, sides.base[origin], origin)
+            edits[place] += _remove_copied_work(merger, path, steps, commits, sides, origin)
     return defaultdict(list, {path: sorted(steps, key=lambda edit: edit.position) for path, steps in edits.items()})
 
 
 def _remove_copied_work(
-    merger: VersionMerger, path: str, edits: list[_Edit], commits: CommitTrees, copied: FileEntry | None, origin: str
+    merger: VersionMerger, path: str, edits: list[_Edit], commits: CommitTrees, sides: StoredSides, origin: str
 ) -> list[_Edit]:
     """Undo in each version the uncommitted work that the session started with, unless the target has committed it."""
-    committed, start = commits.base.files.get(origin), commits.start.files.get(origin)
-    if copied == committed or merger.merge(path, committed, start, copied) == (start, True):
+    if not has_copied_work(merger, commits, sides, origin):
         return edits
+    copied = sides.base[origin]
+    committed = sides.committed[origin]
     cleaned = []
     for edit in edits:
         old, new = (

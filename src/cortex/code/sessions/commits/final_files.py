@@ -1,6 +1,6 @@
 """The files of the last commit: the result of a merge, without the target's uncommitted work."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from cortex.code.merge.worktree.drafts import read_shareable
@@ -10,7 +10,7 @@ from cortex.code.sessions.commits.versions import VersionMerger
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import LINK, FileEntry, compare_files, name_some
+from cortex.code.trees.model import LINK, FileEntry, PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.errors import Conflict
 
@@ -27,6 +27,8 @@ class StoredSides(NamedTuple):
     """The files that a merge concerns, as git would store them. The renames map old paths to new ones."""
 
     base: Entries
+    # The base without the uncommitted work in it.
+    committed: Entries
     # The base with the session's edits that the target already got.
     shared: Entries
     session: Entries
@@ -34,6 +36,8 @@ class StoredSides(NamedTuple):
     result: Entries
     session_renames: dict[str, str]
     target_renames: dict[str, str]
+    # The paths that files with uncommitted work have only in some of the session's commits, mapped to the base's.
+    temporary_paths: dict[str, str]
 
 
 def store_sides(
@@ -41,18 +45,22 @@ def store_sides(
     plan: MergePlan,
     checkout: DiskTree,
     commits: CommitTrees,
-    more: Collection[str],
+    committed: Tree,
+    history: Sequence[PathChange],
     opaque: Collection[str],
 ) -> StoredSides:
-    """Convert the files that the session or the merge changes, and those in `more`, except the `opaque` ones."""
+    """Convert the files that the session or the merge changes, and those in `history`, except the `opaque` ones."""
     base, start = plan.trees.base, commits.start
     own = compare_files(base.files, plan.offered.files)
-    paths = {*more, *(change.path for change in (*own, *plan.changes)), *_list_newly_tracked(plan, start)}
+    paths = {change.path for change in (*history, *own, *plan.changes)}
+    temporary_paths = _find_temporary_paths(plan, committed, history)
+    paths.update(temporary_paths.values(), _list_newly_tracked(plan, start))
     shared = plan.base
     edited = compare_files(shared.files, plan.offered.files)
     is_any_gone = any(change.old and change.path not in start.files for change in edited)
     target_renames = find_renames(shared, start, compare_files(shared.files, start.files)) if is_any_gone else {}
     paths.update(change.path for change in edited)
+    paths.update(change.path for change in compare_files(commits.base.files, committed.files))
     paths.update(new for old, new in target_renames.items() if old in paths)
     paths.difference_update(opaque)
     attribute_files = [change.path for change in plan.changes if change.path.endswith(".gitattributes")]
@@ -68,13 +76,29 @@ def store_sides(
     advanced = [path for path in paths if plan.base.files.get(path) != base.files.get(path)]
     return StoredSides(
         base=stored_base,
+        committed=merger.store(committed, paths, commits),
         shared=stored_base | merger.store(plan.base, advanced, commits),
         session=offered,
         target=target,
         result=result,
         session_renames=find_renames(base, plan.offered, own),
         target_renames=target_renames,
+        temporary_paths={path: origin for path, origin in temporary_paths.items() if origin in paths},
     )
+
+
+def _find_temporary_paths(plan: MergePlan, committed: Tree, history: Sequence[PathChange]) -> dict[str, str]:
+    """Find the moves and copies of files with uncommitted work that the session's last state no longer shows."""
+    base = plan.trees.base
+    copied = [PathChange(one.path, one.new, None) for one in compare_files(committed.files, base.files) if one.new]
+    origins: dict[str, str] = {}
+    for change in history:
+        if not copied or change.old or change.path in base.files or change.path in plan.offered.files:
+            continue
+        version = Tree("", "", "virtual", base.read_blob)
+        version.apply([change])
+        origins.update((new, old) for old, new in find_renames(base, version, [*copied, change]).items())
+    return origins
 
 
 def _take_committed_modes(entries: dict[str, FileEntry | None], commits: CommitTrees) -> dict[str, FileEntry | None]:

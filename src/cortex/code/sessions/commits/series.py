@@ -8,9 +8,9 @@ from cortex.base.quoting import quote
 from cortex.code.merge.auto_resolved import describe_edits
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.drafts import read_available, read_entry
-from cortex.code.sessions import own_commits
+from cortex.code.sessions import own_commits, sides
 from cortex.code.sessions.commits import rebasing
-from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits
+from cortex.code.sessions.commits.drafting import DraftCommit, draft_commits, has_copied_work
 from cortex.code.sessions.commits.final_files import CommitTrees, compute_final_files, make_entangled_error, store_sides
 from cortex.code.sessions.commits.picking import open_picker
 from cortex.code.sessions.commits.rebasing import Rebase, Replay
@@ -41,6 +41,8 @@ class Series(NamedTuple):
     auto_resolved: list[AutoResolution]
     # True if a commit is left out because an earlier merge or flush wrote its changes without committing them.
     is_incomplete: bool
+    # The files of the base that have the user's uncommitted work, each with its path in the session.
+    copied: dict[str, str]
 
     @property
     def final(self) -> Entries:
@@ -69,11 +71,13 @@ class SeriesDrafter:
         self._log.require_complete()
         self._own = [one for one in self._log.own if not one.is_copied]
         changes = [change for commit in self._log.plain for change in commit.changes]
-        self._touched = {change.path for commit in self._log.own for change in commit.changes}
+        history = [change for commit in self._log.own for change in commit.changes]
+        self._touched = {change.path for change in history}
         # Only git can deliver these paths, since a plan has no content for them.
         self._opaque = plan.passed.opaque | {one.path for one in changes if has_submodule(one.old, one.new)}
         self._refuse_unreadable()
-        self._stored = store_sides(merger, plan, checkout, self._commits, self._touched, self._opaque)
+        self._committed = sides.open_committed_base(workspace, plan.session, base)
+        self._stored = store_sides(merger, plan, checkout, self._commits, self._committed, history, self._opaque)
         self._planned = compute_final_files(merger, plan, self._stored, self._commits.start, undecided)
         # Separating a file from the target's uncommitted work can take a resolution that the plan did not need.
         self._separated = {one.path: one for one in merger.auto_resolved}
@@ -152,7 +156,7 @@ class SeriesDrafter:
         base = self._plan.trees.base
         names = (passed.large | passed.untracked) & _list_final(drafts).keys()
         stored = self._merger.store(base, names & base.files.keys(), self._commits)
-        copied = {path for path, entry in stored.items() if entry != self._commits.base.files.get(path)}
+        copied = {path for path, entry in stored.items() if entry != self._committed.files.get(path)}
         if entangled := sorted(path for path in copied & passed.large if read_available(base, path) is not None):
             raise make_entangled_error(entangled, "uncommitted")
         for path in passed.untracked:
@@ -189,7 +193,7 @@ class SeriesDrafter:
             return True
         if path not in self._planned:
             return False
-        return self._stored.base[path] != self._commits.base.files.get(path)
+        return path in self._stored.temporary_paths or self._stored.base[path] != self._stored.committed[path]
 
     def _list_transient(self) -> set[str]:
         """Return the files that end up unchanged, but may have the user's work in the commits in between."""
@@ -275,7 +279,12 @@ class SeriesDrafter:
             notes.append(f"Git could not replay every commit, so Cortex merged the last versions of {name_some(rest)}.")
         earlier = session_rows.list_merges(self._workspace.work_db, self._plan.session)
         is_incomplete = bool(dropped) and any(not one.commit for one in earlier)
-        return Series(start, kept, self._planned, notes, list(resolved.values()), is_incomplete)
+        return Series(start, kept, self._planned, notes, list(resolved.values()), is_incomplete, self._list_copied())
+
+    def _list_copied(self) -> dict[str, str]:
+        stored = self._stored
+        copied = (path for path in stored.base if has_copied_work(self._merger, self._commits, stored, path))
+        return {path: stored.session_renames.get(path, path) for path in copied}
 
     def _describe_resolution(self, path: str, last: FileEntry | None) -> AutoResolution | None:
         """Name the lines that Cortex merged in the last version of a file. Return None if it has no changed text."""

@@ -1,0 +1,125 @@
+"""Commits that picked up a copy of the user's uncommitted work, and are then amended, reverted or merged again."""
+
+import pytest
+from tests.code.sessions.history_shop import commit, name_user
+from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start
+from tests.repositories import Repository
+
+from cortex.code.sessions.jobs import ListSessions, StartSession, UpdateSession
+
+MINE = f"{NOTES}hidden\n"
+
+
+@pytest.fixture
+def task(shop: Repository, request: pytest.FixtureRequest) -> Repository:
+    """A session that has delivered two commits. The second adds a line to the file that the user is editing."""
+    is_adopted = getattr(request, "param", "") == "adopted"
+    name_user(shop).write({"notes.txt": MINE})
+    task = shop.add_worktree("task") if is_adopted else start(shop)
+    if is_adopted:
+        task.ask(StartSession(name="task", adopt=True))
+        task.ask(UpdateSession(session="task"))
+    task.write({"a.txt": "a\n"}).git("add", "a.txt")
+    task.git("commit", "-qm", "Feature")
+    commit(task, "Debug", {"notes.txt": f"DEBUG\n{MINE}"})
+    assert merge(shop, commit=True, keep_open=not is_adopted).merged
+    if is_adopted:
+        task.ask(StartSession(name="task", adopt=True))
+    return task
+
+
+@pytest.mark.parametrize("task", ["folder", "adopted"], indirect=True)
+def test_revert_does_not_remove_the_work_of_the_user(shop: Repository, task: Repository) -> None:
+    task.git("revert", "--no-edit", "HEAD")
+    assert list_conflicts(merge(shop, commit=True)) == [("notes.txt", "discarded")]
+
+    assert merge(shop, commit=True, strategy="ours").merged
+
+    assert read(shop, "notes.txt") == MINE
+
+
+def test_revert_is_not_taken_for_delivered_work(shop: Repository, task: Repository) -> None:
+    commit(task, "Other", {"b.txt": "b\n"})
+    merge(shop, commit=True, keep_open=True)
+    task.git("revert", "--no-edit", "HEAD~")
+    assert shop.ask(ListSessions()).done == []
+
+    assert merge(shop, commit=True, strategy="ours").merged
+
+    assert read(shop, "notes.txt") == MINE
+
+
+@pytest.mark.parametrize("way", ["keep", "discard", "update"])
+def test_amend_does_not_commit_the_work_of_the_user(shop: Repository, task: Repository, way: str) -> None:
+    task.write({"notes.txt": f"DEBUG\n{MINE}".replace("number 4", "four")}).git("commit", "-qa", "--amend", "--no-edit")
+    if way != "keep":
+        shop.git("checkout", "notes.txt")
+    if way == "update":
+        shop.ask(UpdateSession(session="task"))
+
+    assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert "four" in shop.git("show", "HEAD:notes.txt")
+
+
+@pytest.mark.parametrize("updates", [False, True])
+def test_revert_of_a_revert_does_not_commit_the_work_of_the_user(
+    shop: Repository, task: Repository, updates: bool
+) -> None:
+    commit(task, "Undo", {"notes.txt": NOTES})
+    commit(task, "Redo", {"notes.txt": f"TRACE\n{MINE}"})
+    if updates:
+        shop.git("checkout", "notes.txt")
+        shop.ask(UpdateSession(session="task"))
+
+    assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert shop.git("show", "HEAD:notes.txt") == f"TRACE\n{NOTES}".strip()
+
+
+def test_update_keeps_the_amendment_of_a_delivered_commit(shop: Repository) -> None:
+    task = start(name_user(shop).write({"draft.txt": "hidden\n"}))
+    commit(task, "Everything", {"notes.txt": f"DEBUG\n{NOTES}", "a.txt": "a\n"})
+    merge(shop, commit=True, keep_open=True)
+    task.write({"notes.txt": NOTES}).git("commit", "-qa", "--amend", "--no-edit")
+    shop.ask(UpdateSession(session="task"))
+
+    assert merge(shop, commit=True).merged
+
+    assert read(shop, "notes.txt") == NOTES
+    assert "hidden" not in shop.git("log", "-p")
+
+
+def test_work_of_the_user_stays_out_if_the_session_drops_and_restores_it(shop: Repository, task: Repository) -> None:
+    task.git("revert", "--no-edit", "HEAD")
+    merge(shop, commit=True, strategy="ours", keep_open=True)
+    task.git("revert", "--no-edit", "HEAD")
+
+    assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert read(shop, "notes.txt") == f"DEBUG\n{MINE}"
+
+
+def test_work_of_the_user_stays_out_of_a_file_that_moves_twice(shop: Repository) -> None:
+    task = start(name_user(shop).write({"notes.txt": MINE, "draft.txt": "hidden draft\n"}))
+    commit(task, "Move", {"notes.txt": None, "first.txt": MINE, "draft.bak": "hidden draft\n"})
+    commit(task, "Move again", {"first.txt": None, "second.txt": MINE, "draft.bak": None})
+
+    assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert shop.git("show", "HEAD~:first.txt") == NOTES.strip()
+    assert read(shop, "second.txt") == MINE
+
+
+def test_dropping_the_work_of_the_user_from_a_moved_file_is_a_conflict(shop: Repository) -> None:
+    commit(start(name_user(shop).write({"notes.txt": MINE})), "Move", {"notes.txt": None, "moved.txt": NOTES})
+    assert list_conflicts(merge(shop, commit=True)) == [("notes.txt", "discarded")]
+
+    assert merge(shop, commit=True, strategy="ours").merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert read(shop, "moved.txt") == MINE
