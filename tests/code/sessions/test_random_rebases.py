@@ -31,6 +31,9 @@ class History:
         self.own: list[str] = []
         # The commits of the target and of the session after the last merge.
         self.delivered: list[str] = []
+        # The lines that the session added or removed since the last merge. No two lines of a history are equal.
+        self.edited: set[str] = set()
+        self.removed_by_target: set[str] = set()
         commit(shop, "Set up", {f"{name}.txt": "".join(f"{name} {at}\n" for at in range(30)) for name in "abc"})
         self.commit_in_target()
         self.is_adopted = self.chance.random() < 0.6
@@ -39,10 +42,21 @@ class History:
     def play(self) -> None:
         if self.is_adopted:
             self.task.ask(StartSession(name="task", adopt=True))
+        self.edited = set()
         weights = {self.commit_in_session: 5, self.commit_in_target: 2, self.revert: 2, self.amend: 2, self.pick: 2}
         for step in self.chance.choices(list(weights), list(weights.values()), k=self.chance.randint(3, 7)):
             self.steps.append(step.__name__)
+            own = read_lines(self.task)
+            aimed = read_lines(self.shop)
             step()
+            self.edited |= own ^ read_lines(self.task)
+            if step == self.commit_in_target:
+                self.removed_by_target |= aimed - read_lines(self.shop)
+
+    def list_lost_edits(self, tree: str) -> set[str]:
+        """Return the lines that a tree has although the session removed them, and the reverse."""
+        lines = set(self.shop.git("grep", "-h", "", tree).splitlines())
+        return (lines ^ read_lines(self.task)) & self.edited - self.removed_by_target
 
     def edit(self, folder: Repository) -> None:
         mark = f"step{len(self.steps)}"
@@ -118,6 +132,10 @@ class History:
         return reason
 
 
+def read_lines(folder: Repository) -> set[str]:
+    return {line for file in folder.root.glob("*.txt") for line in file.read_text().splitlines()}
+
+
 def try_git(folder: Repository, command: str, *words: str) -> bool:
     done = subprocess.run(
         ["git", command, *words], cwd=folder.root, env=folder.home.environ, capture_output=True, check=False
@@ -128,7 +146,7 @@ def try_git(folder: Repository, command: str, *words: str) -> bool:
 
 
 def play_history(folder: Path, seed: int) -> str:
-    """Play up to two rounds in one worktree, and return `same`, `stopped`, or `no rebase` if git never succeeds."""
+    """Play up to two rounds in one worktree, and return `same`, `no rebase` if git never succeeds, or a kind of stop."""
     outcome = "no rebase"
     with CodeHome(folder / "home") as home:
         history = History(name_user(Repository(folder / "shop", home)), seed)
@@ -137,9 +155,10 @@ def play_history(folder: Path, seed: int) -> str:
             expected = history.rebase_with_git()
             if reason := history.deliver():
                 if expected:
-                    print(seed, reason, *history.steps)
-                    return "stopped"
+                    outcome = "git loses an edit" if history.list_lost_edits(expected) else "stopped"
+                    print(seed, outcome, reason, *history.steps)
                 break
+            assert not history.list_lost_edits("HEAD"), (seed, " ".join(history.steps))
             if expected:
                 assert history.shop.git("rev-parse", "HEAD^{tree}") == expected, (seed, " ".join(history.steps))
                 outcome = "same"

@@ -6,6 +6,7 @@ from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start
 from tests.repositories import Repository
 
 from cortex.code.sessions.jobs import ListSessions, StartSession, UpdateSession
+from cortex.errors import Conflict
 
 MINE = f"{NOTES}hidden\n"
 
@@ -79,16 +80,22 @@ def test_revert_of_a_revert_does_not_commit_the_work_of_the_user(
     assert shop.git("show", "HEAD:notes.txt") == f"TRACE\n{NOTES}".strip()
 
 
-def test_update_keeps_the_amendment_of_a_delivered_commit(shop: Repository) -> None:
+@pytest.mark.parametrize("updates", [False, True])
+def test_amendment_of_a_delivered_commit_is_never_dropped(shop: Repository, updates: bool) -> None:
     task = start(name_user(shop).write({"draft.txt": "hidden\n"}))
     commit(task, "Everything", {"notes.txt": f"DEBUG\n{NOTES}", "a.txt": "a\n"})
     merge(shop, commit=True, keep_open=True)
-    task.write({"notes.txt": NOTES}).git("commit", "-qa", "--amend", "--no-edit")
-    shop.ask(UpdateSession(session="task"))
+    task.write({"notes.txt": f"{NOTES}end\n"}).git("commit", "-qa", "--amend", "--no-edit")
 
-    assert merge(shop, commit=True).merged
+    if updates:
+        shop.ask(UpdateSession(session="task"))
+        merge(shop, commit=True)
+    else:
+        with pytest.raises(Conflict, match="another version"):
+            merge(shop, commit=True)
+        merge(shop, commit=True, strategy="theirs")
 
-    assert read(shop, "notes.txt") == NOTES
+    assert read(shop, "notes.txt") == f"{NOTES}end\n"
     assert "hidden" not in shop.git("log", "-p")
 
 

@@ -16,6 +16,7 @@ from cortex.code.sessions.commits.picking import open_picker
 from cortex.code.sessions.commits.rebasing import Rebase, Replay
 from cortex.code.sessions.commits.scratch_repository import Entries
 from cortex.code.sessions.commits.versions import VersionMerger
+from cortex.code.sessions.history import is_ancestor
 from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.submodules import has_submodule
@@ -181,11 +182,18 @@ class SeriesDrafter:
         """Return the files that differ from the plan because the replayed commits lack some of the session's work."""
         start = self._commits.start.files
         differing = {path for path, entry in self._planned.items() if entry != by_git.get(path, start.get(path))}
-        if self._log.has_merges:
-            return differing
-        skipped = {change.path for one in self._log.own if one.is_copied for change in one.changes}
-        skipped.update(change.path for change in compare_files(self._plan.trees.base.files, self._plan.base.files))
-        return {path for path in differing if path in skipped or path not in by_git}
+        if differing and self._is_history_complete():
+            return differing - by_git.keys()
+        return differing
+
+    def _is_history_complete(self) -> bool:
+        """Check whether the replayed commits lead from the plan's base to the session's last commit."""
+        if self._log.has_merges or self._own != self._log.own:
+            return False
+        if self._plan.base.revision != self._plan.trees.base.revision:
+            return False
+        _, base, tip = self._commits
+        return is_ancestor(self._workspace.trees.git, base.head.commit, tip.head.commit)
 
     def _is_guarded(self, path: str) -> bool:
         """Check whether the session's versions of a file may contain something that must not be committed."""
