@@ -165,7 +165,7 @@ def play_history(folder: Path, seed: int) -> str:
     return outcome
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", [*range(6), 9141, 9191])
 def test_commits_give_the_tree_of_git_rebase(tmp_path: Path, seed: int) -> None:
     assert play_history(tmp_path, seed) != "stopped"
 
@@ -178,4 +178,5 @@ def test_many_histories_give_the_tree_of_git_rebase_or_stop(tmp_path: Path) -> N
         outcomes[play_history(tmp_path / str(seed), seed)] += 1
         shutil.rmtree(tmp_path / str(seed), ignore_errors=True)
     print(dict(outcomes))
+    # If git's tree loses an edit, neither that tree nor another may be delivered. The limit applies to the rest.
     assert outcomes["stopped"] <= STOPPED_SHARE_MAX * (outcomes["same"] + outcomes["stopped"])

@@ -6,6 +6,7 @@ from typing import NamedTuple
 import msgspec
 
 from cortex.code.merge.results import LineSpan
+from cortex.code.merge.worktree.drafts import make_tree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.trees.model import FileEntry, PathChange
@@ -84,9 +85,7 @@ def advance_base(workspace: Workspace, session: CodeSession, trees: sides.Sessio
         for change in sides.list_changes(workspace, base, target)
         if change.path in marks and change.old == started.files.get(change.path)
     ]
-    written = Tree("", "", "virtual", workspace.trees.read_blob)
-    written.apply(changes)
-    return sides.build_side(base, written, changes)
+    return sides.build_side(base, make_tree(base, *changes), changes)
 
 
 def clear_marks(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> None:

@@ -12,6 +12,7 @@ from cortex.code.sessions.history import (
     Delivery,
     WorkLine,
     find_shared_commit,
+    is_ancestor,
     list_commits,
     list_local_commits,
     read_reflog,
@@ -153,7 +154,8 @@ def _list_undelivered(git: Git, tip: str, aimed: str, pulled: Sequence[str], del
     if not repeated:
         return commits
     copied = {one.id for one in list_missing(git, tip, aimed, [*excluded, delivery.copy]) if one.is_copied}
-    copied.update(find_twins(git, repeated, tip, aimed))
+    if not is_ancestor(git, delivery.original, tip):  # the session has rewritten delivered commits
+        copied.update(find_twins(git, repeated, tip, aimed))
     return [one._replace(is_copied=one.id in copied) for one in commits]
 
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from cortex.base import times
 from cortex.code.merge.versions import Three
-from cortex.code.merge.worktree.drafts import DraftTree, read_available, read_entry
+from cortex.code.merge.worktree.drafts import DraftTree, make_tree, read_available, read_entry
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
 from cortex.code.sessions import own_commits, sides
@@ -64,17 +64,19 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
     for commit in log.own:
         if commit.id in twins and not commit.is_copied:
             shared.altered.extend(_list_altered(tree, target, commit, twins[commit.id]))
-    renames = _find_target_renames(base, target, log.plain)
+    renames = _find_target_renames(trees, log.plain, [one for each in amended.values() for one in each])
     picked.update(one.id for each in amended.values() for one in each if is_ancestor(git, one.id, aimed))
     own = {commit.id for commit in log.own}
     for commit in log.plain:
         versions = amended.get(commit.id, []) + [commit] * (commit.id in own)
         for version in versions:
             for change in filter(_is_file, version.changes):
-                is_in_target = target.files.get(change.path) != base.files.get(change.path)
                 moved = PathChange(renames.get(change.path, change.path), change.old, change.new)
-                is_undone = is_in_target and has_edit(target, moved) and not has_edit(tree, change)
-                if is_undone or version.id in picked:
+                is_in_target = target.files.get(moved.path) != base.files.get(moved.path) and has_edit(target, moved)
+                is_undone = is_in_target and not has_edit(tree, change)
+                # Without a new file in the base, any later edit would look like a rival file of the same name.
+                is_new_in_both = is_in_target and change.old is None and commit.id in amended
+                if is_undone or is_new_in_both or version.id in picked:
                     shared.edits.append((change, is_undone))
     if undone := sorted({change.path for change, is_undone in shared.edits if is_undone}):
         shared.warnings.append(
@@ -115,7 +117,7 @@ def add_returned_work(
     for change in workspace.changes(target):
         if change.path not in kept or (change.new and read_entry(base, change.new) is None):
             continue
-        earlier = (_make_tree(workspace, version) for version in versions if version.path == change.path)
+        earlier = (make_tree(base, version) for version in versions if version.path == change.path)
         if any(has_edit(one, change) for one in (tree, *earlier)):
             _apply_edit(workspace, completed, change)
     return completed
@@ -180,11 +182,24 @@ def _list_altered(tree: Tree, target: Tree, commit: OwnCommit, twin: OwnCommit) 
     return [one for one in twin.changes if one.path in undone and has_edit(target, one) and not has_edit(tree, one)]
 
 
-def _find_target_renames(base: Tree, target: Tree, commits: list[OwnCommit]) -> dict[str, str]:
+def _find_target_renames(
+    trees: sides.SessionSides, commits: list[OwnCommit], amended: list[OwnCommit]
+) -> dict[str, str]:
+    """Find the target's renames of the base's files, and of those that a commit added before it was amended."""
+    base, tree, target = trees
+    assert target is not None
     edited = {change.path for commit in commits for change in commit.changes}
-    if all(path in target.files or path not in base.files for path in edited):
+    if not amended and all(path in target.files or path not in base.files for path in edited):
         return {}
-    return find_renames(base, target, compare_files(base.files, target.files))
+    changes = compare_files(base.files, target.files)
+    renames = find_renames(base, target, changes)
+    known = {*tree.files, *renames.values()}
+    unexplained = [one for one in changes if one.old is None and one.path not in known]
+    for commit in amended:
+        added = [one for one in filter(_is_file, commit.changes) if one.old is None and one.path not in target.files]
+        removed = [PathChange(one.path, one.new, None) for one in added]
+        renames = find_renames(make_tree(base, *added), target, removed + unexplained) | renames
+    return renames
 
 
 def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bool:
@@ -193,7 +208,7 @@ def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bo
         return True
     entry = tree.files.get(change.path)
     if entry == change.old:
-        tree.take_files(_make_tree(workspace, change), [change.path])
+        tree.take_files(make_tree(tree, change), [change.path])
         return True
     old, current, new = _read_versions(tree, change)
     if old is None or current is None or new is None or change.new is None:
@@ -207,12 +222,6 @@ def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bo
     if merged is not None:
         tree.replace_content(change.path, merged, workspace.trees.algorithm)
     return merged is not None
-
-
-def _make_tree(workspace: Workspace, change: PathChange) -> Tree:
-    tree = Tree("", "", "virtual", workspace.trees.read_blob)
-    tree.apply([change])
-    return tree
 
 
 def _read_versions(tree: Tree, change: PathChange) -> Three[bytes | None]:

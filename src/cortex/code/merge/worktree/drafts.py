@@ -42,6 +42,13 @@ class DraftTree(Tree):
         self.put_file(path, FileEntry(hash_blob(content, algorithm), self.files[path].mode), lambda: content)
 
 
+def make_tree(source: Tree, *changes: PathChange) -> Tree:
+    """Return a tree with only the new versions of these changes, which reads stored content as `source` does."""
+    tree = Tree("", "", "virtual", source.read_blob)
+    tree.apply(changes)
+    return tree
+
+
 def read_available(tree: Tree, path: str | None) -> bytes | None:
     """Return a file's content, or None if the file is missing, too large or no longer stored."""
     try:

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from cortex.code.merge.worktree.drafts import read_shareable
+from cortex.code.merge.worktree.drafts import make_tree, read_shareable
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.sessions.commits.scratch_repository import Entries
 from cortex.code.sessions.commits.versions import VersionMerger
@@ -95,8 +95,7 @@ def _find_temporary_paths(plan: MergePlan, committed: Tree, history: Sequence[Pa
     for change in history:
         if not copied or change.old or change.path in base.files or change.path in plan.offered.files:
             continue
-        version = Tree("", "", "virtual", base.read_blob)
-        version.apply([change])
+        version = make_tree(base, change)
         origins.update((new, old) for old, new in find_renames(base, version, [*copied, change]).items())
     return origins
 
