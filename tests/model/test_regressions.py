@@ -7,6 +7,23 @@ from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "a shared edited entry is not doubled when only the hub still has it": """
+        start(sources=('diary',), has_hub=True); back_up(); edit_entry(); share_private()
+        restore_deleted_database()
+    """,
+    "a shared new entry is not doubled when only the hub still has it": """
+        start(sources=('diary',), has_hub=True); back_up(); add_entry(); share_private()
+        restore_deleted_database()
+    """,
+    "a retracted edit stays out although the table of projects is damaged": """
+        start(sources=('table',)); back_up(); edit_entry(); retract(); restore_damaged_database(table=35)
+    """,
+    "a partly retracted entry whose correction was overruled ends with its file": """
+        start(sources=('notes',)); retract(); edit_entry(); revise(); edit_entry(); delete_entry()
+    """,
+    "an edit under a new remote keeps its history after a restore": """
+        start(sources=('handbook', 'team')); back_up(); edit_entry(pick=3); restore(); forget()
+    """,
     "a share is recognized although its file had vanished briefly": """
         start(sources=('tracked', 'diary'), has_hub=True); back_up(); remove_file_briefly(pick=1)
         share_private(pick=8); restore_deleted_database(pick=5)

@@ -175,8 +175,7 @@ class CarryOver:
                 self._keep_dismissed_entry(tx, fact_id)
             for fact in self._unrecorded_shares:
                 self._record_share(tx, fact)
-        if self._side is self._later.shared:
-            self._record_undone_shares(tx)
+        self._record_undone_shares(tx)
 
     def _repeat_renames(self, tx: Tx) -> None:
         """Repeat renames, but not a merge of two projects, which only a restore can undo."""
@@ -211,8 +210,12 @@ class CarryOver:
         later = self._later
         if self._side.current is not None:
             undone_shares.copy_records(self._side.current, tx)
-        for private_id in later.unshared:
-            if later.private.is_restored and later.private.survives(private_id):
+        if self._side is later.private:
+            if self._side.current is not None:
+                undone_shares.set_marks_aside(self._side.current, tx, later.unshared)
+            return
+        if later.private.is_restored:
+            for private_id in later.unshared:
                 undone_shares.record_undone_share(tx, private_id, later.shares[private_id], times.now())
         for private_id, shared_id in later.map_undone_replacements().items():
             undone_shares.record_undone_replacement(tx, private_id, shared_id, times.now())
@@ -243,7 +246,8 @@ class CarryOver:
         unknown = []
         if side.is_unreadable:
             unknown.append("facts were forgotten")
-        if "transactions" in side.lost and ("revision" in side.lost or query_value(self._tx, _NEWER_RETRACTION)):
+        lacks_details = side.lost & {"transactions", "project"}
+        if lacks_details and ("revision" in side.lost or query_value(self._tx, _NEWER_RETRACTION)):
             unknown.append("facts were retracted")
         elif "revision" in side.lost and query_value(self._tx, _LATER_REVISION):
             unknown.append("revised facts were ended")
@@ -363,10 +367,7 @@ class CarryOver:
         """Record a share under a new, erased private id. Otherwise the next import would store its entry again."""
         private_id = ids.uuid7(times.to_micros(times.now()))
         project = self._former_projects.get(shared.project, shared.project)
-        tx.execute(facts.INSERT_FACT, (private_id, projects.find_or_create(tx, project)))
-        self._record_change(tx, partial(facts.erase, fact_id=private_id))
-        erasure.mark_scrubbed(tx, [private_id], times.now())
-        link = partial(histories.record_share, private_id=private_id, shared_id=shared.id, project=project)
+        link = partial(undone_shares.record_lost_share, private_id=private_id, shared_id=shared.id, project=project)
         self._record_change(tx, link)
         key = NodeKey(self._settings.node_key_path)
         forgotten_lines.mark_shared_entries(tx, key, [(private_id, _build_revision(shared))])

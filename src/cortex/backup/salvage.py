@@ -54,8 +54,19 @@ def salvage_database(staging: Staging, snapshot: Path, name: Path) -> Salvaged:
                 target.execute(f"DROP TRIGGER {trigger}")
             tables = [table for table in _list_objects(target, "table") if not table.startswith(_DERIVED)]
             lost = frozenset(table for table in tables if not _copy_table(source, target, table))
+            if "project" in lost and _copy_project_names(source, target):
+                lost -= {"project"}
         starts = _read_starts(source) if "revision" in lost else frozenset()
     return Salvaged(path, is_intact=False, lost=lost, starts=starts)
+
+
+def _copy_project_names(source: Tx, target: Tx) -> bool:
+    """Read the projects from the index of their names, and return whether that worked. No fact is readable without."""
+    with suppress(*DAMAGE):
+        rows = source.execute("SELECT id, name FROM project INDEXED BY sqlite_autoindex_project_1 ORDER BY name")
+        target.executemany("INSERT OR IGNORE INTO project (id, name) VALUES (?, ?)", rows)
+        return True
+    return False
 
 
 def _read_starts(source: Tx) -> frozenset[str]:

@@ -35,11 +35,13 @@ class Outcome(NamedTuple):
 
     It `overrules` a person if the file changed the very words that they corrected. The source must then ask in the
     review, by putting the number of the revision with the person's text under `OVERRULES_KEY` in the next one's `meta`.
+    It `is_files_own` if nothing of a correction is left in the text, which may still lack retracted sentences.
     """
 
     action: Action
     text: str = ""
     overrules: bool = False
+    is_files_own: bool = False
 
 
 def decide(statement: Statement | None, entry: str | None, *, has_moved: bool = False) -> Outcome:
@@ -79,8 +81,10 @@ def _decide_edit(statement: Statement, entry: str) -> Outcome:
         retracted |= sentences.collect(statement.last_read) | sentences.collect(statement.text)
     elif statement.text != statement.last_read:
         text, overrules = sentences.merge(statement.last_read, statement.text, entry, is_record=statement.is_record)
+    uncorrected = entry
     if retracted:
         text = sentences.remove(text, retracted)
+        uncorrected = sentences.remove(entry, retracted)
     if text != entry and not sentences.collect(text):
         return Outcome("hold")
-    return Outcome("continue", text, overrules and statement.decision == "corrected")
+    return Outcome("continue", text, overrules and statement.decision == "corrected", text == uncorrected)

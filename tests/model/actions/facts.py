@@ -55,6 +55,8 @@ def replace(world: World, old: Statement, *, is_private: bool) -> None:
     new.replaced_id = old.id
     new.replaces_private = old.state.is_private
     old.change(status="replaced")
+    if old.replaces and new.state.is_private and not old.state.is_private:
+        world.decisions += 1  # only the shared database knows where this chain of replacements began
 
 
 @action(current(lambda each: not each.state.is_pinned), weight=6)

@@ -190,12 +190,13 @@ class _ChangedFiles:
         reports |= {file.name: report_skipped(file.path, _NESTED) for file in changed if file.name in nested}
         changed = [file for file in changed if file.name not in nested]
         if changed:
-            new = {self._view.show(file.shown) for file in changed if file.name not in self._run.state.files}
+            paths = {self._view.show(file.shown) for file in changed}
             # A moved file continues its history only if its former document has ended.
             # A file also gets a new name at the same path, when its repository gets another remote.
             # One that changes database ends later, when its pins and retractions have been carried over.
-            new -= {one.path for one in self._run.state.files.values() if bool(one.is_private) != self._request.private}
-            await self._end_gone(lambda path: path in new or self._is_missing(Path(path)))
+            known = self._run.state.files.values()
+            paths -= {one.path for one in known if bool(one.is_private) != self._request.private}
+            await self._end_gone(lambda path: path in paths or self._is_missing(Path(path)))
         for start in range(0, len(changed), _STEP_FILES):
             if not self._run.may_continue():
                 break

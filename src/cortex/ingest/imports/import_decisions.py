@@ -337,8 +337,9 @@ class EntryJudge:
         label, body = statements.split_label(to_part(new))
         if outcome.text != body:
             has_label = earlier.fact.content.startswith(statements.split_label(to_part(earlier.entry))[0].rstrip())
-            last = structs.replace(last, content=(label if has_label or earlier.dismissal else "") + outcome.text)
-            if earlier.decision == "corrected":
+            needs_label = has_label or earlier.dismissal or outcome.is_files_own
+            last = structs.replace(last, content=(label if needs_label else "") + outcome.text)
+            if earlier.decision == "corrected" and not outcome.is_files_own:
                 notices.append("was revised here, and keeps the revised text")
             else:
                 last = _add_to_meta(last, HELD_BACK_KEY, 1)

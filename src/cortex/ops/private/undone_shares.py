@@ -4,20 +4,76 @@ A restore cannot know whether that node will ever sync again, so it brings back 
 delivers the shared fact, the share is completed a second time. So is the replacement of a private fact by a shared one.
 """
 
+from collections import defaultdict
+from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 
 from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
-from cortex.memory import histories, lookup, replacements
+from cortex.ledger.chain import LogAppender
+from cortex.memory import captured, erasure, histories, import_marks, lookup, projects, replacements
+from cortex.memory.changes import facts
+from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
+from cortex.ops.journal import Command
 from cortex.ops.node_state import hub_state
+from cortex.ops.operation import Order
 
 _PREFIX = "undone "
 _RECORDS = f"SELECT name, value FROM hub_state WHERE name GLOB '{_PREFIX}*'"
+_MARKS = f"{_PREFIX}marks "
+_PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
+_STORED_SINCE = (
+    f"SELECT r.fact_id, {import_marks.COLUMNS} FROM revision AS r WHERE r.project_id = ? AND r.recorded_at > ?"
+    " AND r.retired_at IS NULL AND r.valid_until IS NULL"
+)
+
+
+class ShareCompleted(Command[None], frozen=True, kw_only=True, tag="share_completed"):
+    """The command that puts back the marks of a shared entry, so that no import stores it privately again."""
+
+    order: ClassVar[Order] = "local"
+
+    private_id: str
+    shared_id: str
+    project: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        is_lost = query_value(tx, _PROJECT, (self.private_id,)) is None
+        if is_lost:
+            record_lost_share(tx, log, self.private_id, self.shared_id, self.project)
+        if is_lost or histories.find_shared_id(tx, self.private_id) is not None:
+            rows = [(mark, self.private_id) for mark in _read_marks(tx, self.private_id)]
+            tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", rows)
+        hub_state.delete_value(tx, _MARKS + self.private_id)
+
+
+def record_lost_share(tx: Tx, log: LogAppender, private_id: str, shared_id: str, project: str) -> None:
+    """Record the share of a private fact that the restored database never had."""
+    tx.execute(facts.INSERT_FACT, (private_id, projects.find_or_create(tx, project)))
+    facts.erase(tx, log, private_id)
+    erasure.mark_scrubbed(tx, [private_id], log.ts)
+    histories.record_share(tx, log, private_id, shared_id, project)
+
+
+def set_marks_aside(replaced: Tx, restored: Tx, private_ids: Collection[str]) -> None:
+    """Keep the marks that identify the entries of undone shares. They hold nothing back while they are set aside."""
+    marks = defaultdict(list)
+    rows: Any = replaced.execute("SELECT mark, fact_id FROM forgotten_part")
+    for mark, fact_id in rows:
+        if fact_id in private_ids:
+            marks[fact_id].append(mark.hex())
+    for fact_id, own in marks.items():
+        hub_state.write_value(restored, _MARKS + fact_id, " ".join(own))
+
+
+def _read_marks(tx: Tx, private_id: str) -> set[bytes]:
+    stored = hub_state.read_value(tx, _MARKS + private_id) or ""
+    return {bytes.fromhex(mark) for mark in stored.split()}
 
 
 def record_undone_share(tx: Tx, private_id: str, shared_id: str, at: str) -> None:
@@ -56,9 +112,34 @@ async def _complete_share(ctx: Context, private_id: str, shared_id: str, at: str
         await erase.erase_remaining(ctx, [shared_id])
         await erase.scrub_erased(ctx)
         return
-    fact = await private.database.read(partial(lookup.get_current, fact_id=private_id))
-    if fact.recorded_at <= at:  # A revision since the restore was never shared, so it must stay.
+    with suppress(Conflict, NotFound):  # Its file has been read again, or the backup did not have it.
+        fact = await private.database.read(partial(lookup.get_current, fact_id=private_id))
+        if fact.recorded_at <= at:  # A revision since the restore was never shared, so it must stay.
+            await erase_private(private, fact, shared_id)
+    marks = await private.database.read(partial(_read_marks, private_id=private_id))
+    secret = import_marks.derive_secret(private.node_key)
+    if not marks or secret is None:
+        return
+    project = str(await ctx.database.read(lambda tx: query_value(tx, _PROJECT, (shared_id,))))
+    for fact in await private.database.read(lambda tx: _list_imported_again(tx, project, at, secret, marks)):
         await erase_private(private, fact, shared_id)
+    await private.journal.commit(
+        ShareCompleted(
+            actor=ctx.caller.actor, at=ctx.now(), private_id=private_id, shared_id=shared_id, project=project
+        )
+    )
+
+
+def _list_imported_again(tx: Tx, project: str, since: str, secret: bytes, marks: set[bytes]) -> list[Fact]:
+    """List the facts that were made of a shared entry while its marks were set aside."""
+    rows: Any = tx.execute(_STORED_SINCE, (projects.find_number(tx, project), since)).fetchall()
+    copies = []
+    for fact_id, *columns in rows:
+        part = import_marks.FilePart(*columns)
+        is_from_file = part.is_section or import_marks.list_files(part.meta) or captured.ORIGIN_KEY in (part.meta or "")
+        if is_from_file and not marks.isdisjoint(import_marks.compute_marks(secret, part)):
+            copies.append(lookup.get_current(tx, fact_id))
+    return copies
 
 
 async def _complete_replacement(ctx: Context, private_id: str, shared_id: str, at: str) -> None:
