@@ -7,6 +7,19 @@ from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "a corrected and retracted entry stays out although the ledger is damaged": """
+        start(sources=('notes',)); back_up(); revise(); retract(); restore_damaged_database(table='transactions')
+        edit_entry()
+    """,
+    "a restore warns if it cannot read the marks of an edited and forgotten team file": """
+        start(sources=('team',)); back_up(); edit_entry(); forget(); restore_damaged_database(table='forgotten_part')
+    """,
+    "a restore warns if it cannot read a retracted new entry": """
+        start(sources=('notes',)); back_up(); add_entry(); retract(); restore_damaged_database(table='revision')
+    """,
+    "a private replacement still applies although the table of revisions is damaged": """
+        start(sources=('notes',)); back_up(); replace(is_private=True); restore_damaged_database(table='revision')
+    """,
     "a shared edited entry is not doubled when only the hub still has it": """
         start(sources=('diary',), has_hub=True); back_up(); edit_entry(); share_private()
         restore_deleted_database()
@@ -16,7 +29,7 @@ SCRIPTS = {
         restore_deleted_database()
     """,
     "a retracted edit stays out although the table of projects is damaged": """
-        start(sources=('table',)); back_up(); edit_entry(); retract(); restore_damaged_database(table=35)
+        start(sources=('table',)); back_up(); edit_entry(); retract(); restore_damaged_database(table='project')
     """,
     "a partly retracted entry whose correction was overruled ends with its file": """
         start(sources=('notes',)); retract(); edit_entry(); revise(); edit_entry(); delete_entry()
@@ -216,3 +229,35 @@ def test_entry_shared_after_the_backup_stays_single_without_the_private_database
         world.sources[source].publish()
 
         assert before == list_facts(world.memory).keys()
+
+
+@pytest.mark.parametrize("change", ["add_entry()", "edit_entry()", "add_entry(); revise()"])
+def test_note_read_again_before_its_share_returns_stays_single(change: str) -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay(f"start(sources=('memory',), has_hub=True); back_up(); {change}; share_private()")
+        world = sequence.world
+        before = list_facts(world.memory).keys()
+        world.close_memory()
+        world.shared_db.unlink()
+
+        world.run_command("restore", world.backup.path)
+        world.sources["memory"].publish()
+        world.memory.sync_hub()
+
+        assert before == list_facts(world.memory).keys()
+
+
+def test_restore_keeps_a_forgotten_lesson_waiting_to_leave_its_episode() -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay("start(has_hub=True); end_session(has_lesson=True); share_private(); sync(); back_up()")
+        world = sequence.world
+        (lesson,) = (each for each in world.expected.statements if each.origin == "lesson")
+        world.close_memory()
+        world.colleague.forget(lesson.id)
+        world.expected.forget(lesson)
+        world.private_db.unlink()
+        world.run_command("hub", "sync", exit_codes=(3,))
+
+        world.run_command("restore", world.backup.path)
+
+        sync_and_check(world)

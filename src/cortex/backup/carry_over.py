@@ -64,6 +64,10 @@ _NEWER_RETRACTION = (
     "SELECT 1 FROM replaced.revision WHERE fact_id NOT IN (SELECT id FROM main.fact) GROUP BY fact_id"
     " HAVING count(retired_at) = count(*)"
 )
+_REVISED_AND_ERASED = f"{_LATER_REVISION} AND o.subject IN (SELECT id FROM replaced.fact WHERE erased_at IS NOT NULL)"
+_NEWER_RETRACTION_IN_LEDGER = (
+    "SELECT 1 FROM replaced.transactions WHERE kind = 'retract' AND subject NOT IN (SELECT id FROM main.fact)"
+)
 # A device that first synced after the backup still has the facts. `forget` and the next restore must know of it.
 _KEEP_DEVICES = (
     "INSERT OR IGNORE INTO main.hub_state SELECT name, '{}' FROM replaced.hub_state WHERE name GLOB 'device *'"
@@ -251,7 +255,9 @@ class CarryOver:
             unknown.append("facts were retracted")
         elif "revision" in side.lost and query_value(self._tx, _LATER_REVISION):
             unknown.append("revised facts were ended")
-        if "forgotten_part" in side.lost and not all(map(side.survives, self._erasures)):
+        elif "revision" in side.lost and query_value(self._tx, _NEWER_RETRACTION_IN_LEDGER):
+            unknown.append("new entries of files were retracted")
+        if "forgotten_part" in side.lost and not self._has_erased_texts():
             unknown.append("lines of imported files were forgotten")
         self.warnings += [
             f"cannot tell which {what} since the backup, because {self._settings.db} was damaged; they may be back"
@@ -262,6 +268,10 @@ class CarryOver:
                 f"restored {format_count(len(doubtful), 'fact')} that may have been forgotten instead of made"
                 " private; check `cortex list --project user` and `cortex episode list`"
             )
+
+    def _has_erased_texts(self) -> bool:
+        """Check whether the backup has every text that was forgotten since, so that its marks can be computed again."""
+        return all(map(self._side.survives, self._erasures)) and not query_value(self._tx, _REVISED_AND_ERASED)
 
     def _keep_other_halves(self, tx: Tx) -> Iterator[CarriedChange]:
         for fact_id in self._halves:
@@ -438,8 +448,8 @@ class CarryOver:
             entry = structs.replace(statement.fact, content=find_note_text(statement.fact, revisions))
         elif team.META_KEY in meta:
             entry = next(filter(team.matches_file, reversed(revisions)), None)
-        elif entry is None and fact_id in self._later.dismissed_shares:
-            entry = revisions[0]
+        elif "transactions" in self._side.lost:  # only the ledger tells a person's revisions from an import's
+            entry = lookup.read_history(current, fact_id)[0]
         return None if entry is None else structs.replace(entry, id=fact_id)
 
     def _adapt_copy(self, tx: Tx, fact: Fact) -> Fact:

@@ -305,10 +305,15 @@ class LaterChanges:
 
     def list_removals(self, side: Side) -> list[Removal]:
         """List the retractions and endings to repeat in a restored database."""
-        if side.current is None:
-            return self._list_privately_replaced() if side is self.shared else []
-        versions = (read_version(side.backup, one) for one in select_ids(side.backup, _CHANGED))
-        return [removal for old in versions if old and (removal := self._decide_removal(side, old))]
+        removals = {}
+        if side is self.shared and (side.current is None or "revision" in side.lost):
+            removals = {one.fact_id: one for one in self._list_privately_replaced()}
+        if side.current is not None:
+            for fact_id in select_ids(side.backup, _CHANGED):
+                old = read_version(side.backup, fact_id)
+                if old and (removal := self._decide_removal(side, old)):
+                    removals[fact_id] = removal
+        return list(removals.values())
 
     def _list_privately_replaced(self) -> list[Removal]:
         """List the endings that were lost with the shared database, but that a surviving private fact records."""

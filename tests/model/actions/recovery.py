@@ -150,25 +150,29 @@ def restore(world: World, *, reads_first: bool) -> None:
     _resume_work(world)
 
 
-def _destroy_root_page(database: Path, table: int) -> None:
+def _destroy_root_page(database: Path, table: int | str) -> str:
+    """Destroy the table with this position or name, and return its name."""
     with closing(apsw.Connection(str(database))) as connection:
         connection.pragma("wal_checkpoint", "TRUNCATE")
         size = connection.pragma("page_size")
-        query = "SELECT rootpage FROM sqlite_schema WHERE type = 'table' AND rootpage ORDER BY name"
-        pages = [page for (page,) in connection.execute(query)]
+        query = "SELECT name, rootpage FROM sqlite_schema WHERE type = 'table' AND rootpage ORDER BY name"
+        pages = dict(connection.execute(query))
     assert len(pages) <= TABLES_MAX
+    name = table if isinstance(table, str) else list(pages)[table % len(pages)]
     with database.open("r+b") as file:
-        file.seek((pages[table % len(pages)] - 1) * size)
+        file.seek((pages[name] - 1) * size)
         file.write(bytes(size))
+    return name
 
 
 @action(list_saved_databases, table=range(TABLES_MAX))
-def restore_damaged_database(world: World, database: Path, table: int) -> None:
+def restore_damaged_database(world: World, database: Path, table: int | str) -> None:
     """Restore over a destroyed table. Later removals may be lost only if the exit code says so."""
     _stop_work(world)
-    _destroy_root_page(database, table)
+    name = _destroy_root_page(database, table)
     code, _ = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
-    _resume_work(world, may_lack_decisions=code == 1)
+    is_private_lost = database == world.private_db and name == "revision"  # this table has the texts
+    _resume_work(world, may_lack_decisions=code == 1, is_private_lost=is_private_lost)
 
 
 @action(list_saved_databases)
