@@ -112,8 +112,13 @@ class History:
         folder = self.shop.root.parent / "rebased"
         self.shop.git("worktree", "add", "-q", "--detach", str(folder), self.task.git("rev-parse", "HEAD"))
         copy = Repository(folder, self.shop.home)
-        is_level = not self.delivered or try_git(copy, "rebase", "--onto", *self.delivered)
-        tree = copy.git("rev-parse", "HEAD^{tree}") if is_level and try_git(copy, "rebase", "main") else None
+        if self.delivered:
+            aimed, own = self.delivered
+            last = copy.git("merge-base", own, "HEAD")
+            # The new commits keep their patches on this merge commit, which the second rebase drops.
+            bridge = copy.git("commit-tree", "-m", "Delivered", "-p", aimed, "-p", f"{aimed}~", f"{last}^{{tree}}")
+            copy.git("rebase", "-q", "--onto", bridge, last)
+        tree = copy.git("rev-parse", "HEAD^{tree}") if try_git(copy, "rebase", "--force-rebase", "main") else None
         self.shop.git("worktree", "remove", "--force", str(folder))
         return tree
 
