@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.code.flush.drafts import REMOTE_WRITER, edit
+from tests.code.sessions.shop import merge, start
 from tests.kills import run_until_step
 from tests.repositories import Repository
 
@@ -88,3 +89,12 @@ def test_a_command_ends_when_cortex_is_killed(tmp_path: Path) -> None:
     os.set_blocking(reader, True)
     with os.fdopen(reader) as pipe:
         assert "" == pipe.read()
+
+
+def test_command_line_in_place_of_a_name_gets_a_usable_hint(shop: Repository) -> None:
+    start(shop).write({"notes.txt": "two\n"})
+
+    with pytest.raises(NotFound) as refused:
+        merge(shop, check_with="pytest -q")
+
+    assert "cortex command set NAME 'pytest -q'" in refused.value.hint

@@ -1,6 +1,7 @@
 """Workspace commands and their results. Commands come only from the workspace database, never a repository."""
 
 import os
+import shlex
 import threading
 import time
 from collections.abc import Mapping, Sequence
@@ -67,7 +68,10 @@ def get_command(db: Tx, caller: JobCaller, name: str) -> WorkspaceCommand:
     """Return a command if the caller may run it. Raises NotFound and Forbidden."""
     command = next((command for command in list_commands(db) if command.name == name), None)
     if command is None:
-        raise NotFound(f"the workspace has no command {name}", f"set it with `cortex command set {name} COMMAND`")
+        hint = f"set it with `cortex command set {name} COMMAND`"
+        if " " in name:
+            hint = f"name it with `cortex command set NAME {shlex.quote(name)}`, then pass that name"
+        raise NotFound(f"the workspace has no command {name}", hint)
     # Tests and build scripts are files in the tree. A caller who can edit them and run the command can run any code.
     if caller.folder is None and not (caller.may_register or command.allow_remote):
         raise Forbidden(f"only an admin may run {name} over the network", "an admin can set it with --allow-remote")
