@@ -1,15 +1,19 @@
 """Each turn of a session contributes to the episode, and its lessons become private facts."""
 
+import json
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pytest
 from homes import Home
 
+import cortex
 from cortex.base import token_count
 from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
 from cortex.integrations.hooks import session_summary, transcripts
 from cortex.memory.kept_sessions import remove_sentences
+from nodes import Node
 
 CAUSE = "The root cause was a stale lock file in the cache folder."
 GOTCHA = "It turns out the exporter needs the TZ variable."
@@ -219,4 +223,20 @@ def test_forgetting_a_shared_lesson_reaches_its_episode(home: Home, how: str) ->
     (episode,) = home.episodes()
     assert episode.id[-8:] in result.note
     assert episode.content.endswith("[forgotten]”\nOutcome: “The flag is renamed.”")
+    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+
+
+def test_lesson_forgotten_on_the_server_leaves_its_private_episode(
+    home: Home, shared_node: Node, tmp_path: Path
+) -> None:
+    home.environ |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": shared_node.key, "CORTEX_PROJECT": uuid4().hex}
+    home.end_session(*turn("Why does the build hang?", f"I looked. {CAUSE}", "Edit"))
+    (lesson,) = json.loads(home.run("list", "--tag", "unconfirmed", "--json"))["facts"]
+    (shared,) = json.loads(home.run("private", "share", lesson["id"], "--json"))["facts"]
+    assert CAUSE in home.run("list", "--type", "episode", "--json")
+    with cortex.open(shared_node.url, key=shared_node.key, home=tmp_path / "colleague") as colleague:
+        colleague.forget(shared["id"])
+
+    home.end_session(*turn("Rename the flag", "The flag is renamed.", "Edit"), session="next")
+
     assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]

@@ -124,6 +124,10 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
         summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, Path(session.folder), forgotten)
         if summary is not None:
             await _save_episode(home, config, session, log, summary)
+    try:
+        await save_private.check_shared_lessons(config)
+    except CortexError as error:  # the session is saved, and the next one checks again
+        error_log.write_line(home, f"cannot check which shared lessons were forgotten: {error.message}")
 
 
 def _to_instant(time: str | None) -> Instant | None:

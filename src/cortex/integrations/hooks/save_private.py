@@ -139,6 +139,15 @@ async def save_folders(config: Settings, queued: QueuedFolders) -> None:
             folders.mark_saved(config, folder, root, before, changes.unread)
 
 
+async def check_shared_lessons(config: Settings) -> None:
+    """Remove from a client's private episodes the lessons that someone else forgot on its server."""
+    if config.url is None or not private_record.has_content(config.private_db):
+        return
+    async with _open(config) as ctx:
+        if await ctx.database.read(captured.list_shared_lessons):
+            await _check_shares(config, ctx)
+
+
 async def _check_shares(config: Settings, ctx: Context) -> None:
     from cortex.ops.private import forgetting  # only a server's client needs it
 

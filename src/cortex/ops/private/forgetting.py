@@ -12,7 +12,7 @@ from msgspec import structs
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory import forgotten_lines, histories, import_marks
+from cortex.memory import captured, forgotten_lines, histories, import_marks
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import ForgottenText
 from cortex.memory.import_marks import FilePart
@@ -143,13 +143,14 @@ async def _forget_linked(both: BothFiles, erased: Collection[str]) -> list[Forge
 
 
 async def check_shares(ctx: Context, ask: Run) -> None:
-    """Ask a server which shared entries of private files were forgotten or dismissed, so that no edit revives them."""
+    """Ask a server which shared facts were forgotten or dismissed, so that no edit or episode keeps their text."""
 
     def read(tx: Tx) -> set[str | None]:
         rows = tx.execute("SELECT DISTINCT fact_id FROM forgotten_part").fetchall()
         return {histories.find_shared_id(tx, str(fact_id)) for (fact_id,) in rows}
 
-    shared_ids = list(filter(None, await ctx.database.read(read)))
+    lessons = {link.shared_id: link for link in await ctx.database.read(captured.list_shared_lessons)}
+    shared_ids = list(filter(None, lessons.keys() | await ctx.database.read(read)))
     try:
         current = await _find_current(ask, shared_ids)
     except CortexError:  # Private imports work while the server is down.
@@ -164,11 +165,19 @@ async def check_shares(ctx: Context, ask: Run) -> None:
             dismissed[shared_id] = all(forgotten_lines.is_dismissed(one, ctx.now()) for one in latest)
         except NotFound as error:
             if "was forgotten" in error.message:  # rather than unknown to this server or API key
-                await ctx.journal.commit(ShareForgotten(actor=ctx.caller.actor, at=ctx.now(), shared_id=shared_id))
+                await _record_forgotten_share(ctx, shared_id, lessons.get(shared_id))
         except CortexError:
             break
     if dismissed:
         await ctx.database.write(partial(forgotten_lines.mark_dismissed_shares, dismissed=dismissed))
+
+
+async def _record_forgotten_share(ctx: Context, shared_id: str, lesson: captured.SharedLesson | None) -> None:
+    if lesson is not None:
+        from cortex.ops.private import lesson_quotes  # few checks find a forgotten lesson
+
+        await lesson_quotes.remove_private_quote(ctx, lesson)
+    await ctx.journal.commit(ShareForgotten(actor=ctx.caller.actor, at=ctx.now(), shared_id=shared_id))
 
 
 async def _find_current(ask: Run, fact_ids: list[str]) -> set[str]:

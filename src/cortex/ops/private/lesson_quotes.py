@@ -59,12 +59,16 @@ async def remove_synced_erasures(ctx: Context) -> None:
     """Remove from the private episodes the shared lessons that were forgotten on another node."""
     private = await ctx.private.open()
     for link in await private.database.read(captured.list_shared_lessons):
-        if not await ctx.database.read(partial(is_forgotten, fact_id=link.shared_id)):
-            continue
-        project = str(await private.database.read(partial(query_value, sql=_PROJECT, bindings=(link.private_id,))))
-        if text := await _find_first_wording(private, [private.call], link, project, ""):
-            await _rewrite_episodes(private.call, project, link.session_key, [text])
-        await private.database.write(partial(captured.remove_shared_lesson, lesson=link))
+        if await ctx.database.read(partial(is_forgotten, fact_id=link.shared_id)):
+            await remove_private_quote(private, link)
+
+
+async def remove_private_quote(private: Context, link: SharedLesson) -> None:
+    """Remove from its private episode a shared lesson that was forgotten elsewhere."""
+    project = str(await private.database.read(partial(query_value, sql=_PROJECT, bindings=(link.private_id,))))
+    if text := await _find_first_wording(private, [private.call], link, project, ""):
+        await _rewrite_episodes(private.call, project, link.session_key, [text])
+    await private.database.write(partial(captured.remove_shared_lesson, lesson=link))
 
 
 async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLesson, CapturedLesson]:
