@@ -68,6 +68,8 @@ def _expect_backup(world: World, backup: Backup, *, is_private_lost: bool) -> No
         if new.replaces in survivors and new.state.is_private and not is_private_lost:
             survivors.add(new)
             new.change(ids=new.state.ids[-1:])  # only its last version is copied
+            if new.state.status == "retracted" and backup.has_private:  # a retracted one is not copied at all
+                new.change(ids=())
     still_replaced: set[Statement] = set()
     for new in reversed(replacements):
         saved = backup.states.get(new.replaces)
