@@ -1,11 +1,14 @@
 """Commits that picked up a copy of the user's uncommitted work, and are then amended, reverted or merged again."""
 
+from contextlib import closing
+
+import apsw
 import pytest
 from tests.code.sessions.history_shop import commit, name_user
 from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start
 from tests.repositories import Repository
 
-from cortex.code.sessions.jobs import ListSessions, StartSession, UpdateSession
+from cortex.code.sessions.jobs import AbandonSession, ListSessions, StartSession, UpdateSession
 from cortex.errors import Conflict
 
 MINE = f"{NOTES}hidden\n"
@@ -130,3 +133,128 @@ def test_dropping_the_work_of_the_user_from_a_moved_file_is_a_conflict(shop: Rep
 
     assert "hidden" not in shop.git("log", "-p")
     assert read(shop, "moved.txt") == MINE
+
+
+def forget_snapshots(shop: Repository) -> None:
+    """Delete the snapshots that earlier versions did not store."""
+    (file,) = shop.home.settings.code_folder.glob("*/work.db")
+    with closing(apsw.Connection(str(file))) as db:
+        db.execute("DELETE FROM tree WHERE name GLOB 'sessions/*/d*'")
+
+
+@pytest.mark.parametrize("way", ["amend", "revert", "continue"])
+def test_work_of_the_user_is_safe_after_a_merge_by_an_earlier_version(shop: Repository, way: str) -> None:
+    task = start(name_user(shop).write({"notes.txt": MINE}))
+    commit(task, "Debug", {"notes.txt": f"DEBUG\n{MINE}"})
+    commit(shop, "Meanwhile", {"notes.txt": NOTES.replace("number 7", "seven")})
+    shop.write({"notes.txt": MINE.replace("number 7", "seven")})
+    assert merge(shop, commit=True, keep_open=True).merged
+    forget_snapshots(shop)
+    if way == "revert":
+        task.git("revert", "--no-edit", "HEAD")
+        assert list_conflicts(merge(shop, commit=True)) == [("notes.txt", "discarded")]
+        assert merge(shop, commit=True, strategy="ours").merged
+    else:
+        task.write({"notes.txt": f"DEBUG\n{MINE}".replace("number 4", "four")})
+        task.git("commit", "-qam", "Debug", "--amend" if way == "amend" else "--no-amend")
+        assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    expected = MINE if way == "revert" else f"DEBUG\n{MINE}".replace("number 4", "four")
+    assert read(shop, "notes.txt") == expected.replace("number 7", "seven")
+
+
+@pytest.mark.parametrize(
+    ("task", "way"),
+    [("folder", "merge"), ("folder", "update"), ("adopted", "adopt"), ("folder", "upgrade")],
+    indirect=["task"],
+)
+def test_restored_work_stays_out_after_the_user_has_changed_it(shop: Repository, task: Repository, way: str) -> None:
+    task.git("revert", "--no-edit", "HEAD")
+    merge(shop, commit=True, strategy="ours", keep_open=way != "adopt")
+    changed = NOTES.replace("number 4", "hidden")
+    shop.write({"notes.txt": changed})
+    task.git("revert", "--no-edit", "HEAD")
+    if way == "update":
+        shop.ask(UpdateSession(session="task"))
+    elif way == "adopt":
+        task.ask(StartSession(name="task", adopt=True))
+    elif way == "upgrade":
+        forget_snapshots(shop)
+
+    assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert read(shop, "notes.txt") == f"DEBUG\n{changed}"
+
+
+@pytest.mark.parametrize("commits", [False, True])
+def test_stashed_work_stays_out_after_the_user_has_discarded_it(shop: Repository, commits: bool) -> None:
+    task = start(name_user(shop).write({"notes.txt": MINE, "draft.txt": "hidden\n"}))
+    task.git("stash", "-u")
+    assert merge(shop, commit=commits, strategy="ours", keep_open=True).merged
+    shop.write({"notes.txt": NOTES, "draft.txt": None})
+    task.git("stash", "pop")
+    commit(task, "Move", {"notes.txt": None, "moved.txt": f"DEBUG\n{MINE}"})
+
+    report = merge(shop, commit=True)
+
+    assert any("earlier work: draft.txt, notes.txt" in warning for warning in report.warnings)
+    assert "hidden" not in shop.git("log", "-p")
+    assert read(shop, "moved.txt") == f"DEBUG\n{NOTES}"
+
+
+@pytest.mark.parametrize(("way", "strategy"), [("revert", "theirs"), ("delete", "theirs"), ("delete", "ours")])
+def test_update_does_not_restore_work_that_was_delivered_uncommitted(shop: Repository, way: str, strategy: str) -> None:
+    task = start(name_user(shop))
+    commit(task, "Feature", {"a.txt": "a\n"})
+    task.write({"debug.txt": "debug\n"})
+    merge(shop, commit=way == "delete", keep_open=True)
+    commit(shop, "Everything", {})
+    if way == "revert":
+        commit(task, "Debug", {"b.txt": "b\n"})
+        task.git("revert", "--no-edit", "HEAD")
+    else:
+        task.write({"debug.txt": None})
+
+    with pytest.raises(Conflict, match=r"undid in debug\.txt"):
+        shop.ask(UpdateSession(session="task"))
+
+    assert merge(shop, commit=True, keep_open=True, strategy=strategy).merged
+    shop.ask(UpdateSession(session="task"))
+    assert (shop.root / "debug.txt").exists() == (strategy == "ours")
+    assert (task.root / "debug.txt").exists() == (strategy == "ours")
+
+
+def test_work_that_both_sides_dropped_stays_out_if_the_session_restores_it(shop: Repository) -> None:
+    task = start(name_user(shop).write({"notes.txt": MINE}))
+    commit(task, "Feature", {"a.txt": "a\n"})
+    for _ in range(2):
+        task.git("revert", "--no-edit", "HEAD")
+    shop.git("checkout", "notes.txt")
+
+    assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert read(shop, "a.txt") == "a\n"
+
+
+@pytest.mark.parametrize("task", ["adopted"], indirect=True)
+def test_work_of_the_user_stays_out_after_an_abandoned_adoption(shop: Repository, task: Repository) -> None:
+    shop.ask(AbandonSession(session="task"))
+    task.ask(StartSession(name="task", adopt=True))
+
+    assert merge(shop, commit=True).merged
+
+    assert "hidden" not in shop.git("log", "-p")
+    assert read(shop, "notes.txt") == f"DEBUG\n{MINE}"
+
+
+def test_restored_work_that_the_session_has_edited_is_a_conflict(shop: Repository) -> None:
+    task = start(name_user(shop).write({"notes.txt": f"{MINE}draft\n"}))
+    task.git("stash")
+    merge(shop, commit=True, strategy="ours", keep_open=True)
+    shop.git("checkout", "notes.txt")
+    commit(task, "Edit", {"notes.txt": f"{MINE}final\n"})
+
+    assert not merge(shop, commit=True).merged

@@ -19,6 +19,7 @@ from cortex.code.model import CodeSession, ConflictResolution, SessionMergeRecor
 from cortex.code.sessions import ending, flush_marks, following, opening, owners, planning, reports, scripts, sides
 from cortex.code.sessions.commits.committer import Committer, is_committing, wants_commits
 from cortex.code.sessions.copied_work import record_delivery
+from cortex.code.sessions.dropped_work import record_dropped_work
 from cortex.code.sessions.jobs import MergeJob, MergeSession, PreviewMerge, ResolveConflict
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.sessions.planning import MergePlan
@@ -299,6 +300,10 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _
         decisions=[replace(resolution, text=None) for resolution in plan.decisions.applied],
         overwritten=plan.overwritten,
     )
+    is_own_target = sides.name_target(workspace, plan.target) == session.target
+    may_continue = is_own_target and (job.keep_open or session.kind == "adopted")
+    if may_continue and session.folder:
+        record_dropped_work(workspace, session, plan.trees.base, plan.offered, _list_kept_out(workspace, plan, run))
     offered = DraftTree(plan.offered)
     if run.commits:
         merged_commit = tree.head.commit if session.folder and run.commits.is_complete else None
@@ -307,8 +312,7 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _
         record = replace(record, commit=run.commits.tip, branch=branch, merged_commit=merged_commit)
         # A later merge then starts after the commits that this one has brought.
         offered.head = GitHead(None, merged_commit or offered.head.commit)
-        is_own_target = sides.name_target(workspace, plan.target) == session.target
-        if merged_commit and is_own_target and (job.keep_open or session.kind == "adopted"):
+        if merged_commit and may_continue:
             record_delivery(workspace, session, plan.trees.base, offered, run.commits.copied)
     if job.branch:
         record = replace(record, target=job.branch, revision_after=plan.target_revision)
@@ -322,9 +326,19 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _
     flush_marks.clear_marks(workspace, session, plan.trees)
     session_rows.update_session(tx, session, state="active")
     # After a merge into another tree, the session's own target still lacks the work.
-    if sides.name_target(workspace, plan.target) == session.target:
+    if is_own_target:
         sides.save_snapshot(workspace, session, "base", offered)
         session_rows.update_session(tx, session, target_branch=plan.target.head.branch)
+
+
+def _list_kept_out(workspace: Workspace, plan: MergePlan, run: _MergeRun) -> set[str]:
+    """Return the files whose uncommitted work in the base must stay out of later commits."""
+    choices = {decision.path: decision.choice for decision in plan.decisions.applied}
+    kept = {path for path, choice in choices.items() if choice == "ours"}
+    # After a merge without commits, the base has the session's own work too.
+    if run.commits and all(merge.commit for merge in session_rows.list_merges(workspace.work_db, plan.session)):
+        kept.update(run.commits.copied.keys() - choices.keys())
+    return kept
 
 
 def _prepare_check(

@@ -17,7 +17,6 @@ from cortex.code.sessions.line_merges import try_merge_lines
 from cortex.code.sessions.undone_work import has_edit
 from cortex.code.trees.model import SUBMODULE, FileEntry, compare_files
 from cortex.code.trees.tree import Tree
-from cortex.code.versions.rows import delete_tree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 
@@ -56,7 +55,7 @@ def find_committed_copies(workspace: Workspace, session: CodeSession, trees: sid
     outdated = {
         change.path
         for change in compare_files(committed.files, base.files)
-        if change.new != target.files.get(change.path) and not has_edit(aimed, change)
+        if change.new != target.files.get(change.path) and not has_edit(aimed, change, (committed, base))
     }
     outdated -= _list_flushed_paths(workspace, base, target) if outdated else set()
     lines = history.list_commits(git, own, [started, target.head.commit], "--parents") if outdated else []
@@ -88,15 +87,7 @@ def record_delivery(
         texts = Three(read_available(base, origin), read_available(committed, origin), read_available(offered, path))
         if (merged := try_merge_lines(texts)) is not None:
             delivered.replace_content(path, merged, workspace.trees.algorithm)
-    save_committed_base(workspace, session, delivered)
-
-
-def save_committed_base(workspace: Workspace, session: CodeSession, tree: Tree) -> None:
-    """Store the result for `sides.open_committed_base`, unless it equals its commit."""
-    if tree.revision == workspace.trees.open_commit(tree.head.commit).revision:
-        delete_tree(workspace.work_db, sides.name_snapshot(session, "delivered"))
-    else:
-        sides.save_snapshot(workspace, session, "delivered", tree)
+    sides.save_snapshot(workspace, session, "delivered", delivered)
 
 
 def _list_flushed_paths(workspace: Workspace, base: Tree, target: Tree) -> set[str]:

@@ -193,6 +193,7 @@ def _delete_old_sessions(tx: Tx, caller: JobCaller, days: int, *, force: bool) -
         session_rows.delete_session(tx, session)
         delete_tree(tx, sides.name_snapshot(session, "base"))
         delete_tree(tx, sides.name_snapshot(session, "delivered"))
+        tx.execute("DELETE FROM tree WHERE name GLOB ?", (f"{sides.name_snapshot(session, 'dropped')}/*",))
         delete_tree(tx, session.name if session.kind == "virtual" else sides.name_snapshot(session, "last"))
         deleted += 1
     return deleted, retained

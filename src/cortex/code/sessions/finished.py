@@ -72,7 +72,7 @@ def _were_commits_merged(workspace: Workspace, session: CodeSession) -> bool:
 def _has_work_left(workspace: Workspace, session: CodeSession) -> bool:
     trees = base, tree, _ = sides.open_sides(workspace, session)
     sides.require_current(session, tree, "clean")
-    base, undone = find_shared_edits(workspace, session, trees).add_to(workspace, base)
+    base, undone = find_shared_edits(workspace, session, trees).add_to(workspace, session, base, trees.tree)
     changes = sides.list_changes(workspace, base, tree)
     return bool(
         any(not (is_secret_file(one.path) and is_copy_of_target(trees, one.path)) for one in changes)

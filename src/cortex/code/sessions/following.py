@@ -17,6 +17,7 @@ from cortex.code.merge.worktree.decisions import MergeDecisions
 from cortex.code.merge.worktree.drafts import DraftTree, read_available, read_shareable
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.references import check_merged_tree
+from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_trees
 from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, merged_lines, planning, sides
@@ -25,7 +26,7 @@ from cortex.code.sessions.head_moves import HeadMove, plan_large_files, plan_mov
 from cortex.code.sessions.line_merges import try_git_merge
 from cortex.code.sessions.replaying import make_commit_conflict
 from cortex.code.sessions.tracking import find_ignored_clashes, is_tracked
-from cortex.code.sessions.undone_work import find_shared_edits
+from cortex.code.sessions.undone_work import find_shared_edits, has_edit
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.filtered_files import select_checked_out
@@ -56,6 +57,8 @@ class _Update(NamedTuple):
     auto_resolved: list[AutoResolution]
     # These resolutions together with those of earlier updates.
     undelivered: list[AutoResolution]
+    # The files in which the new commits would bring back delivered work that the session has undone.
+    restored: list[str]
 
 
 class UpdateOutcome(NamedTuple):
@@ -114,6 +117,11 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
             f"cannot update {session.name}: {error.message}",
             f"nothing was changed; fix that in the session's folder, for example with `git rebase {revision}`",
         ) from None
+    if update.restored:
+        raise Conflict(
+            f"cannot update {session.name}: that would bring back work that it undid in {name_some(update.restored)}",
+            "nothing was changed; merge with --commit --keep-open first, which decides whether that work stays",
+        )
     if update.obstacles:
         return UpdateOutcome(["Nothing was updated.", *update.obstacles], [])
     if move:
@@ -150,7 +158,7 @@ def _plan_update(
 ) -> _Update:
     _, tree, target = opened
     started = flush_marks.advance_base(workspace, session, opened)
-    base, undone = find_shared_edits(workspace, session, opened).add_to(workspace, started)
+    base, undone = find_shared_edits(workspace, session, opened).add_to(workspace, session, started, tree)
     assert target is not None
     changes, offered, notes = sides.list_changes(workspace, base, tree), sides.list_changes(workspace, base, target), []
     ours = sides.build_side(base, target, offered)
@@ -165,8 +173,13 @@ def _plan_update(
     discarded += [change.path for change in undone]
     skipped = _list_skipped_paths(merged, trees.theirs, discarded, partial(_can_copy, workspace, opened))
     large_files = plan_large_files(workspace, opened, move) if move else []
+    restored: list[str] = []
     if move:
+        planned = dict(merged.tree.files)
         taken = _take_committed_files(workspace, move, trees, target, merged.tree)
+        if started is not opened.base or session_rows.list_worktree_merges(workspace.work_db, session.folder, None):
+            replaced = {path for path in taken if path in skipped or planned.get(path) != merged.tree.files.get(path)}
+            restored = _list_restored(workspace, Three(started, merged.tree, trees.theirs), replaced)
         _refuse_objections(trees, [file for file in merged.files if file.is_conflicted and file.path in taken])
         large = {file.path for file in large_files}
         merged.tree.take_files(trees.theirs, large)
@@ -201,7 +214,26 @@ def _plan_update(
         large_files,
         [*resolved.values()],
         undelivered,
+        restored,
     )
+
+
+def _list_restored(workspace: Workspace, trees: Three[Tree], replaced: set[str]) -> list[str]:
+    """Return the `replaced` files in which the result, `ours`, lacks the session's change to uncommitted work.
+
+    Such work is in none of the session's earlier commits, so a rebase may not see that it was undone.
+    """
+    base, result, own = trees
+    if not replaced:
+        return []
+    committed = workspace.trees.open_commit(base.head.commit)
+    changes = [one for one in compare_files(base.files, own.files) if one.old != committed.files.get(one.path)]
+    if not changes:
+        return []
+    renames = find_renames(base, result, compare_files(base.files, result.files))
+    renames = {old: new for old, new in renames.items() if new not in own.files}
+    moved = (PathChange(renames.get(one.path, one.path), one.old, one.new) for one in changes)
+    return sorted(one.path for one in moved if one.path in replaced and not has_edit(result, one))
 
 
 def _refuse_objections(trees: Three[Tree], conflicted: list[TrackedFile]) -> None:

@@ -15,11 +15,12 @@ from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.trees import merge_trees, overwrite_tree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import flush_marks, sides
+from cortex.code.sessions.dropped_work import add_returned_work
 from cortex.code.sessions.passed_paths import PassedPaths, find_passed_paths
 from cortex.code.sessions.selection import SelectedChanges, select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import find_ignored_clashes, list_untracked
-from cortex.code.sessions.undone_work import add_returned_work, find_shared_edits, has_edit
+from cortex.code.sessions.undone_work import find_shared_edits, has_edit
 from cortex.code.sessions.unfinished import check_markers, require_finished
 from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
@@ -72,10 +73,10 @@ def plan_merge(
         require_finished(side, "merge")
     passed = find_passed_paths(workspace, session, opened) if with_commits else PassedPaths()
     shared = find_shared_edits(workspace, session, opened)
-    opened = opened._replace(base=add_returned_work(workspace, session, opened, shared))
+    opened = opened._replace(base=add_returned_work(workspace, session, opened, shared, with_commits=with_commits))
     flushed = flush_marks.advance_base(workspace, session, opened)
-    base, unfit = shared.add_to(workspace, flushed)
-    shared_base = base if flushed is opened.base else shared.add_to(workspace, opened.base)[0]
+    base, unfit = shared.add_to(workspace, session, flushed, tree)
+    shared_base = base if flushed is opened.base else shared.add_to(workspace, session, opened.base, tree)[0]
     changes = [change for change in sides.list_changes(workspace, base, tree) if not passed.covers(change.path)]
     selected = select_changes(workspace, opened, changes)
     if not (any(selected) or any(passed)):

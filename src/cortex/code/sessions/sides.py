@@ -13,6 +13,7 @@ from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
 from cortex.code.sessions.bases import merge_file_lines, move_base
 from cortex.code.sessions.case_renames import stage_case_renames
+from cortex.code.sessions.held_back import rebuild_delivered
 from cortex.code.sessions.history import Delivery, SessionHistory, WorkLine, divide_history
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
@@ -34,7 +35,7 @@ UNCONFIRMED_REASON = "this uncommitted change may be outdated, since Cortex did 
 # The origin of the base of a session that started clean. No tree can have this name.
 _CLEAN_ORIGIN = "HEAD^{commit}"
 
-_SnapshotRole = Literal["base", "last", "delivered"]
+_SnapshotRole = Literal["base", "last", "delivered", "dropped"]
 
 
 class SessionSides(NamedTuple):
@@ -61,10 +62,14 @@ def name_snapshot(session: CodeSession, role: _SnapshotRole) -> str:
 def save_snapshot(workspace: Workspace, session: CodeSession, role: _SnapshotRole, tree: Tree) -> None:
     """Store or replace a snapshot, in the caller's transaction."""
     is_clean = role == "base" and started_clean(workspace, session)
-    tree_rows.delete_tree(workspace.work_db, name_snapshot(session, role))
-    row = workspace.store.fork_tree(tree, name_snapshot(session, role), session.agent, "snapshot")
+    store_snapshot(workspace, session, name_snapshot(session, role), tree)
     if is_clean:
         mark_clean(workspace, session)
+
+
+def store_snapshot(workspace: Workspace, session: CodeSession, name: str, tree: Tree) -> None:
+    tree_rows.delete_tree(workspace.work_db, name)
+    row = workspace.store.fork_tree(tree, name, session.agent, "snapshot")
     if session.folder and row.base != tree.revision:
         _list_secrets_files(workspace, row, tree)
 
@@ -206,6 +211,9 @@ def open_committed_base(workspace: Workspace, session: CodeSession, base: Tree) 
     row = tree_rows.find_tree(workspace.work_db, name_snapshot(session, "delivered"))
     if row and row.commit == base.head.commit:
         return workspace.store.open_base(row)
+    for merge in reversed(session_rows.list_merges(workspace.work_db, session)):
+        if merge.merged_commit and merge.merged_commit == base.head.commit:
+            return rebuild_delivered(workspace, merge)
     return workspace.trees.open_commit(base.head.commit)
 
 

@@ -16,7 +16,7 @@ from cortex.code.context import JobContext
 from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import folders, opening, owners, sides
-from cortex.code.sessions.copied_work import save_committed_base
+from cortex.code.sessions.dropped_work import inherit_copied_work
 from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files, select_still_ignored
 from cortex.code.sessions.results import SessionDetails
@@ -297,7 +297,7 @@ def _insert_with_base(
         owners.save_session_owner(tx, ctx.caller, session)
         sides.save_snapshot(workspace, session, "base", base)
         if earlier:
-            save_committed_base(workspace, session, sides.open_committed_base(workspace, earlier, base))
+            inherit_copied_work(workspace, session, earlier, base)
         if clean:
             sides.mark_clean(workspace, session)
     return session

@@ -17,7 +17,7 @@ from cortex.code.sessions.line_merges import includes_lines, try_merge_lines
 from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.sessions.submodules import has_submodule
 from cortex.code.trees import paths
-from cortex.code.trees.model import PathChange, compare_files, name_some
+from cortex.code.trees.model import FileEntry, PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.workspaces import session_rows
@@ -31,16 +31,26 @@ class SharedEdits(NamedTuple):
     # The target's versions of undone edits, if it changed them while it copied them.
     altered: list[PathChange]
     warnings: list[str]
+    # The files with an edit that is shared only by its content, and not by a copy of its commit.
+    unpicked: set[str]
 
-    def add_to(self, workspace: Workspace, base: Tree) -> tuple[Tree, list[PathChange]]:
+    def add_to(
+        self, workspace: Workspace, session: CodeSession, base: Tree, tree: Tree
+    ) -> tuple[Tree, list[PathChange]]:
         """Return the base with these edits, and the undone edits that do not fit into it."""
         if not self.edits:
             return base, self.altered
         advanced = DraftTree(base)
         unfit = list(self.altered)
         for change, is_undone in self.edits:
-            if not _apply_edit(workspace, advanced, change) and is_undone:
+            if not apply_edit(workspace, advanced, change) and is_undone:
                 unfit.append(change)
+        # Both sides may have dropped the user's work. If the session has restored it, it is still the user's.
+        committed = sides.open_committed_base(workspace, session, base)
+        for copied in compare_files(committed.files, base.files):
+            is_restored = copied.path in self.unpicked and has_edit(tree, copied, (committed, base))
+            if is_restored and not apply_edit(workspace, advanced, copied, (committed, base)):
+                advanced.take_files(base, [copied.path])
         return advanced, unfit
 
 
@@ -50,7 +60,7 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
     git = workspace.trees.git
     started = sides.get_base_row(workspace, session).commit
     tip = tree.head.commit
-    shared = SharedEdits([], [], [])
+    shared = SharedEdits([], [], [], set())
     if not (git and session.folder and target and target.head.commit and tip) or tip == started:
         return shared
     aimed = target.head.commit
@@ -61,9 +71,9 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
     amended = own_commits.find_amended(git, line, log.plain, started)
     twins = own_commits.find_twins(git, log.own, tip, aimed)
     picked = {one.id for one in log.own if one.is_copied and one.id in twins}
-    for commit in log.own:
-        if commit.id in twins and not commit.is_copied:
-            shared.altered.extend(_list_altered(tree, target, commit, twins[commit.id]))
+    edited = [one for one in log.own if one.id in twins and not one.is_copied]
+    for commit in edited:
+        shared.altered.extend(_list_altered(tree, target, commit, twins[commit.id]))
     renames = _find_target_renames(trees, log.plain, [one for each in amended.values() for one in each])
     picked.update(one.id for each in amended.values() for one in each if is_ancestor(git, one.id, aimed))
     own = {commit.id for commit in log.own}
@@ -78,6 +88,8 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
                 is_new_in_both = is_in_target and change.old is None and commit.id in amended
                 if is_undone or is_new_in_both or version.id in picked:
                     shared.edits.append((change, is_undone))
+                if is_undone and version.id not in picked:
+                    shared.unpicked.add(change.path)
     if undone := sorted({change.path for change, is_undone in shared.edits if is_undone}):
         shared.warnings.append(
             f"The session changed or undid earlier edits that the target has too: {name_some(undone)}."
@@ -97,30 +109,6 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
             "use `git revert` to undo them."
         )
     return shared
-
-
-def add_returned_work(
-    workspace: Workspace, session: CodeSession, trees: sides.SessionSides, shared: SharedEdits
-) -> Tree:
-    """Add the user's uncommitted work to the base if the session dropped it before a merge, and has had it again since.
-
-    That merge took the work out of the base, so after `git stash pop` or a revert it would count as the session's.
-    """
-    base, tree, target = trees
-    merges = session_rows.list_merges(workspace.work_db, session)
-    kept = {one.path for merge in merges if merge.commit for one in merge.decisions if one.choice == "ours"}
-    if not (kept and session.folder and target):
-        return base
-    own = own_commits.read_session_log(workspace, session, tree, target).own
-    versions = [*(change for commit in own for change in commit.changes), *(change for change, _ in shared.edits)]
-    completed = DraftTree(base)
-    for change in workspace.changes(target):
-        if change.path not in kept or (change.new and read_entry(base, change.new) is None):
-            continue
-        earlier = (make_tree(base, version) for version in versions if version.path == change.path)
-        if any(has_edit(one, change) for one in (tree, *earlier)):
-            _apply_edit(workspace, completed, change)
-    return completed
 
 
 def continue_base(workspace: Workspace, earlier: CodeSession, trees: sides.SessionSides) -> Tree:
@@ -143,12 +131,15 @@ def continue_base(workspace: Workspace, earlier: CodeSession, trees: sides.Sessi
         is_delivered = (is_kept and change.path not in declined) or has_edit(target, change)
         is_stored = read_available(last, change.path) is not None if change.new else change.path not in target.files
         if is_delivered and is_stored:
-            _apply_edit(workspace, continued, change)
+            apply_edit(workspace, continued, change)
     return continued
 
 
-def has_edit(tree: Tree, change: PathChange) -> bool:
-    """Check whether a tree's version of a file includes a change, whatever its line endings."""
+def has_edit(tree: Tree, change: PathChange, sources: tuple[Tree, ...] = ()) -> bool:
+    """Check whether a tree's version of a file includes a change, whatever its line endings.
+
+    `sources` are trees with the content of the change, in case it is not stored.
+    """
     entry = tree.files.get(change.path)
     if entry == change.new:
         return True
@@ -156,7 +147,7 @@ def has_edit(tree: Tree, change: PathChange) -> bool:
         return False
     if change.old and change.new.mode not in {change.old.mode, entry.mode}:
         return False
-    old, current, new = _read_versions(tree, change)
+    old, current, new = _read_versions(tree, change, sources)
     if old is None or current is None or new is None:
         return False
     return includes_lines(Three(old, current, new).map(_use_line_feeds), may_border=True)
@@ -202,15 +193,16 @@ def _find_target_renames(
     return renames
 
 
-def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bool:
+def apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange, sources: tuple[Tree, ...] = ()) -> bool:
     """Apply a change to a tree, and return whether the tree now has it."""
-    if has_edit(tree, change):
+    if has_edit(tree, change, sources):
         return True
     entry = tree.files.get(change.path)
     if entry == change.old:
-        tree.take_files(make_tree(tree, change), [change.path])
+        holders = (one for one in sources if one.files.get(change.path) == change.new)
+        tree.take_files(next(holders, make_tree(tree, change)), [change.path])
         return True
-    old, current, new = _read_versions(tree, change)
+    old, current, new = _read_versions(tree, change, sources)
     if old is None or current is None or new is None or change.new is None:
         return False
     if b"\r\n" in current and b"\r" not in old + new:  # git converted the line endings at checkout
@@ -224,8 +216,14 @@ def _apply_edit(workspace: Workspace, tree: DraftTree, change: PathChange) -> bo
     return merged is not None
 
 
-def _read_versions(tree: Tree, change: PathChange) -> Three[bytes | None]:
-    return Three(read_entry(tree, change.old), read_available(tree, change.path), read_entry(tree, change.new))
+def _read_versions(tree: Tree, change: PathChange, sources: tuple[Tree, ...]) -> Three[bytes | None]:
+    def read(entry: FileEntry | None) -> bytes | None:
+        for source in sources:
+            if entry and source.files.get(change.path) == entry:
+                return read_available(source, change.path)
+        return read_entry(tree, entry)
+
+    return Three(read(change.old), read_available(tree, change.path), read(change.new))
 
 
 def _use_line_feeds(text: bytes) -> bytes:
