@@ -7,6 +7,9 @@ from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "a retracted replacement in a team file stays out after a restore": """
+        start(sources=('team',)); back_up(); replace(); share_with_team(); retract(); restore(); edit_entry()
+    """,
     "a corrected and retracted entry stays out although the ledger is damaged": """
         start(sources=('notes',)); back_up(); revise(); retract(); restore_damaged_database(table='transactions')
         edit_entry()

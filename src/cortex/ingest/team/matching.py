@@ -169,6 +169,14 @@ class StatementMatcher:
     def match_ids(self, standing: Standing) -> None:
         self._match(standing, lambda one: one.file_ids, lambda statement: [file.id for file in statement.files])
 
+    def match_retracted(self) -> None:
+        """Match the files that still have a retracted text. After a restore, the fact that it replaced has their id."""
+        self._match(
+            "overruled",
+            lambda one: [one.state.file + one.state.sums[0]] if one.state and one.fact.retired_at else [],
+            lambda statement: [file.id + statement.sums[0] for file in statement.files],
+        )
+
     def match_renames(self, standing: Standing) -> None:
         self._match(standing, lambda one: one.file_ids, lambda statement: statement.former_ids)
 

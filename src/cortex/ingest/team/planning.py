@@ -132,6 +132,7 @@ class TeamPlan:
         owned = {one.fact.id for one in matcher.unmatched if one.standing not in {"twin", "deleted"}}
         matching.find_twins(self._tx, self._project, self.now, statements, owned)
         matcher.match_texts("twin")
+        matcher.match_retracted()
         matcher.match_ids("current")
         matcher.match_texts("overruled")
         matcher.match_ids("awaited")
