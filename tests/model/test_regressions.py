@@ -7,6 +7,9 @@ from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "a replacement returns with its team file, and survives a restore": """
+        start(sources=('team',)); replace(); share_with_team(); pin(); back_up(); remove_file_briefly(); restore()
+    """,
     "a retracted replacement in a team file stays out after a restore": """
         start(sources=('team',)); back_up(); replace(); share_with_team(); retract(); restore(); edit_entry()
     """,
@@ -264,3 +267,21 @@ def test_restore_keeps_a_forgotten_lesson_waiting_to_leave_its_episode() -> None
         world.run_command("restore", world.backup.path)
 
         sync_and_check(world)
+
+
+def test_team_file_deleted_before_a_restore_can_come_back() -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay("start(sources=('team',)); back_up()")
+        world = sequence.world
+        team = world.sources["team"]
+        before = list_facts(world.memory).keys()
+        team.remove()
+        team.publish()
+        assert not list_facts(world.memory)
+        world.close_memory()
+
+        world.run_command("restore", world.backup.path)
+        team.write()
+        team.publish()
+
+        assert before == list_facts(world.memory).keys()

@@ -401,6 +401,8 @@ class CarryOver:
             fact = structs.replace(fact, meta={**(fact.meta or {}), replacements.REPLACED_BY: removal.link})
             if fact.pinned and self._side.survives(removal.link):
                 self._record_change(tx, partial(pins.add_pin, fact_id=removal.link, project=fact.project))
+        if removal.has_lost_team_file:
+            fact = _mark_team_file_deleted(fact)
         if removal.is_imported:
             change = ImportedChange(_build_revision(fact), fact.revision, retract=removal.until is None)
             self._record_change(tx, partial(_apply_as_import, change=change))
@@ -477,6 +479,14 @@ class CarryOver:
 def _build_revision(fact: Fact) -> RevisionContent:
     salt = random_bytes.take_random_block()
     return RevisionContent(id=fact.id, project=fact.project, **fields.as_stored(fact), salt=salt, dated=True)
+
+
+def _mark_team_file_deleted(fact: Fact) -> Fact:
+    """Record why a team file's fact ends. It would otherwise count as dismissed, and not return with its file."""
+    meta = fact.meta or {}
+    if not isinstance(state := meta.get(team.META_KEY), dict):
+        return fact
+    return structs.replace(fact, meta={**meta, team.META_KEY: {**state, "deleted": True}})
 
 
 def _copy_fact(tx: Tx, log: chain.LogAppender, fact: Fact, earlier_id: str) -> None:

@@ -57,6 +57,7 @@ class Removal(NamedTuple):
     until: str | None = None
     link: str | None = None
     is_imported: bool = False
+    has_lost_team_file: bool = False
 
 
 class LaterChanges:
@@ -368,7 +369,8 @@ class LaterChanges:
             return None  # The restore drops the fact that replaced it.
         if (last.project_id, "key", last.key) in side.newer_labels and last_id == old.id:
             return None
-        return Removal(old.id, last.valid_until, is_imported=is_imported)
+        has_lost_file = _has_ended_with_team_file(side.current, last_id)
+        return Removal(old.id, last.valid_until, is_imported=is_imported, has_lost_team_file=has_lost_file)
 
     def _find_replaced_version(self, side: Side, old: Version) -> Version | None:
         """Return the revision that ended a fact, if its replacement survives. Its file may have been edited since."""
@@ -525,6 +527,12 @@ class LaterChanges:
 
 def _is_recorded(tx: Tx | None, fact_id: str) -> bool:
     return tx is not None and query_value(tx, _RECORDED, (fact_id,)) is not None
+
+
+def _has_ended_with_team_file(tx: Tx, fact_id: str) -> bool:
+    """Check whether a fact's last revision recorded the deletion of its team file."""
+    states = [one.read_meta(team.META_KEY) for one in list_revisions(tx, fact_id)[-2:]]
+    return [isinstance(state, dict) and bool(state.get("deleted")) for state in states] == [False, True]
 
 
 def _is_shadowed(tx: Tx | None, version: Version) -> bool:

@@ -103,6 +103,8 @@ def _expect_edited_team_files(backup: Backup, survivors: set[Statement]) -> None
     """Once a replacement is dropped, the team file that it took over is an edit of the fact that it had replaced."""
     for old, saved in backup.states.items():
         heir = old.file_heir
+        while heir and heir.file_heir and heir not in survivors:
+            heir = heir.file_heir
         if heir and heir.in_file and heir not in survivors and saved.status == "current":
             heir.change(is_pinned=saved.is_pinned)
             old.change(ids=())

@@ -169,13 +169,15 @@ class StatementMatcher:
     def match_ids(self, standing: Standing) -> None:
         self._match(standing, lambda one: one.file_ids, lambda statement: [file.id for file in statement.files])
 
-    def match_retracted(self) -> None:
-        """Match the files that still have a retracted text. After a restore, the fact that it replaced has their id."""
-        self._match(
-            "overruled",
-            lambda one: [one.state.file + one.state.sums[0]] if one.state and one.fact.retired_at else [],
-            lambda statement: [file.id + statement.sums[0] for file in statement.files],
-        )
+    def match_unchanged(self, standing: Standing, *, only_retracted: bool = False) -> None:
+        """Match by id and text together. A replacement has the same file id as the fact that it replaced."""
+
+        def name_fact(linked: LinkedFact) -> list[str]:
+            if linked.state is None or (only_retracted and not linked.fact.retired_at):
+                return []
+            return [linked.state.file + linked.state.sums[0]]
+
+        self._match(standing, name_fact, lambda statement: [file.id + statement.sums[0] for file in statement.files])
 
     def match_renames(self, standing: Standing) -> None:
         self._match(standing, lambda one: one.file_ids, lambda statement: statement.former_ids)

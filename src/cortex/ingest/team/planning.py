@@ -132,11 +132,12 @@ class TeamPlan:
         owned = {one.fact.id for one in matcher.unmatched if one.standing not in {"twin", "deleted"}}
         matching.find_twins(self._tx, self._project, self.now, statements, owned)
         matcher.match_texts("twin")
-        matcher.match_retracted()
+        matcher.match_unchanged("overruled", only_retracted=True)
         matcher.match_ids("current")
         matcher.match_texts("overruled")
         matcher.match_ids("awaited")
         matcher.match_paths("current")
+        matcher.match_unchanged("deleted")
         matcher.match_ids("overruled")
         matcher.match_paths("overruled")
         matcher.match_texts("deleted")
