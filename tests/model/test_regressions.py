@@ -7,6 +7,10 @@ from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "a retracted team fact stays out if its restored copy misses a rename": """
+        start(sources=('team',), has_hub=True); back_up(); add_entry(); rename_project(); retract()
+        restore_damaged_database(table='ledger_log')
+    """,
     "a replacement returns with its team file, and survives a restore": """
         start(sources=('team',)); replace(); share_with_team(); pin(); back_up(); remove_file_briefly(); restore()
     """,

@@ -109,7 +109,11 @@ def read_linked_facts(tx: Tx, project: str, now: str) -> list[LinkedFact]:
 
 
 def _is_continued(tx: Tx, fact_id: str) -> bool:
-    return any(team.is_team_fact(tx, later) for later in histories.list_later(tx, fact_id))
+    if not any(team.is_team_fact(tx, later) for later in histories.list_later(tx, fact_id)):
+        return False
+    from cortex.ingest.imports import statements  # every server loads this module, and few have team files
+
+    return statements.is_continued(tx, fact_id)
 
 
 def has_ended(fact: Fact, now: str) -> bool:
