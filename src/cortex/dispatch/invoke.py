@@ -16,7 +16,7 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import Corrupt, CortexError, Forbidden, Internal, Invalid
 from cortex.memory.private_record import PrivateLoss
 from cortex.ops import consistency, spelling, validation_errors
-from cortex.ops.context import Context
+from cortex.ops.context import Context, PrivateHandle
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
 from cortex.ops.permissions import ACTING_KEY, Permissions
 
@@ -95,6 +95,8 @@ async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> S
 async def _route_around(ctx: Context, operation: Operation, request: Request[Any], loss: PrivateLoss) -> Struct:
     from cortex.dispatch import missing_private  # a database is rarely lost
 
+    if operation.reads_sources:
+        ctx = replace(ctx, private=PrivateHandle())
     shared = partial(_run_shared, replace(ctx, hides_user=loss.is_certain and loss.record.keeps_user), operation)
     answer: Struct = await missing_private.route_around(loss, operation, request, ctx.caller.project, shared)
     return answer

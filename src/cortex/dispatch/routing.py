@@ -10,7 +10,8 @@ from msgspec import structs
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.ingest import renames
-from cortex.memory import captured, private_facts, private_record, projects
+from cortex.memory import captured, private_record, projects
+from cortex.memory.sources import has_private_user_project
 from cortex.ops import spelling
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
@@ -25,11 +26,13 @@ _FOLLOWS_SHARES = ("fact.forget", "fact.forget_many", "fact.retract", "fact.retr
 async def route_locally(
     ctx: Context, operation: Operation, request: Any, run: Callable[[Context, Operation, Any], Awaitable[Any]]
 ) -> Any:
-    if operation.name not in ROUTES:
+    if operation.name not in ROUTES and not operation.reads_sources:
         return await run(ctx, operation, request)
     private = await ctx.private.open(ctx)
     if operation.name in renames.READS and ctx.database.try_read_now(projects.has_renames):
         await renames.follow_local_renames(ctx)
+    if operation.reads_sources:
+        return await run(ctx, operation, request)
     shared = replace(ctx, hides_user=True) if await _read_keeps_user(private) else ctx
     return await route_request(private, lambda part: run(shared, BY_REQUEST[type(part)], part), request, local=shared)
 
@@ -41,7 +44,11 @@ async def route_request(
 
     `local` is the context of the shared database, unless that is on a server.
     """
-    name = BY_REQUEST[type(request)].name
+    declared = BY_REQUEST[type(request)]
+    if declared.reads_sources and is_remote:
+        request = await spelling.respell_labels(private, declared, request)
+        return await declared.run(replace(private, server=shared), request)
+    name = declared.name
     route = ROUTES.get(name)
     if route is None:
         return await shared(request)
@@ -70,8 +77,8 @@ async def route_request(
 
 async def _read_keeps_user(private: Context) -> bool:
     """Read `keeps_user` without a thread switch if possible, because nearly every request needs it."""
-    keeps = private.database.try_read_now(private_facts.has_private_user_project)
-    return await private.database.read(private_facts.has_private_user_project) if keeps is None else keeps
+    keeps = private.database.try_read_now(has_private_user_project)
+    return await private.database.read(has_private_user_project) if keeps is None else keeps
 
 
 def _get_fact_id(request: Any) -> str | None:

@@ -3,17 +3,11 @@
 from collections.abc import Collection
 from itertools import zip_longest
 
-from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import arranging, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.settings.project_detection import USER
-
-
-def has_private_user_project(tx: Tx) -> bool:
-    """Check whether this private database holds the project `user`. If so, shared `user` facts are other people's."""
-    return query_value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
 
 
 def merge_facts(

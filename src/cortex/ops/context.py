@@ -24,6 +24,7 @@ from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.memory.runtime.store_pace import StorePace
+from cortex.memory.sources import has_private_user_project
 from cortex.ops.permissions import EVERYTHING, Permissions
 from cortex.ops.sync_handle import SyncHandle
 from cortex.settings import Settings
@@ -119,12 +120,10 @@ class PrivateHandle:
         return replace(own, caller=ctx.caller, progress=ctx.progress, emit=ctx.emit, called=ctx.called)
 
     async def keeps_user(self) -> bool:
-        from cortex.memory import private_facts  # imported late: most stores do not need it
-
         if not self.exists():
             loss = self.find_loss()
             return loss is not None and loss.record.keeps_user
-        return await (await self.open()).database.read(private_facts.has_private_user_project)
+        return await (await self.open()).database.read(has_private_user_project)
 
     async def keeps_episodes(self) -> bool:
         if not self.exists():
@@ -187,6 +186,8 @@ class Context:
     store_pace: StorePace = field(default_factory=StorePace)
     sync: SyncHandle = field(default_factory=SyncHandle)
     private: PrivateHandle = field(default_factory=PrivateHandle)
+    # Sends a request to the server that has the shared facts. Set only on the private database of a server's client.
+    server: Callable[[Any], Awaitable[Any]] | None = None
     # True if the `user` facts in this database belong to other people, so searches must exclude them.
     hides_user: bool = False
     # Briefings omit facts with this tag, because the caller's client already loads them itself.

@@ -132,6 +132,8 @@ class Operation:
     # An example request for the REST documentation, as plain data.
     example: Mapping[str, Any] | None
     output: Output | None = None
+    # True if it reads all the caller's sources itself (ops/sources.py), so it needs no route to the private database.
+    reads_sources: bool = False
 
     @property
     def about(self) -> str:
@@ -164,6 +166,7 @@ def operation(
     secret: bool = False,
     example: Mapping[str, Any] | None = None,
     output: Output | None = None,
+    reads_sources: bool = False,
 ) -> Callable[[Callable[[Context, Q], Awaitable[R]]], Operation]:
     """Declare an operation. The request and response types come from the function's annotations.
 
@@ -196,6 +199,7 @@ def operation(
             secret=secret,
             example=example,
             output=output,
+            reads_sources=reads_sources,
         )
 
     return declare

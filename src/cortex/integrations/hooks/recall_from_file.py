@@ -12,10 +12,10 @@ from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
-from cortex.memory import private_facts
 from cortex.memory.lookup import Filters
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.sources import has_private_user_project
 from cortex.memory.time_view import compute_effective_now
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
@@ -57,7 +57,7 @@ class HookFiles:
     def keeps_user(self) -> bool:
         """Check whether this memory stores its `user` facts in the private database."""
         with self.read_private() as tx:
-            return tx is not None and private_facts.has_private_user_project(tx)
+            return tx is not None and has_private_user_project(tx)
 
     def is_migrated(self) -> bool:
         """Check whether the databases have the newest schema, so that opening them for writing is fast."""

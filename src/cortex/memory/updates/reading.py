@@ -14,6 +14,7 @@ from cortex.memory import lookup, unvouched
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions
+from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.openers import are_same_words
 
@@ -55,13 +56,6 @@ _WORDINGS = (
     " UNION SELECT earlier FROM json_each(?1) AS j CROSS JOIN fact_link ON later = j.value AND repeats"
     f" LIMIT {WORDINGS_MAX}"
 )
-
-
-class FactSource(NamedTuple):
-    """One database, and the filters for the facts that the reader may see in it."""
-
-    tx: Tx
-    filters: Filters
 
 
 Source = FactSource

@@ -6,9 +6,10 @@ from typing import TypeVar
 from msgspec import structs
 
 from cortex.db.connect import Tx
-from cortex.memory import private_facts, replacements
+from cortex.memory import replacements
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
+from cortex.memory.sources import has_private_user_project
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
@@ -60,7 +61,7 @@ async def read_both_files(private: Context, filters: Filters, read: Callable[[li
 
     def run(own: Tx, other: Tx) -> T:
         shared_filters = filters
-        if private_facts.has_private_user_project(own):
+        if has_private_user_project(own):
             names = filters.projects or [str(name) for (name,) in other.execute("SELECT name FROM project")]
             shared_filters = structs.replace(filters, projects=tuple(name for name in names if name != USER))
         now = max(compute_effective_now(tx, private.now()) for tx in (own, other))

@@ -15,7 +15,8 @@ from cortex.base.system import files, http_post
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.ledger.exchange import heads
-from cortex.memory import private_facts, private_record
+from cortex.memory import private_record
+from cortex.memory.sources import has_private_user_project
 from cortex.ops import fields
 from cortex.ops.client import http
 from cortex.ops.context import Context
@@ -410,7 +411,7 @@ async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.
     safe to run again, even after an interruption. If the private database was lost, it starts an empty one.
     """
     was_lost = await asyncio.to_thread(private_record.accept_loss, ctx.settings)
-    if was_lost and not await (await ctx.private.open()).database.read(private_facts.has_private_user_project):
+    if was_lost and not await (await ctx.private.open()).database.read(has_private_user_project):
         note = "`user` was not private, and stays shared until you run this command again"
         return enable.PrivateFile(path=str(ctx.settings.private_db), notes=[enable.FRESH_NOTE, note])
     if ctx.settings.roster_path.exists():

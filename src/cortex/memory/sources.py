@@ -1,0 +1,60 @@
+"""The databases that are read together: the shared one and, for its owner, the private one.
+
+A reader builds its filters once. `build_sources` is the only code that adapts them to a database.
+"""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from msgspec import structs
+
+from cortex.db.connect import Tx, query_value
+from cortex.memory import projects
+from cortex.memory.lookup import Filters
+from cortex.memory.time_view import compute_effective_now
+from cortex.settings.project_detection import USER
+
+
+class FactSource(NamedTuple):
+    """One database, and the filters for the facts that the reader may see in it."""
+
+    tx: Tx
+    filters: Filters
+
+
+def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> list[FactSource]:
+    """Return a source for each database that exists, the shared one first."""
+    sources = []
+    if shared is not None:
+        # The tag marks notes that the reader's client loads itself. A shared note may come from another machine.
+        visible = structs.replace(filters, without_tag=None)
+        if private is not None and has_private_user_project(private):
+            visible = _hide_user(shared, visible)
+        sources.append(FactSource(shared, visible))
+    if private is not None:
+        sources.append(FactSource(private, filters))
+    return sources
+
+
+def narrow_sources(sources: Sequence[FactSource], **changes: Any) -> list[FactSource]:
+    """Change the same fields in the filters of every source."""
+    return [FactSource(tx, structs.replace(filters, **changes)) for tx, filters in sources]
+
+
+def compute_now(sources: Sequence[FactSource], wall: str) -> str:
+    """Return the time that a read of these sources treats as now."""
+    return max((compute_effective_now(source.tx, wall) for source in sources), default=wall)
+
+
+def has_private_user_project(tx: Tx) -> bool:
+    """Check whether this private database holds the project `user`. If so, shared `user` facts are other people's."""
+    return query_value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
+
+
+def _hide_user(shared: Tx, filters: Filters) -> Filters:
+    names = filters.projects
+    if names is None:
+        if projects.find_number(shared, USER) is None:
+            return filters
+        names = tuple(str(name) for (name,) in shared.execute("SELECT name FROM project"))
+    return structs.replace(filters, projects=tuple(name for name in names if name != USER))

@@ -1,0 +1,44 @@
+"""The sources of facts that a caller reads: the shared database or a server, and the private database."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TypeVar
+
+from cortex.db.connect import Tx
+from cortex.memory.lookup import Filters
+from cortex.memory.sources import FactSource, build_sources, compute_now
+from cortex.ops.context import Context
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Sources:
+    """The context of each local database, the shared one first. A server's client has only the private one."""
+
+    contexts: tuple[Context, ...]
+
+    async def read(self, filters: Filters, read: Callable[[list[FactSource], str], T]) -> T:
+        """Call `read` with a snapshot of each database, in the order of `contexts`, and the effective current time."""
+        first = self.contexts[0]
+
+        def run(private: Tx | None, shared: Tx | None) -> T:
+            sources = build_sources(shared, private, filters)
+            return read(sources, compute_now(sources, first.now()))
+
+        if len(self.contexts) > 1:
+            return await self.contexts[1].database.read_with(first.database, run)
+        if first.settings.is_private_file:
+            return await first.database.read(lambda tx: run(tx, None))
+        return await first.database.read(lambda tx: run(None, tx))
+
+    async def link_new_facts(self, *, embeds: bool) -> None:
+        """Spend a short time linking newly stored facts. The private database's index also links the shared one."""
+        await self.contexts[-1].semantic_index.link_before_read(embeds=embeds)
+
+
+async def open_sources(ctx: Context) -> Sources:
+    """Open the databases that the caller may read. An API key never gets the private one."""
+    if ctx.caller.grant.key is None and not ctx.settings.is_private_file and ctx.private.exists():
+        return Sources((ctx, await ctx.private.open(ctx)))
+    return Sources((ctx,))
