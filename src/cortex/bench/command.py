@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 import msgspec
+from click.core import ParameterSource
 
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
@@ -26,11 +27,12 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
 
 
 @click.command(cls=CommandLine)
+@click.argument("named_suite", metavar="[SUITE]", required=False)
 @click.option(
     "--suite",
     default="memory",
     metavar="NAME",
-    help="Suite to run: memory, commands, vectors, retrieval, month, trust, ledger, edge, cluster, code.",
+    help="Suite to run: memory, commands, vectors, retrieval, month, notes, trust, ledger, edge, cluster, code.",
 )
 @click.option(
     "--against",
@@ -48,7 +50,8 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     "--data",
     default="",
     metavar="PATH",
-    help="Dataset for the retrieval suite (LoCoMo, LongMemEval, JSONL or a BEIR folder), or a story for month.",
+    help="Dataset for the retrieval suite (LoCoMo, LongMemEval, JSONL or a BEIR folder), a story for month,"
+    " or a git clone for notes.",
 )
 @click.option(
     "--results", default="", metavar="FILE", help="Write per-question details to a new file (retrieval, month)."
@@ -57,12 +60,16 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
 @click.option("--plot", default="", metavar="FILE", help="Plot the trust suite to a new .svg or .png file.")
 @click.option("--quick", is_flag=True, help="Run a smoke test that takes seconds and measures little.")
 @click.pass_context
-def benchmark(ctx: click.Context, /, **flags: Any) -> int:
+def benchmark(ctx: click.Context, /, named_suite: str | None, **flags: Any) -> int:
     """Measure Cortex's performance on this machine.
 
     It runs in a temporary folder and leaves your files and settings alone. Set TMPDIR to choose the disk. Results
-    depend on the machine and its current load.
+    depend on the machine and its current load. SUITE is short for --suite SUITE.
     """
+    if named_suite is not None:
+        if ctx.get_parameter_source("suite") != ParameterSource.DEFAULT and flags["suite"] != named_suite:
+            raise click.UsageError(f"cannot run both {named_suite!r} and --suite {flags['suite']!r}", ctx)
+        flags["suite"] = named_suite
     bench = importlib.import_module("cortex.bench.suites")
     table = importlib.import_module("cortex.bench.table")
     names = tuple(name.strip() for name in flags.pop("against").split(",") if name.strip())

@@ -34,6 +34,7 @@ class Figure(Struct, frozen=True, kw_only=True):
     low: float | None
     high: float | None
     samples: int
+    count: Annotated[int | None, Meta(description="For a share, the number counted among the samples.")] = None
     target: Target | None = None
     verdict: Annotated[Verdict, Meta(description="Whether the target is met; empty if there is no target.")] = ""
     note: str = ""

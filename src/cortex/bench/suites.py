@@ -18,6 +18,7 @@ from cortex.bench.figures import AttackRow, Benchmark, Figure
 from cortex.bench.memory import peers
 from cortex.bench.month import suite as month
 from cortex.bench.month.suite import MonthResult
+from cortex.bench.notes import suite as notes
 from cortex.bench.retrieval import suite
 from cortex.bench.retrieval.suite import Retrieval, RetrievalSets
 from cortex.bench.steps import Options, Step, StepCounter
@@ -56,6 +57,7 @@ _SUITE_OPTIONS = MappingProxyType(
         "vectors": {"against", "facts"},
         "retrieval": {"data", "results"},
         "month": {"data", "results", "agent"},
+        "notes": {"data"},
         "trust": {"plot"},
         "ledger": {"entries"},
         "edge": {"facts", "entries"},
@@ -76,6 +78,8 @@ def run(options: Options, progress: Progress = ignore_progress) -> Benchmark | R
     _check_options(options)
     _check_plot(options)
     _check_repository(options)
+    if options.suite == "notes":
+        return notes.run(options, progress)
     if options.suite == "month":
         return month.run(options, progress)
     return (

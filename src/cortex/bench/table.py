@@ -63,6 +63,10 @@ def _format_figures(result: Benchmark) -> Iterator[str]:
     if result.suite == "trust":
         yield from _format_simulation(result.figures)
         return
+    if result.suite == "notes":
+        yield from _format_table([("", "result", "count", "target", ""), *map(_format_share, result.figures)], {1, 2})
+        yield from _format_notes(result.figures)
+        return
     rates, others = _group_load_figures(result.figures) if result.suite == "edge" else ([], result.figures)
     if rates:
         yield from _format_table(rates, right=set(range(1, len(LOAD_MEASURES) + 1)))
@@ -237,6 +241,12 @@ def _format_row(figure: Figure) -> tuple[str, ...]:
         return figure.name, "-", "", "", target, figure.verdict
     value = f"{_format_number(figure.value)} {figure.unit}"
     return figure.name, value, _format_range(figure), str(figure.samples), target, figure.verdict
+
+
+def _format_share(figure: Figure) -> tuple[str, ...]:
+    name, value, _, _, target, verdict = _format_row(figure)
+    count = "" if figure.count is None else f"{figure.count:,} of {figure.samples:,}"
+    return name, value, count, target, verdict
 
 
 def _format_notes(figures: Sequence[Figure]) -> Iterator[str]:

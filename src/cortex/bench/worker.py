@@ -47,6 +47,7 @@ _PROBES = MappingProxyType(
         "play month": ("cortex.bench.month.player", "play"),
         "ask month": ("cortex.bench.month.player", "ask"),
         "review month": ("cortex.bench.month.player", "review"),
+        "note links": ("cortex.bench.notes.links", "probe"),
         "embedder": ("cortex.bench.vectors.index", "measure_embedder"),
         "make vectors": ("cortex.bench.vectors.index", "make"),
         "fill vectors": ("cortex.bench.vectors.index", "fill"),

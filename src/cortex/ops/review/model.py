@@ -30,6 +30,7 @@ class ReviewAction(Struct, frozen=True, kw_only=True):
     key: str
     label: str
     needs_text: bool = False
+    in_bulk: Annotated[bool, Meta(description="False if a request for this action must name only this item.")] = True
 
 
 class ReviewFact(Struct, frozen=True, kw_only=True):
