@@ -685,6 +685,7 @@ class Methods:
         limit: int | None = None,
         offset: int | None = None,
         before: str | None = None,
+        gone: dict[str, list[str]] | None = None,
     ) -> ReviewQueue:
         """List the facts that a person should review, most harmful first.
 
@@ -713,6 +714,7 @@ class Methods:
         ],
         *,
         text: str | None = None,
+        gone: dict[str, list[str]] | None = None,
     ) -> ReviewOutcome:
         """Apply one action to items of the review queue.
 
@@ -739,6 +741,8 @@ class Methods:
             "retract",
             "revert",
         ],
+        *,
+        gone: dict[str, list[str]] | None = None,
     ) -> ReviewOutcome:
         """Suggest an action for items of the review queue. No fact changes until a person confirms it."""
         return await self.call(ProposeReview(**_drop_unset(locals())))

@@ -48,6 +48,7 @@ _PROBES = MappingProxyType(
         "ask month": ("cortex.bench.month.player", "ask"),
         "review month": ("cortex.bench.month.player", "review"),
         "note links": ("cortex.bench.notes.links", "probe"),
+        "note flags": ("cortex.bench.notes.flags", "probe"),
         "embedder": ("cortex.bench.vectors.index", "measure_embedder"),
         "make vectors": ("cortex.bench.vectors.index", "make"),
         "fill vectors": ("cortex.bench.vectors.index", "fill"),

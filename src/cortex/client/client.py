@@ -42,7 +42,7 @@ from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.ops.client import http, vote_signing
 from cortex.ops.client.http import HttpCall
 from cortex.ops.client.vote_signing import LocalSigner
-from cortex.ops.consistency import involves_following
+from cortex.ops.consistency import involves_following, involves_repository
 from cortex.ops.context import Caller, Context
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.write import StoreFact
@@ -171,6 +171,12 @@ class Client:
                 self._settings, caller, route, partial(self.call, private=private), on_server=self._send_request
             )
             route = partial(steps.run_steps, call, operation.name)
+        if self._may_route and involves_repository(operation):
+            from cortex.repository.steps import CheckedCall, run_steps  # a store does not need it
+
+            caller = Caller("", self._face, self._project, folder=self._cwd or Path())
+            checks = CheckedCall(self._settings, caller, route, partial(self.call, private=private))
+            route = partial(run_steps, checks, operation.name)
         if self._may_route and operation.name.startswith(_WITH_ACTIVITY):
             from cortex.client import activity  # few requests need it
 

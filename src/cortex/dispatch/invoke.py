@@ -43,7 +43,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
             if ctx.database and checked.opens(operation.file) not in {"unused", "beside"}:
                 ctx.database.refuse_replaced()
                 ctx, checked = await spelling.respell_projects(ctx, checked)
-            answer = await _follow_and_route(ctx, operation, checked)
+            answer = await _check_and_follow(ctx, operation, checked)
         result = "ok"
         return answer
     except CortexError as error:
@@ -59,6 +59,18 @@ async def invoke_request(ctx: Context, request: Request[Any], *, decoded: bool =
     if operation is None:
         raise Invalid(f"{type(request).__name__} is not a request", "see cortex.requests for the available requests")
     return await invoke(ctx, operation, request, decoded=decoded)
+
+
+async def _check_and_follow(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
+    """Check the facts against the owner's repositories. A caller with an API key checks them in its own clone."""
+    is_owner = ctx.caller.grant.key is None and not ctx.settings.is_private_file
+    if not (is_owner and ctx.database and consistency.involves_repository(operation)):
+        return await _follow_and_route(ctx, operation, request)
+    from cortex.repository import steps  # imported late: a store does not need it
+
+    call = steps.CheckedCall(ctx.settings, ctx.caller, partial(_follow_and_route, ctx, operation), ctx.call)
+    answer: Struct = await steps.run_steps(call, operation.name, request)
+    return answer
 
 
 async def _follow_and_route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:

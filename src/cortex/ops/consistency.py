@@ -44,6 +44,13 @@ _WITHOUT_FACTS = (
     "admin.", "agent.", "cluster.", "edge.", "hub.", "key.", "ledger.", "node.backup", "node.health", "team.",
     "vote_ledger.",
 )  # fmt: skip
+# The operations that `repository/steps` adds steps to.
+_CHECKED = frozenset(
+    {
+        "memory.search", "memory.recall", "memory.hook_facts", "memory.audit", "fact.show", "fact.list", "fact.revise",
+        "review.list", "review.decide", "review.propose",
+    }
+)  # fmt: skip
 _IS_FOLLOWING_SUSPENDED: ContextVar[bool] = ContextVar("is_following_suspended", default=False)
 
 
@@ -108,6 +115,11 @@ def involves_following(settings: Settings, operation: Operation, request: Struct
             getattr(request, "follow", False) or getattr(request, "forget_shared", False) or may_follow_files(settings)
         )
     return False
+
+
+def involves_repository(operation: Operation) -> bool:
+    """Check whether an operation's facts are checked against the repository. An import's own requests are not."""
+    return operation.name in _CHECKED and not _IS_FOLLOWING_SUSPENDED.get()
 
 
 @contextmanager

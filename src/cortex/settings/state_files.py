@@ -152,6 +152,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         _REBUILT,
     ),
     StateFile(
+        "repository caches",
+        ("<db>.repositories", "<home>/remote.repositories"),
+        "The paths and scripts that were removed from each repository's default branch, as read from git.",
+        _REBUILT,
+    ),
+    StateFile(
         "hub address",
         ("<db>.hub/hub.json", "<db>.hub/ca.pem"),
         "The URL, API key and certificate of a device's hub.",

@@ -20,7 +20,7 @@ BENCH_NOTES_SECONDS = 3_600
 
 _HISTORY_FILE = "history.json"
 # Each probe gets the clone's path as its `mode`.
-_PROBES = ("note links",)
+_PROBES = ("note links", "note flags")
 
 
 def run(options: Options, progress: Progress) -> Benchmark:

@@ -76,6 +76,10 @@ def answer(words: list[str]) -> int:
         gc.set_threshold(_COLLECTED_AFTER_OBJECTS)
         gc.enable()
         _run_logging_errors(words, lambda: followed_files.import_changed(flags))
+    elif words[:2] == ["--waiting", save_queue.REPOSITORY]:
+        from cortex.integrations.hooks import gone_names  # only this background process needs it
+
+        _run_logging_errors(words[:2], lambda: gone_names.update_cache(*words[2:]))
     elif words[:1] == ["--waiting"]:
         _run_logging_errors(words, lambda: _save_waiting(patient="--unless-busy" not in words))
     elif is_shell:

@@ -28,6 +28,7 @@ from cortex.memory.project_location import locate_project, may_follow_files
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
+from cortex.repository import may_have_mentions
 from cortex.server import node_file
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER
@@ -82,6 +83,7 @@ def answer_start(
     if outdated is not None:
         found = outdated.mark_facts(found)
         anchored = outdated.mark_facts(anchored)
+    found = _mark_gone(config, event, location.name, found)
     links = Arrangement(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
     )
@@ -142,6 +144,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         from cortex.integrations.hooks import followed_files  # most prompts show no imported fact
 
         found = followed_files.find_outdated(config, project).mark_facts(found)
+    found = _mark_gone(config, event, project, found)
     found = _attach_anchors(config, event, found, [])
     checksums = {fact.id: _compute_checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
     with sessions.open_session_state(settings.home(), event.session) as state:
@@ -208,6 +211,14 @@ def _attach_anchors(config: Settings, event: Event, found: HookFacts, anchored: 
     from cortex.integrations.hooks import anchored_facts  # without anchors, code memory is not imported
 
     return structs.replace(found, facts=anchored_facts.arrange_briefing(config, event, found, anchored))
+
+
+def _mark_gone(config: Settings, event: Event, project: str, found: HookFacts) -> HookFacts:
+    if not any(may_have_mentions(fact.content) for fact in found.facts if not ranks.is_episode(fact)):
+        return found
+    from cortex.integrations.hooks import gone_names  # many replies name no path or script
+
+    return gone_names.mark_facts(config, event.folder, project, found)
 
 
 def _has_memory(config: Settings) -> bool:

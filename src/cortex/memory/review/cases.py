@@ -26,6 +26,8 @@ class ReviewCase(NamedTuple):
     version: object
     topic: str = REVIEWED
     base: int = 0
+    # The paths and scripts of a stale fact that are gone from the repository.
+    gone: tuple[str, ...] = ()
 
     @property
     def check(self) -> str:

@@ -60,7 +60,8 @@ def _choose_route(operation: Operation, fields: dict[str, Any]) -> str:
     has_upload = any(
         field.use == "read" and fields.get(field.name) for field in file_fields.file_fields(operation.request)
     )
-    return next((route for route in operation.http if has_upload and route.startswith("POST ")), operation.http[0])
+    needs_body = has_upload or any(isinstance(value, dict) for value in fields.values())
+    return next((route for route in operation.http if needs_body and route.startswith("POST ")), operation.http[0])
 
 
 def _quote_segment(value: str) -> str:

@@ -6,7 +6,7 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.importers import document_names
-from cortex.memory.anchors import stored
+from cortex.memory.anchors import gone, stored
 from cortex.memory.checks import audit_rules
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
@@ -51,6 +51,7 @@ async def find_stale(ctx: Context, filters: Filters, view: TimeView) -> StaleFac
     anchored = await ctx.database.read(lambda tx: stored.find_anchored(tx, filters, view))
     checked = await attach_to_all(ctx, anchored, wait=True)
     outdated = frozenset(fact.id for fact in checked if any(anchor.is_outdated for anchor in fact.anchors))
+    outdated = outdated.union(gone.FOUND.get())
     unchecked = {fact.id for fact in checked if any(anchor.state == "unchecked" for anchor in fact.anchors)}
     recorded_by = times.add_seconds(ctx.now(), seconds=-audit_rules.FLAW_OLD_DAYS * _DAY_SECONDS)
     return StaleFacts(Staleness(outdated, recorded_by), len(unchecked - outdated))

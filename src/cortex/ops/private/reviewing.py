@@ -14,6 +14,7 @@ from cortex.ops.review.deciding import describe_failure
 from cortex.ops.review.listing import parse_item_id
 from cortex.ops.review.model import (
     DecideReview,
+    GoneNames,
     ListReview,
     ProposeReview,
     ReviewGroup,
@@ -40,8 +41,8 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
     """Merge both queues. Within each kind of item, the server's items come first."""
     cursors = (None, None) if request.before is None else request.before.partition(_SEPARATOR)[::2]
     requests = [
-        (run, structs.replace(request, before=cursor))
-        for run, cursor in zip((both.shared, both.private), cursors, strict=True)
+        (both.shared, structs.replace(request, before=cursors[0], gone=await _omit_private(both, request.gone))),
+        (both.private, structs.replace(request, before=cursors[1])),
     ]
     summaries: list[ReviewQueue | None] = [
         None if one.before == "" else await run(structs.replace(one, offset=0, limit=1)) for run, one in requests
@@ -76,8 +77,17 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
 async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> ReviewOutcome:
     """Send each item to its fact's database. The server goes first, so nothing changes if it refuses."""
     own = [one for one in request.items if await both.find_private(parse_item_id(one)[1])]
-    parts = (both.shared, [one for one in request.items if one not in own]), (both.private, own)
-    return join_outcomes([await run(structs.replace(request, items=items)) for run, items in parts if items])
+    others = [one for one in request.items if one not in own]
+    parts = [
+        (both.shared, structs.replace(request, items=others, gone=await _omit_private(both, request.gone))),
+        (both.private, structs.replace(request, items=own)),
+    ]
+    return join_outcomes([await run(part) for run, part in parts if part.items])
+
+
+async def _omit_private(both: BothFiles, gone: GoneNames | None) -> GoneNames | None:
+    """Leave out the names from private facts, which must not reach the server."""
+    return {fact_id: names for fact_id, names in (gone or {}).items() if not await both.find_private(fact_id)} or None
 
 
 async def _undo(both: BothFiles, request: UndoReview) -> ReviewOutcome:

@@ -10,6 +10,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, Sensitive
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import captured, lookup, slots, team
+from cortex.memory.anchors import gone
 from cortex.memory.model import Fact, WrittenFact
 from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
@@ -173,6 +174,8 @@ class CaseChanges:
 
     async def _revise(self, row: FactRow, text: str | None) -> None:
         changes: dict[str, Any] = {"content": text, "confirm": self.case.kind == "stale" and text is None}
+        if self.case.gone:
+            changes["meta"] = gone.keep_names(await self._read(row), self.case.gone, text)
         if self.case.kind == "unconfirmed":
             tags = [tag for tag in (await self._read(row)).tags if tag not in _UNCONFIRMED_TAGS]
             changes |= {"tags": tags, "confidence": "stated"}

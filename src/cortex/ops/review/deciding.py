@@ -40,7 +40,7 @@ async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     scope `admin`. For other callers, the action is only a proposal.
     """
     if not is_person(ctx):
-        return await _propose(ctx, request.items, request.action)
+        return await _propose(ctx, request)
     return await run_to_end(_decide(ctx, request))
 
 
@@ -57,7 +57,7 @@ async def run_to_end(work: Awaitable[ReviewOutcome]) -> ReviewOutcome:
 async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     files = await open_files(ctx)
     await ctx.database.read(partial(refuse_unvouched, actor=ctx.caller.actor))
-    cases, outcomes = await _select_cases(files, request.items, request.action)
+    cases, outcomes = await _select_cases(files, request)
     name = await _name_decision(files)
     # In a chain of updates, handle the oldest fact first, while its successor is still current.
     ordered = sorted(cases, key=lambda item_id: cases[item_id].rows[-1].order)
@@ -89,7 +89,7 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     file="needed",
     method="review_propose",
     positional=("items", "action"),
-    mcp=Tool("all", title="Propose a review decision", idempotent=True),
+    mcp=Tool("all", title="Propose a review decision", idempotent=True, hidden=("gone",)),
     http=("POST /v1/review/proposals",),
     confined=True,
     growing=True,
@@ -97,14 +97,15 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
 )
 async def propose(ctx: Context, request: ProposeReview) -> ReviewOutcome:
     """Suggest an action for items of the review queue. No fact changes until a person confirms it."""
-    return await _propose(ctx, request.items, request.action)
+    return await _propose(ctx, request)
 
 
-async def _propose(ctx: Context, item_ids: Sequence[str], action: ActionName) -> ReviewOutcome:
+async def _propose(ctx: Context, request: DecideReview | ProposeReview) -> ReviewOutcome:
+    action = request.action
     if action == "edit":
         raise Invalid("cannot propose an edit", "revise the fact instead; the change then appears in the review")
     files = await open_files(ctx)
-    cases, outcomes = await _select_cases(files, item_ids, action)
+    cases, outcomes = await _select_cases(files, request)
     state = ACTION_NAMES.index(action) + 1
     for file, own in enumerate(files.contexts):
         marks = tuple(
@@ -116,18 +117,19 @@ async def _propose(ctx: Context, item_ids: Sequence[str], action: ActionName) ->
             await own.journal.commit(ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=marks))
     summary = f"Proposed `{action}`. A person has to confirm it in the review."
     listed = [
-        outcomes.get(item_id) or ItemOutcome(item=item_id, summary=summary) for item_id in dict.fromkeys(item_ids)
+        outcomes.get(item_id) or ItemOutcome(item=item_id, summary=summary) for item_id in dict.fromkeys(request.items)
     ]
     return ReviewOutcome(ok=not outcomes, outcomes=listed, proposed=True)
 
 
 async def _select_cases(
-    files: ReviewFiles, item_ids: Sequence[str], action: ActionName
+    files: ReviewFiles, request: DecideReview | ProposeReview
 ) -> tuple[dict[str, ReviewCase], dict[str, ItemOutcome]]:
     """Return the cases to which the action applies, and a failure for each other item."""
-    waiting = await listing.find_named_cases(files, item_ids)
+    action = request.action
+    waiting = await listing.find_named_cases(files, request.items, request.gone or {})
     cases, failures = {}, {}
-    for item_id in item_ids:
+    for item_id in request.items:
         case = waiting.get(item_id.strip())
         if case is None:
             gone = Conflict(

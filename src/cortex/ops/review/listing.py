@@ -6,11 +6,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
+from cortex.base.anchors import Anchor
 from cortex.base.plurals import format_count
 from cortex.errors import Invalid, NotFound
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory import lookup
-from cortex.memory.anchors import stored
+from cortex.memory.anchors import gone, stored
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log, updates, waiting
 from cortex.memory.review.cases import KINDS, ReviewCase, make_case
@@ -21,7 +22,15 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Tool, operation
 from cortex.ops.review.actions import ACTION_NAMES, ACTIONS, TITLES
 from cortex.ops.review.files import ReviewFiles, open_files
-from cortex.ops.review.model import ListReview, ReviewFact, ReviewGroup, ReviewItem, ReviewProposal, ReviewQueue
+from cortex.ops.review.model import (
+    GoneNames,
+    ListReview,
+    ReviewFact,
+    ReviewGroup,
+    ReviewItem,
+    ReviewProposal,
+    ReviewQueue,
+)
 from cortex.ops.votes.person import is_person
 from cortex.settings.project_detection import USER
 
@@ -34,7 +43,7 @@ _ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
     order="local",
     method="review",
     positional=(),
-    mcp=Tool("all", title="List the review queue"),
+    mcp=Tool("all", title="List the review queue", hidden=("gone",)),
     http=("GET /v1/review", "POST /v1/review"),
     confined=True,
 )
@@ -53,10 +62,11 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
 
     def scan(reader: RowReader) -> tuple[waiting.WaitingCases, list[tuple[FactRow, Fact]]]:
         scanned = waiting.scan_files(reader, ctx.caller.actor, request.before)
-        return scanned, [(row, _read_fact(reader, row)) for row in scanned.anchored]
+        rows = dict.fromkeys([*scanned.anchored, *_read_holding(reader, request.gone or {})])
+        return scanned, [(row, _read_fact(reader, row)) for row in rows]
 
     scanned, anchored = await files.read(projects, scan)
-    stale, states, notes = await _find_stale(ctx, anchored)
+    stale, states, notes = await _find_stale(ctx, anchored, request.gone or {})
     cases = waiting.arrange_cases([*scanned.cases, *stale])
     counts = Counter(case.kind for case in cases)
     page = [case for case in cases if not request.kinds or case.kind in request.kinds][request.offset :][
@@ -85,7 +95,7 @@ def find_latest_decision(reader: RowReader, ctx: Context) -> str | None:
     return max((step.name[: undo_log.DECISION_DIGITS] for step in latest if step), default=None)
 
 
-async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[str, ReviewCase]:
+async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str], gone_names: GoneNames) -> dict[str, ReviewCase]:
     """Find the cases that are still in the queue, by item id. Raises Invalid for a malformed id."""
     ctx = files.ctx
     named = [parse_item_id(item_id) for item_id in item_ids]
@@ -100,11 +110,12 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[
         ]
         cases = [*waiting.find_disputed(reader, rows), *waiting.find_cases(reader, rows, ctx.caller.actor)]
         stale = [row for row in rows if ("stale", row.id) in subjects and waiting.may_be_stale(row)]
+        stale += _read_holding(reader, gone_names)
         projects.update(reader.list_projects())
         return cases, [(row, _read_fact(reader, row)) for row in stale]
 
     cases, anchored = await files.read(None, read)
-    stale, _, _ = await _find_stale(ctx, anchored)
+    stale, _, _ = await _find_stale(ctx, anchored, gone_names)
     by_id = {case.id: case for case in (*cases, *stale)}
     # Item ids can differ in a single project's listing, which omits rewordings in other projects. Try each project.
     for project in sorted(projects) if len(projects) > 1 else ():
@@ -130,17 +141,23 @@ def _resolve_ending(reader: RowReader, ctx: Context, ending: str) -> list[str]:
     return fact_ids
 
 
+def _read_holding(reader: RowReader, gone_names: GoneNames) -> list[FactRow]:
+    reader.load(gone_names)
+    return [row for row in map(reader.get, gone_names) if row and row.holds]
+
+
 async def _find_stale(
-    ctx: Context, anchored: list[tuple[FactRow, Fact]]
+    ctx: Context, anchored: list[tuple[FactRow, Fact]], gone_names: GoneNames
 ) -> tuple[list[ReviewCase], stored.AnchorStates, list[str]]:
     """Return the cases of facts whose code changed, the anchor states, and a note if some could not be checked."""
     states = await check_facts(ctx, [fact for _, fact in anchored])
     cases, reasons = [], []
     for row, fact in anchored:
         anchors = stored.attach_states(fact, states).anchors
-        if outdated := [anchor for anchor in anchors if anchor.is_outdated]:
-            case = make_case("stale", row, f"Its code changed: {'; '.join(one.describe() for one in outdated)}.")
-            cases.append(case._replace(version=(case.version, [(one.address, one.diff) for one in outdated])))
+        outdated = [anchor for anchor in anchors if anchor.is_outdated]
+        names = gone_names.get(row.id, [])
+        if outdated or names:
+            cases.append(_make_stale_case(row, outdated, names))
         else:
             reasons += [anchor.reason for anchor in anchors if anchor.state == "unchecked"][:1]
     return (
@@ -148,6 +165,17 @@ async def _find_stale(
         states,
         [f"Cannot check the code of {format_count(len(reasons), 'fact')}: {one}." for one in reasons[:1]],
     )
+
+
+def _make_stale_case(row: FactRow, outdated: list[Anchor], names: list[str]) -> ReviewCase:
+    reasons = []
+    if outdated:
+        reasons.append(f"Its code changed: {'; '.join(one.describe() for one in outdated)}.")
+    if names:
+        reasons.append(f"It names something that is {gone.describe_names(names)}.")
+    case = make_case("stale", row, " ".join(reasons))
+    version = (case.version, [(one.address, one.diff) for one in outdated], *names)
+    return case._replace(version=version, gone=tuple(names))
 
 
 def _read_fact(reader: RowReader, row: FactRow) -> Fact:

@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from cortex.errors import Invalid
+from cortex.memory.anchors.gone import GONE_NAMES_MAX
 from cortex.memory.model import Fact
 from cortex.memory.review.cases import ReviewKind as ReviewKind  # noqa: PLC0414  # re-exported from this module
 from cortex.ops import fields
@@ -13,6 +14,7 @@ from cortex.ops.operation import Request
 # The page size in the terminal and the dashboard. Each item on a page is selected with one digit.
 REVIEW_PAGE_ITEMS = 10
 REVIEW_ITEMS_MAX = 200
+GONE_FACTS_MAX = 1_000
 
 ActionName = Literal[
     "true", "false", "replace", "both", "confirm", "accept", "discard", "merge", "keep", "edit", "pin", "retract",
@@ -20,6 +22,13 @@ ActionName = Literal[
 ]  # fmt: skip
 ItemId = Annotated[
     str, Meta(description="The `id` of a review item. It changes when its facts change.", min_length=1, max_length=200)
+]
+GoneNames = Annotated[
+    dict[str, Annotated[list[Annotated[str, Meta(max_length=300)]], Meta(max_length=GONE_NAMES_MAX)]],
+    Meta(
+        description="By fact id, the paths and scripts that are gone from the caller's clone. Cortex fills this in.",
+        max_length=GONE_FACTS_MAX,
+    ),
 ]
 
 
@@ -97,6 +106,7 @@ class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
         ]
         | None
     ) = None
+    gone: GoneNames | None = None
 
 
 class ItemOutcome(Struct, frozen=True, kw_only=True):
@@ -125,6 +135,7 @@ class ProposeReview(Request[ReviewOutcome], frozen=True, kw_only=True):
 
     items: ItemIds
     action: Annotated[ActionName, Meta(description="One of the items' `actions`, other than `edit`.")]
+    gone: GoneNames | None = None
 
 
 class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
@@ -133,6 +144,7 @@ class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
     items: ItemIds
     action: Annotated[ActionName, Meta(description="One of the items' `actions`.")]
     text: Annotated[fields.Content, Meta(description="The new text, for `edit`.")] | None = None
+    gone: GoneNames | None = None
 
     def check(self) -> None:
         """Raise Invalid unless `edit` has a `text` and a single item. Other actions must not have a `text`."""

@@ -1,0 +1,257 @@
+"""The steps around an operation that check its facts. They run where the clone is: in a client, not its server."""
+
+import asyncio
+import time
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from msgspec import Struct, structs
+
+from cortex.base import limits
+from cortex.base.system.invocation import make_absolute
+from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.memory.anchors import gone
+from cortex.memory.model import Fact
+from cortex.ops.consistency import suspend_following
+from cortex.ops.context import Caller
+from cortex.repository import checking, may_have_mentions
+from cortex.repository.checking import Clone
+from cortex.settings import Settings, known_folders
+from cortex.settings.project_detection import USER
+
+# A read waits this long for git. The next one continues with the commits that remain.
+REFRESH_SECONDS = 5
+# The review examines this many facts of a project, most recently changed first.
+SCANNED_FACTS_MAX = 20_000
+# A long-running process looks for a project's clone this often. It notices new commits at once.
+LOCATE_SECONDS = 2
+_CLONES_MAX = 32
+# The fields of responses that hold facts, directly or in their items.
+_FACT_FIELDS = ("hits", "facts", "fact", "later")
+
+_clones: dict[tuple[object, ...], tuple[float, Clone | None]] = {}
+
+
+@dataclass
+class CheckedCall:
+    """A permitted and valid call. `proceed` runs a request for its operation, and `call` runs any other."""
+
+    settings: Settings
+    caller: Caller
+    proceed: Callable[[Any], Awaitable[Any]]
+    call: Callable[[Any], Awaitable[Any]]
+    notes: list[str] = field(default_factory=list)
+
+    async def open_clone(self, project: str) -> Clone | None:
+        """Return a project's clone with its removals up to date, or None if nothing is gone from it."""
+        clone = None if project == USER else self._find_clone(project)
+        if clone is not None and not clone.removals.is_current():
+            await self._refresh(clone, ())
+        return clone if clone and clone.removals.table else None
+
+    async def find_gone(self, facts: Iterable[Fact]) -> dict[str, list[str]]:
+        """Return the gone names by fact id."""
+        by_project = defaultdict(list)
+        for fact in filter(checking.is_checkable, facts):
+            by_project[fact.project].append(fact)
+        result: dict[str, list[str]] = {}
+        for project, own in by_project.items():
+            if clone := await self.open_clone(project):
+                names, undated = await asyncio.to_thread(clone.check_facts, own)
+                if undated:
+                    await self._refresh(clone, undated)
+                    names, _ = await asyncio.to_thread(clone.check_facts, own)
+                result |= names
+        return result
+
+    async def read_fact(self, fact_id: str) -> Fact | None:
+        from cortex.ops.facts.read import ShowFact  # a search does not need it
+
+        with suspend_following(), suppress(NotFound):
+            fact: Fact = await self.call(ShowFact(id=fact_id))
+            return fact
+        return None
+
+    def add_notes(self, result: Any) -> Any:
+        if not (self.notes and hasattr(result, "notes")):
+            return result
+        return structs.replace(result, notes=list(dict.fromkeys((*result.notes, *self.notes))))
+
+    def _find_clone(self, project: str) -> Clone | None:
+        folder = None
+        with suppress(OSError):  # the working directory may have been deleted
+            folder = self.caller.folder and make_absolute(self.caller.folder)
+        key = self.settings.db, self.settings.url, project, folder, self.caller.project
+        expiry, clone = _clones.get(key, (0, None))
+        if expiry < time.monotonic():
+            clone = checking.find_clone(self.settings, project, folder, self.caller.project)
+            if len(_clones) >= _CLONES_MAX:
+                _clones.clear()
+            _clones[key] = time.monotonic() + LOCATE_SECONDS, clone
+        return clone
+
+    async def _refresh(self, clone: Clone, documents: Iterable[str]) -> None:
+        from cortex.repository.refresh import refresh_removals  # needed only after the default branch has moved
+
+        if self.notes and clone.removals.problem:  # it has already failed during this call
+            return
+        arguments = clone.removals, clone.git_dir, clone.cache, documents, REFRESH_SECONDS
+        clone.removals = await asyncio.to_thread(refresh_removals, *arguments)
+        if clone.removals.problem:
+            self.notes.append(f"facts were not checked against the repository: {clone.removals.problem}")
+
+
+async def run_steps(call: CheckedCall, operation: str, request: Any) -> Any:
+    if getattr(request, "as_of", None) or getattr(request, "known_at", None):
+        return await call.proceed(request)
+    return await _STEPS.get(operation, _read_facts)(call, request)
+
+
+async def _read_facts(call: CheckedCall, request: Any) -> Any:
+    result = await call.proceed(request)
+    names = await call.find_gone(_list_facts(result))
+    return call.add_notes(_mark_facts(result, names) if names else result)
+
+
+def _list_facts(value: object) -> Iterator[Fact]:
+    if isinstance(value, Fact):
+        yield value
+    if isinstance(value, list):
+        for item in value:
+            yield from _list_facts(item)
+    elif type(value) is not Fact:
+        for name in _FACT_FIELDS:
+            if part := getattr(value, name, None):
+                yield from _list_facts(part)
+
+
+def _mark_facts(value: Any, names: Mapping[str, list[str]]) -> Any:
+    if isinstance(value, list):
+        return [_mark_facts(item, names) for item in value]
+    if isinstance(value, Fact):
+        value = gone.mark_fact(value, names.get(value.id))
+    if not isinstance(value, Struct):
+        return value
+    parts = (name for name in _FACT_FIELDS if name in value.__struct_fields__)
+    return structs.replace(value, **{name: _mark_facts(getattr(value, name), names) for name in parts})
+
+
+async def _select_hook_facts(call: CheckedCall, request: Any) -> Any:
+    """Mark the dashboard's preview of a briefing. A hook marks its facts itself, since it must not wait for git."""
+    return await (_read_facts(call, request) if call.caller.face == "dashboard" else call.proceed(request))
+
+
+async def _recall(call: CheckedCall, request: Any) -> Any:
+    from cortex.memory.recall import briefings  # other reads do not need it
+
+    briefing = await call.proceed(request)
+    projects = {fact.project for fact in briefing.facts if may_have_mentions(fact.content)}
+    if not (any([await call.open_clone(project) for project in projects]) or call.notes):
+        return briefing
+    facts = list(map(briefings.restore_fact, briefing.facts))
+    names = await call.find_gone(facts)
+    for fact_id in names:
+        if stored := await call.read_fact(fact_id):  # a briefing's facts have no `meta`
+            names[fact_id] = gone.drop_kept(stored, names[fact_id])
+    if not (any(names.values()) or call.notes):
+        return briefing
+    has_query = bool((request.query or "").strip())
+    return briefings.rebuild_briefing(briefing, _mark_facts(facts, names), call.notes, has_query=has_query)
+
+
+async def _scan_projects(call: CheckedCall, request: Any) -> dict[str, list[str]]:
+    """Return the gone names of all facts in a request's projects. Stale facts are old, so no short window will do."""
+    from cortex.ops.facts.read import ListFacts  # a search does not need it
+
+    projects = {request.project or call.caller.project}
+    if request.all_projects:
+        projects.update(entry.project for entry in known_folders.list_folders(call.settings))
+    names: dict[str, list[str]] = {}
+    for project in sorted(projects):
+        if not await call.open_clone(project):
+            continue
+        with suppress(Forbidden):  # a client's API key may lack the project of one of its folders
+            await call.call(ListFacts(project=project, limit=1))  # imports the followed files that have changed
+            names |= await _scan_pages(call, ListFacts(project=project, limit=limits.PAGE_MAX))
+    return names
+
+
+async def _scan_pages(call: CheckedCall, request: Any) -> dict[str, list[str]]:
+    names: dict[str, list[str]] = {}
+    for _ in range(SCANNED_FACTS_MAX // request.limit):
+        with suspend_following():
+            page = await call.call(request)
+        names |= await call.find_gone(page.facts)
+        if page.next is None:
+            return names
+        request = structs.replace(request, cursor=page.next)
+    call.notes.append(f"Only the newest {SCANNED_FACTS_MAX:,} facts were checked against the repository.")
+    return names
+
+
+async def _report_stale(call: CheckedCall, request: Any) -> Any:
+    """Run `audit` or `list`, which add the facts in `gone.FOUND` to those that are stale for other reasons."""
+    if not getattr(request, "stale", True):
+        return await _read_facts(call, request)
+    token = gone.FOUND.set(await _scan_projects(call, request))
+    try:
+        return await _read_facts(call, request)
+    finally:
+        gone.FOUND.reset(token)
+
+
+async def _list_review(call: CheckedCall, request: Any) -> Any:
+    from cortex.ops.review.model import GONE_FACTS_MAX  # only the review needs it
+
+    names = await _scan_projects(call, request) if request.before is None else {}
+    if len(names) > GONE_FACTS_MAX:
+        call.notes.append(
+            f"{len(names):,} facts name something that is gone. The newest {GONE_FACTS_MAX:,} are listed."
+        )
+    return await _send_review(call, request, dict(list(names.items())[:GONE_FACTS_MAX]))
+
+
+async def _decide_review(call: CheckedCall, request: Any) -> Any:
+    from cortex.ops.review.listing import parse_item_id  # only the review needs it
+
+    facts = [await call.read_fact(ending) for kind, ending in map(parse_item_id, request.items) if kind == "stale"]
+    return await _send_review(call, request, await call.find_gone(filter(None, facts)))
+
+
+async def _send_review(call: CheckedCall, request: Any, names: dict[str, list[str]]) -> Any:
+    if names and not request.gone:
+        try:
+            return call.add_notes(await call.proceed(structs.replace(request, gone=names)))
+        except Invalid as error:
+            if call.settings.url is None or "gone" not in error.message:
+                raise
+        call.notes.append("The server runs an older Cortex, so facts whose path or script is gone are not listed.")
+    return call.add_notes(await call.proceed(request))
+
+
+async def _revise(call: CheckedCall, request: Any) -> Any:
+    """Record the gone names that a revision confirms or writes again, so that they no longer mark the fact."""
+    may_confirm = request.confirm or may_have_mentions(request.content or "")
+    if may_confirm and "meta" not in request.clear and (fact := await call.read_fact(request.id)):
+        if request.meta is not None:
+            fact = structs.replace(fact, meta=request.meta)
+        names = await call.find_gone([structs.replace(fact, content=request.content or fact.content)])
+        if meta := gone.keep_names(fact, names.get(fact.id, []), None if request.confirm else request.content):
+            request = structs.replace(request, meta=meta, if_revision=request.if_revision or fact.revision)
+    return await call.proceed(request)
+
+
+# `consistency.involves_repository` selects the operations. Those without a row here only read facts.
+_STEPS: dict[str, Callable[[CheckedCall, Any], Awaitable[Any]]] = {
+    "memory.recall": _recall,
+    "memory.hook_facts": _select_hook_facts,
+    "memory.audit": _report_stale,
+    "fact.list": _report_stale,
+    "fact.revise": _revise,
+    "review.list": _list_review,
+    "review.decide": _decide_review,
+    "review.propose": _decide_review,
+}

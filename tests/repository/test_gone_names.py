@@ -1,0 +1,306 @@
+"""Facts whose path or script is gone from the default branch."""
+
+import io
+import json
+import shutil
+import subprocess
+from contextlib import redirect_stdout
+from pathlib import Path
+from unittest import mock
+
+import pytest
+from tests.repositories import Repository
+
+import cortex
+from cortex.client.client import Client
+from cortex.integrations.hooks import background, command
+from cortex.repository import steps
+
+DEPLOY = "Deploy with scripts/deploy.sh after the tests"
+MARK = "gone from the repository: scripts/deploy.sh"
+SCRIPT = {"scripts/deploy.sh": "echo deploy"}
+DELETION = {"scripts/deploy.sh": None}
+NOTES = f"# Shop\n\n## Releases\n\n- {DEPLOY}\n"
+
+
+@pytest.fixture
+def shop(repository, monkeypatch):
+    for name in ("HOME", "USERPROFILE"):
+        monkeypatch.setenv(name, repository.home.environ[name])
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+    repository.home.environ["CORTEX_EMBEDDER_KIND"] = "none"
+    monkeypatch.setattr(steps, "REFRESH_SECONDS", 600)
+    monkeypatch.chdir(repository.root)
+    return commit(repository, {**SCRIPT, "README.md": "Shop"}, 2020)
+
+
+@pytest.fixture
+def memory(shop):
+    with cortex.open() as opened:
+        yield opened
+
+
+def commit(repository, files, year=2022):
+    with mock.patch.dict(repository.home.environ, GIT_COMMITTER_DATE=f"{year}-01-01T00:00:00Z"):
+        return repository.write(files).commit()
+
+
+def store(memory, text=DEPLOY, **fields):
+    return memory.store(text, valid_from="2021-01-01", **fields)
+
+
+def search_marks(memory):
+    return [caveat for hit in memory.search("deploy") for caveat in hit.fact.caveats]
+
+
+def list_stale(memory):
+    return memory.review(kinds=["stale"]).items
+
+
+def clone(shop, monkeypatch, *options):
+    shop.git("clone", "-q", *options, shop.root.as_uri(), "../clone")
+    monkeypatch.chdir("../clone")
+    return Repository(Path.cwd(), shop.home)
+
+
+def package(*scripts):
+    return json.dumps({"scripts": dict.fromkeys(scripts, "true")})
+
+
+@pytest.mark.parametrize("private", [False, True])
+def test_every_read_marks_until_the_path_returns(shop, memory, private):
+    fact = store(memory, private=private)
+    assert [] == search_marks(memory)
+
+    commit(shop, DELETION)
+
+    assert [MARK] == search_marks(memory)
+    assert MARK in memory.recall().text
+    assert MARK in memory.recall("deploy").text
+    assert [MARK] == memory.show(fact.id).caveats
+    assert [fact.id] == [one.id for one in memory.list_facts(stale=True)]
+    assert MARK in list_stale(memory)[0].why
+
+    commit(shop, SCRIPT, 2023)
+
+    assert [] == search_marks(memory)
+    assert [] == list_stale(memory)
+
+
+def test_command_line_names_what_is_gone(shop, memory):
+    fact = store(memory)
+    commit(shop, DELETION)
+
+    assert MARK in shop.run_cli("search", "deploy").stdout
+    assert MARK in shop.run_cli("show", fact.id).stdout
+
+
+def test_only_names_that_existed_and_are_gone_count(shop, memory):
+    paths = ["lib/old/a.py", "src/cart.py", "src/pay.py", "a/util.py", "Dockerfile", "app/[id]/page.tsx", "My Notes.md"]
+    paths += ["local.env", "dist/app.js"]
+    before = {
+        "Makefile": "lint clean:\n\ttrue\ntest-db:\ndocs:\n",
+        "justfile": "seed n='1':\n  true\n",
+        "package.json": package("e2e:ci", "dev", "test"),
+        "web/package.json": package("dev", "build"),
+        "api/package.json": package("build"),
+        "b/util.py": "",
+    }
+    after = {
+        "Makefile": "include mk/docs.mk\ntest-%:\n",
+        "mk/docs.mk": "docs:\n",
+        "justfile": "seed := 'x'\n",
+        "package.json": package(),
+        "web/package.json": package("dev"),
+        "core/cart.py": "",
+        ".gitignore": "*.env\ndist/\n",
+    }
+    expected = {
+        "Helpers are in `lib/old/`.": "lib/old/",
+        "Format lib/old/*.py by hand": "lib/old/",
+        "See [the cart](src/cart.py#L3)": "src/cart.py",
+        "Totals are in pay.py:12.": "pay.py",
+        "合計はsrc/pay.pyにあります": "src/pay.py",
+        "Old rows are deleted by src/pay.py": "src/pay.py",
+        f"Read {shop.root.as_posix()}/src/pay.py": "./src/pay.py",
+        "The Dockerfile pins Python": "Dockerfile",
+        "Orders render in app/[id]/page.tsx": '"app/[id]/page.tsx"',
+        "Read `My Notes.md` first": '"My Notes.md"',
+        "Run make lint first": '"make lint"',
+        "Fill it with `just seed 3`": '"just seed"',
+        "CI calls npm run e2e:ci.": '"npm run e2e:ci"',
+        "Start with yarn dev": '"yarn dev"',
+        "Ship `pnpm --filter web build`": '"pnpm --filter web build"',
+        "Ship `pnpm --filter api build`": None,
+        "Start with `cd web && yarn dev`": None,
+        "Check with `bun test`": None,
+        "We make clean commits": None,
+        "Run `make test-db` and `make docs`": None,
+        "The cart is in cart.py, helpers in util.py": None,
+        "Copy local.env into dist/": None,
+        "Name it like src/example.py": None,
+        "See https://example.org/src/pay.py": None,
+        "`src/pay.py` was removed": None,
+        "Deleted src/pay.py and a/util.py": None,
+    }
+    commit(shop, before | dict.fromkeys(paths, ""), 2020)
+    for text in expected:
+        store(memory, text)
+    commit(shop, after | dict.fromkeys(paths))
+
+    assert expected == {fact.content: "".join(fact.caveats).partition(": ")[2] or None for fact in memory.list_facts()}
+
+
+def test_later_facts_episodes_and_other_projects_are_not_marked(shop, memory):
+    store(memory, type="episode")
+    store(memory, project="user")
+    store(memory, project="other")
+    commit(shop, DELETION)
+    memory.store("We once had scripts/deploy.sh")
+
+    assert not any(fact.caveats for fact in memory.list_facts(all_projects=True))
+
+
+@pytest.mark.parametrize("default", ["main", "develop"])
+def test_other_branches_count_once_merged(shop, memory, monkeypatch, default):
+    shop.git("branch", "-M", default)
+    store(memory)
+    shop.git("checkout", "-qb", "cleanup")
+    commit(shop, DELETION)
+    monkeypatch.chdir(shop.add_worktree("other").root)
+    with cortex.open() as in_worktree:
+        assert [] == search_marks(memory)
+        assert [] == search_marks(in_worktree)
+
+        shop.git("branch", "-f", default, "cleanup")
+
+        assert [MARK] == search_marks(in_worktree)
+
+
+@pytest.mark.parametrize("state", ["ahead", "behind", "diverged", "shallow"])
+def test_local_and_remote_default_branch_both_count(shop, monkeypatch, state):
+    options = ["--depth=1"] if state == "shallow" else []
+    mine = clone(shop, monkeypatch, *options)
+    commit(mine if state in {"ahead", "diverged"} else shop, DELETION)
+    if state == "diverged":
+        commit(shop, {"later.txt": ""}, 2023)
+    mine.git("fetch", "-q", *options)
+    with cortex.open() as memory:
+        store(memory)
+
+        assert [MARK] == search_marks(memory)
+
+
+def test_a_deletion_counts_from_the_pull(shop, monkeypatch):
+    mine = clone(shop, monkeypatch)
+    commit(shop, DELETION)
+    with cortex.open() as memory:
+        memory.store(DEPLOY)
+        mine.git("pull", "-q")
+
+        assert [MARK] == search_marks(memory)
+
+
+@pytest.mark.parametrize("follow", [False, True])
+def test_git_dates_imported_sections(shop, memory, follow):
+    commit(shop, {"CLAUDE.md": NOTES, "old.sh": ""})
+    commit(shop, {**DELETION, "old.sh": None, "CLAUDE.md": f"{NOTES}- Forget about old.sh\n"})
+    shop.git("mv", "CLAUDE.md", "AGENTS.md")
+    commit(shop, {})
+    memory.import_files(["AGENTS.md"], follow=follow)
+    assert [MARK] == search_marks(memory)
+
+    assert memory.review_decide([list_stale(memory)[0].id], "confirm").ok
+    commit(shop, {"AGENTS.md": f"{NOTES}- Tag the release\n"})
+    memory.import_files(["AGENTS.md"])
+
+    assert "Tag the release" in memory.recall().text
+    assert [] == search_marks(memory)
+
+
+@pytest.mark.parametrize("remote", [False, True])
+@pytest.mark.parametrize("private", [False, True])
+def test_review_keeps_corrects_and_retracts(shop, request, remote, private):
+    node = request.getfixturevalue("shared_node") if remote else None
+    with cortex.open(node and node.url, key=node and node.key) as memory:
+        store(memory, private=private)
+        commit(shop, DELETION)
+        for action, text in (("confirm", None), ("edit", "Deploy with the pipeline"), ("retract", None)):
+            assert [MARK] == search_marks(memory)
+
+            [outcome] = memory.review_decide([list_stale(memory)[0].id], action, text=text).outcomes
+
+            assert outcome.error is None
+            assert [] == list_stale(memory)
+            assert MARK not in memory.recall().text
+            memory.review_undo(decisions=[outcome.undo])
+
+
+def test_private_names_never_reach_the_server(shop, shared_node):
+    with (
+        cortex.open(shared_node.url, key=shared_node.key) as memory,
+        mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent,
+    ):
+        store(memory, private=True)
+        commit(shop, DELETION)
+
+        assert memory.review_decide([list_stale(memory)[0].id], "confirm").ok
+        assert "deploy.sh" not in str(sent.call_args_list)
+
+
+def test_confirming_covers_only_what_is_gone_by_then(shop, memory):
+    fact = store(memory, f"{DEPLOY}, as README.md says")
+    commit(shop, DELETION)
+    memory.revise(fact.id, tags=["release"])
+    assert [MARK] == search_marks(memory)
+
+    memory.revise(fact.id, confirm=True)
+    commit(shop, {"README.md": None})
+
+    assert ["gone from the repository: README.md"] == search_marks(memory)
+
+
+@pytest.mark.parametrize("event", ["SessionStart", "UserPromptSubmit"])
+def test_hooks_leave_git_to_a_background_process(shop, memory, event):
+    def run_hook(session):
+        message = {"cwd": str(shop.root), "session_id": session, "prompt": "How do I deploy with scripts/deploy.sh?"}
+        reply = io.TextIOWrapper(io.BytesIO())
+        with (
+            mock.patch("sys.stdin", io.TextIOWrapper(io.BytesIO(json.dumps(message).encode()))),
+            mock.patch.object(subprocess, "Popen", side_effect=AssertionError),
+            redirect_stdout(reply),
+        ):
+            command.answer(["claude-code", event])
+        reply.seek(0)
+        return reply.read()
+
+    store(memory)
+    commit(shop, DELETION)
+    with mock.patch.object(background, "start_command") as start:
+        assert DEPLOY in run_hook("one")
+        assert DEPLOY in run_hook("two")
+        shop.run_cli(*start.call_args.args[1:])
+
+        assert MARK in run_hook("three")
+        assert 1 == start.call_count
+
+
+def test_damaged_cache_is_rebuilt(shop, memory, monkeypatch):
+    monkeypatch.setattr(steps, "LOCATE_SECONDS", -1)
+    store(memory)
+    commit(shop, DELETION)
+    search_marks(memory)
+    for path in Path(f"{shop.home.settings.db}.repositories").iterdir():
+        assert b"after the tests" not in path.read_bytes()
+        path.write_bytes(path.read_bytes()[:-9])
+
+    assert [MARK] == search_marks(memory)
+
+
+def test_read_says_when_git_fails(shop, memory):
+    store(memory)
+    commit(shop, DELETION)
+    with mock.patch.object(shutil, "which", return_value=None):
+        assert "not checked against the repository" in memory.recall().text
+
+    assert [MARK] == search_marks(memory)
