@@ -3,8 +3,10 @@
 import re
 from collections.abc import Iterator
 
+from cortex.base.sentences import CUT_POINT
+
 # Match at most three closing quotes or brackets. Unbounded repetition could take quadratic time.
-_SENTENCE_END = re.compile(r"[.!?…][\"'”’»)\]]{0,3}\s|[。！？]")
+_SENTENCE_END = re.compile(CUT_POINT)
 _SPACE = re.compile(r"\s")
 
 

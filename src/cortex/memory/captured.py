@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
+from cortex.memory.statements.identity import are_identical
 from cortex.memory.time_view import compute_effective_now
 
 LESSON_TAG = "unconfirmed"
@@ -146,10 +147,11 @@ def choose_rule_id(tx: Tx | None, project: str, text: str) -> str:
         if tx is None or not is_used(tx, fact_id):
             return True
         current = query_value(tx, _CURRENT_TEXT, (fact_id, compute_effective_now(tx, times.now())))
-        return _normalize(str(current or "")) == plain
+        return are_identical(str(current or ""), text)
 
     return next(filter(is_usable, (ids.uuid8(f"rule\n{project}\n{plain}\n{number}") for number in itertools.count())))
 
 
 def _normalize(text: str) -> str:
+    """Return the text from which an id is derived. Forgotten facts keep their ids, so this must never change."""
     return " ".join(text.casefold().split()).rstrip(".!")

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.sentences import SENTENCE_END
 
 Words = tuple[str, ...]
 
@@ -40,10 +41,6 @@ _ASCII_SIGNS = {"≤": "<=", "≥": ">=", "≠": "!="}
 _BULLET = r"(?:[-*+•]|\d{1,3}[.)]|#{1,6})[ \t]"
 _MARKER = re.compile(rf"[\s>]*(?:{_BULLET}\s*(?:\[[ xX]\] )?)?")
 _BLOCK_END = re.compile(rf"\n(?=[ \t>\r]*(?:\n|\||```|{_BULLET}))|(?<=\|)\n")
-_NO_ABBREVIATION = r"(?<!\b(?:Dr|Mr|Ms|St|vs))(?<!\b(?:Mrs|e\.g|i\.e))"
-_SENTENCE_END = re.compile(
-    rf"(?=[.!?…\u0964]){_NO_ABBREVIATION}[.!?…\u0964][\"'”)\]*_`]{{0,4}}(?=\s|$)|[\u3002\uff01\uff1f]"
-)
 _LINE_END = re.compile(r"(?<!,)\n|;(?=\s)")
 _CELL_END = re.compile(r"(?<!,)\n|;(?=\s)| (?=\([^():]{1,60}: )|\):(?=\s)")
 # Layout that states nothing: the header of a table, and the fence of a code block.
@@ -88,7 +85,7 @@ def split_sentences(text: str, *, is_record: bool = False) -> Iterator[list[Line
     """Yield the lines of each sentence. A sentence has several if it has line breaks that do not look like wrapping."""
     for block_start, block_end in _cut(0, len(text), (found.end() for found in _BLOCK_END.finditer(text))):
         start = _skip(_LAYOUT, text, _skip(_MARKER, text, block_start, block_end), len(text))
-        ends = [found.end() for found in _SENTENCE_END.finditer(text, start, block_end)]
+        ends = [found.end() for found in SENTENCE_END().finditer(text, start, block_end)]
         is_row = text.startswith("|", start)
         for first, last in _cut(start, block_end, () if is_row else ends):
             breaks = [] if is_row else _find_breaks(text, first, last, is_record=is_record, is_prose=bool(ends))

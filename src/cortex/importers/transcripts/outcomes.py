@@ -1,6 +1,7 @@
 """Pattern-based detection of an agent session's test results and of lessons stated in the agent's replies."""
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.sentences import split_sentences
 
 _OUTPUT_TAIL_CHARS = 4_000
 
@@ -18,7 +19,6 @@ _PASSED = compile_lazily(
     r"(?m)\b[1-9]\d*%? (?:tests )?pass(?:ed|ing)\b|\b0 failures\b|^(?:ok|OK|PASS)\b|^Passed!|BUILD SUCCESS"
 )
 _COLOUR = compile_lazily(r"\x1b\[[\d;]*m")
-_SENTENCE_END = compile_lazily(r"(?<=[.!?]) |\n")
 _LESSON = compile_lazily(
     r"(?i)^(?:lessons?(?: learned)?|gotcha|caveat|takeaway|(?:root )?cause): *[\w`'\"]"
     r"|\b(?:next time|turn(?:s|ed) out|the (?:root )?(?:cause|problem|bug|issue) was|root cause (?:is|was))\b"
@@ -53,5 +53,5 @@ def extract_prose(answer: str) -> str:
 
 def find_lessons(answer: str) -> list[str]:
     """Return the English sentences that state a cause or a lesson for next time."""
-    sentences = (part.replace("**", "").strip(" -*#") for part in _SENTENCE_END().split(answer))
+    sentences = (part.replace("**", "").strip(" -*#") for part in split_sentences(answer))
     return [sentence for sentence in sentences if _LESSON().search(sentence) and not _NO_LESSON().search(sentence)]

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from itertools import accumulate
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.sentences import split_sentences
 from cortex.retrieval.index import full_text
 
 # Elements that clients wrap around a prompt or add to it. They are matched by exact name, because a user may ask about
@@ -35,7 +36,6 @@ _LOOKALIKE = compile_lazily(
     re.IGNORECASE,
 )
 _WORD = compile_lazily(r"[^\W_]{2,}")
-_SENTENCE = compile_lazily(r"(?<=[.!?])\s+|(?<=[。！？])|\n+")
 # A private word of at least this length also matches inside a longer word, such as a file name.
 _WITHIN_CHARS = 4
 
@@ -103,7 +103,7 @@ class PrivateWords:
     def remove_sentences(self, text: str) -> str:
         if not self._words:
             return text
-        return " ".join(sentence for sentence in _SENTENCE().split(text) if sentence and not self.occur_in(sentence))
+        return " ".join(sentence for sentence in split_sentences(text) if not self.occur_in(sentence))
 
 
 def list_words(text: str) -> set[str]:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.sentences import find_sentence_spans, split_sentences
 from cortex.importers.transcripts.cues import TYPED_PROMPT_CHARS, may_hint_at_rule, may_state_rule
 from cortex.importers.transcripts.private_text import list_words
 
@@ -110,7 +111,6 @@ _PASTED_LINE = compile_lazily(
 _QUOTED = compile_lazily(
     r"""(?s)"[^"]*"|“[^”]*”|«[^»]*»|`[^`\n]*`|(?<!\w)['‘](?:[^'’\n]|(?<=\w)['’](?=\w))*['’](?!\w)"""
 )
-_SENTENCE_END = compile_lazily(r"(?<!\be\.g\.)(?<!\bi\.e\.)(?<!\bvs\.)(?<=[.!?])\s+|\n")
 _LIST_MARK = compile_lazily(r"^\s*(?:[-*•]|\d+[.)])\s+")
 _ITEM = "•"
 # Matches a manual line wrap inside a sentence.
@@ -196,7 +196,7 @@ class StatedRules:
     def remove_echoes(self, answer: str) -> str:
         if not (self._rules or self._saved_words):
             return answer
-        return "\n".join(one for one in _SENTENCE_END().split(answer) if one and not self._is_echo(one))
+        return "\n".join(one for one in split_sentences(answer) if not self._is_echo(one))
 
     def _is_echo(self, sentence: str) -> bool:
         words = list_words(sentence)
@@ -241,7 +241,7 @@ def _is_candidate(sentence: str) -> bool:
 def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
     """Yield each typed sentence, and a copy with quotations masked. List items are prefixed with their heading."""
     heading = ("", "")
-    for sentence, unquoted, begins_line in _split_sentences(prompt):
+    for sentence, unquoted, begins_line in _read_typed_sentences(prompt):
         if sentence.startswith(_ITEM):
             is_lasting = _FROM_NOW_ON().search(heading[1]) or _STATEMENT().search(unquoted)
             above = heading if is_lasting and not _EXPLICIT().search(unquoted[1:]) else ("", "")
@@ -254,7 +254,7 @@ def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
         yield sentence, unquoted
 
 
-def _split_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
+def _read_typed_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
     """Yield each typed sentence, its masked copy, and whether it starts a line. List items start with _ITEM."""
     if _SLASH_COMMAND().match(prompt):
         return
@@ -268,13 +268,11 @@ def _split_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
             break
     typed = _WRAPPED().sub(" ", "\n".join(lines))
     unquoted = _QUOTED().sub(_blank_quotation, typed).replace("’", "'")
-    start = 0
-    for end in [*(found.end() for found in _SENTENCE_END().finditer(unquoted)), len(unquoted)]:
+    for start, end in find_sentence_spans(unquoted):
         # A gap before a sentence does not make the sentence incomplete.
         sentence, blanked = (" ".join(text[start:end].split()).lstrip(f"{GAP} ") for text in (typed, unquoted))
         if sentence and GAP not in sentence:
             yield sentence, blanked, unquoted.endswith("\n", 0, start)
-        start = end
 
 
 def _blank_quotation(match: re.Match[str]) -> str:

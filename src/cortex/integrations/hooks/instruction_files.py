@@ -7,8 +7,10 @@ from functools import cached_property
 from itertools import islice
 from pathlib import Path
 
+from cortex.base.sentences import split_sentences
 from cortex.base.system import client_folders
 from cortex.memory.model import Fact
+from cortex.memory.statements.identity import identify_statement
 from cortex.settings import document_naming, project_detection
 from cortex.settings.document_naming import NamingContext
 
@@ -47,7 +49,7 @@ _PROJECT_FILES = {
 _FOLLOW_IMPORTS = ("claude-code", "gemini")
 # Compiled on first use: many projects have no such files.
 _IMPORT = r"(?s)```.*?```|`[^`\n]*`|(?<!\S)@([\w~./-]*\w)"
-_SENTENCE_END = r"[.!?](?:\s+|$)|\n[ \t]*(?:\n|[-*+] |\d+[.)] )"
+_BLOCK_END = r"\n[ \t]*(?=\n)|\n[ \t]*(?:[-*+] |\d+[.)] )"
 _HEADING = r"(?m)^#+ (.*)"
 
 
@@ -80,18 +82,20 @@ class InstructionFiles:
         text, headings = fact.content, (fact.meta or {}).get("path")
         if isinstance(headings, list):  # an imported section begins with its headings
             text = text.removeprefix(f"{' > '.join(map(str, headings))}:")
-        return _split_sentences(text) <= self._sentences
+        return _identify_sentences(text) <= self._sentences
 
     @cached_property
     def _sentences(self) -> set[str]:
         text = "\n\n".join(self._texts)
         # A line break may be within a sentence, or end one.
-        return _split_sentences(text) | _split_sentences(text.replace("\n", "\n\n"))
+        return _identify_sentences(text) | _identify_sentences(text.replace("\n", "\n\n"))
 
 
-def _split_sentences(text: str) -> set[str]:
-    text = re.sub(_HEADING, "\n\\1\n", text.casefold().replace("`", "").replace("**", "").replace("。", ". "))
-    return {" ".join(part.split()).lstrip("-*+ ") for part in re.split(_SENTENCE_END, f"\n{text}")} - {""}
+def _identify_sentences(text: str) -> set[str]:
+    """Return the identity of each sentence of a Markdown text, whatever its layout."""
+    text = re.sub(_HEADING, "\n\\1\n", text.replace("`", "").replace("**", ""))
+    blocks = (" ".join(block.split()) for block in re.split(_BLOCK_END, f"\n{text}"))
+    return {identify_statement(sentence) for block in blocks for sentence in split_sentences(block)}
 
 
 def _find_files(client: str, place: NamingContext) -> Iterator[Path]:

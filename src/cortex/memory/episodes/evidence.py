@@ -7,24 +7,23 @@ from msgspec import structs
 
 from cortex.memory.episodes.model import Episode
 from cortex.memory.search.near_duplicates import extract_words
+from cortex.retrieval.index.stemming import stem_word
 
 # The change that a rollback undid is searched for in this many preceding episodes.
 ROLLBACK_REACH_EPISODES = 200
 # The fraction of the shorter task's words that a rollback must share with the change that it undid.
 _SHARED_WORDS_MIN = 0.5
-# Truncation gives "migration" and "migrating" the same stem, and works in most languages with suffixes.
-_STEM_CHARS = 5
 # The task of a saved session is a comma-separated list of its commit subjects.
 _ROLLBACK = re.compile(
     r"(?:^|, )\W*(?:(?:I|we)(?:'ve| have| had to)? )?"
     r"(?:revert(?:s|ed|ing)?|undo|undid|rollback|roll(?:s|ed|ing)?(?: \S+){0,4}? back|back(?:ed)? out)\b",
     re.IGNORECASE,
 )
-_CUE_STEMS = frozenset({"rever", "undo", "undid", "rollb", "roll", "rolle", "rolli", "back", "backe", "out"})
+_CUE_STEMS = frozenset({"revert", "undo", "undid", "rollback", "roll", "back", "out"})
 
 
 def list_stems(text: str) -> frozenset[str]:
-    return frozenset(word.removesuffix("s")[:_STEM_CHARS] for word in extract_words(text) if not word.isdigit())
+    return frozenset(stem_word(word) for word in extract_words(text) if not word.isdigit())
 
 
 def get_time_key(episode: Episode) -> tuple[str, str]:

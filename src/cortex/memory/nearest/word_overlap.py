@@ -7,12 +7,12 @@ import math
 from collections import defaultdict
 from typing import Any
 
-import apsw
 import msgspec
 
 from cortex.db.connect import Tx
 from cortex.memory.nearest import subjects
 from cortex.retrieval.index import full_text, unspaced
+from cortex.retrieval.index.stemming import stem_word
 from cortex.retrieval.index.vector_query import VectorFilter
 
 # Only the start of a text is compared.
@@ -43,13 +43,12 @@ def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) 
     With `lenient`, a shared first word counts twice. This finds more true matches, and more false ones.
     """
     words = _list_content_words(text)
-    tokenizer = tx.fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])
-    stems = _stem_words(tokenizer, words)
+    stems = _stem_words(words)
     tools = frozenset(word for word in words if word in subjects.CHOICES)
     scores = {}
     for row_id, content in _read_candidates(tx, words, narrow):
         other_words = _list_content_words(content)
-        other_stems = _stem_words(tokenizer, other_words)
+        other_stems = _stem_words(other_words)
         shared = len(set(stems).intersection(other_stems))
         if tools:
             shared += _RIVALS_WORDS * subjects.has_competing_tools(tools, frozenset(other_words))
@@ -72,12 +71,9 @@ def _list_content_words(text: str) -> list[str]:
     return [word for word in spaced if len(word) > 1 and word not in _FILLERS] + list(parts)
 
 
-def _stem_words(tokenizer: apsw.FTS5Tokenizer, words: list[str]) -> list[str]:
+def _stem_words(words: list[str]) -> list[str]:
     """Return the stems of the words. Numbers are dropped, since they often differ between a fact and its correction."""
-    text = " ".join(subjects.get_canonical_name(word) for word in words if not word[0].isdigit()).encode(
-        errors="replace"
-    )
-    stems: Any = tokenizer(text, apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False)
+    stems = (stem_word(subjects.get_canonical_name(word)) for word in words if not word[0].isdigit())
     return list(dict.fromkeys(stems))
 
 

@@ -2,6 +2,8 @@
 
 import re
 
+from cortex.base.sentences import CUT_POINT
+
 # The size of an embedder's input.
 PASSAGE_CHARS = 900
 PASSAGES_MAX = 1_200
@@ -10,9 +12,8 @@ HEADING_CHARS_MAX = 200
 Span = tuple[int, int]
 
 _NON_SPACE = re.compile(r"\S")
-# Match at most three closing quotes or brackets. Unbounded repetition would be quadratic on long runs.
 _PARAGRAPH = re.compile(r"\n[^\S\n]*\n")
-_SENTENCE = re.compile(r"[.!?…][\"'”’»)\]]{0,3}\s|[。！？]|\n")
+_SENTENCE = re.compile(rf"{CUT_POINT}|\n")
 _SPACE = re.compile(r"\s")
 # Do not end a passage at a paragraph or sentence boundary within its first third.
 _LEAST_PART = 3

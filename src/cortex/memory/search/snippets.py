@@ -14,6 +14,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.retrieval.index import unspaced
 from cortex.retrieval.index.full_text import Query
+from cortex.retrieval.index.stemming import open_tokenizer
 
 # The text, and the character range [start, end) of each match in it.
 Snippet = tuple[str, list[tuple[int, int]]]
@@ -32,8 +33,7 @@ class Matcher:
     """Finds a query's words as the index does: by stems, or by character pairs in languages without spaces."""
 
     def __init__(self, tx: Tx, query: Query) -> None:
-        # This must match the tokenizer of the index (migration 0001).
-        self._tokenizer = tx.fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])
+        self._tokenizer = open_tokenizer(tx)
         self._stems = {stem for _, _, stem in self._tokenize(" ".join((*query.terms, *query.spellings)))}
         self._prefixes = tuple(stem for _, _, stem in self._tokenize(" ".join(query.prefixes)))
         self._query = query

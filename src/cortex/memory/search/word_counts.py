@@ -17,6 +17,7 @@ from cortex.db.connect import Tx, query_integer
 from cortex.memory.change_versions import Versions, read_versions
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.full_text import Index
+from cortex.retrieval.index.stemming import open_tokenizer
 
 # The number of matches read for one query. Each phrase gets an equal share.
 MATCHES_MAX = 200_000
@@ -51,8 +52,7 @@ class WordCounter:
     def __init__(self, tx: Tx, index: Index, projects: tuple[int, ...]) -> None:
         self._tx, self._index, self._projects = tx, index, projects
         self._weights = [round(float(weight) * UNITS) for weight in index.weights.split(",")]
-        name, *arguments = full_text.TOKENIZER.split()
-        self._tokenizer = tx.fts5_tokenizer(name, arguments)
+        self._tokenizer = open_tokenizer(tx)
         # If most projects are included, it is faster to list and exclude the others.
         self._names_others = 2 * len(projects) > query_integer(tx, "SELECT count(*) FROM project")
         self._named = tuple(self._read_json(_OTHER_PROJECTS, _encode(projects))) if self._names_others else projects
