@@ -292,6 +292,37 @@ def test_project_comes_from_the_header_or_the_server_default(node: Node) -> None
     assert "here" == asyncio.run(stored(node.key))
 
 
+@every_transport
+def test_project_comes_from_the_url(node: Node, transport: str) -> None:
+    async def store(**more: str) -> str:
+        async with session(node, transport, query="?project=acme/caf%C3%A9", **more) as client:
+            result = await client.call_tool("cortex_store", {"content": "A fact of some project"})
+            assert result.structured_content is not None, result.content
+            return str(result.structured_content["project"])
+
+    assert "acme/café" == asyncio.run(store())
+    assert "acme/header" == asyncio.run(store(cortex_project="acme/header"))
+
+
+def test_client_without_a_project_is_told_the_permitted_projects_with_hits(node: Node, http: httpx2.Client) -> None:
+    facts = {"zoo/birds": "Pelicans eat at noon", "zoo/cats": "Lions sleep late", "vault": "Pelicans guard the gold"}
+    for project, content in facts.items():
+        fact = {"content": content, "project": project, "tags": ["animals"]}
+        http.post(f"{node.url}/v1/facts", json=fact).raise_for_status()
+    limited = key(node, name="keeper", scopes=["read"], projects=["zoo/*"])["secret"]
+
+    async def ask(secret: str, tool: str, url_query: str = "", query: str = "pelicans") -> str:
+        async with session(node, "http", secret, query=url_query) as client:
+            return (await client.call_tool(tool, {"query": query, "tags": ["animals"]})).model_dump_json()
+
+    for tool in ("cortex_search", "cortex_recall"):
+        assert re.search(r"Projects with hits: [^.]*vault", asyncio.run(ask(node.key, tool)))
+        assert "Projects with hits: zoo/birds. " in asyncio.run(ask(limited, tool))
+        assert "Projects with" not in asyncio.run(ask(limited, tool, "?project=zoo/cats"))
+        assert "gold" not in asyncio.run(ask(limited, tool, "?project=vault"))
+    assert "Projects with facts: zoo/cats, zoo/birds. " in asyncio.run(ask(limited, "cortex_recall", query=""))
+
+
 def test_roots_of_a_client_on_this_machine_name_its_project(node: Node, tmp_path: Path) -> None:
     (tmp_path / ".git").mkdir()
     (tmp_path / ".git" / "HEAD").write_text("ref: refs/heads/main\n")

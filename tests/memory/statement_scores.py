@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 import cortex
-from cortex.memory.statements.normal_form import normalize_statement
+from cortex.memory.statements.identity import are_identical
 
 PAIRS = [json.loads(line) for line in Path(__file__).with_name("statement_pairs.jsonl").read_text("utf-8").splitlines()]
 LABELS = {"duplicate": "same", "contradiction": "conflict"}
@@ -24,8 +24,7 @@ def score(guesses: dict[int, str], label: str, split: str) -> tuple[int, int, in
 
 
 def fold_pairs() -> dict[int, str]:
-    forms = [(normalize_statement(pair["one"]), normalize_statement(pair["other"])) for pair in PAIRS]
-    return {place: "same" for place, (one, other) in enumerate(forms) if one == other}
+    return {place: "same" for place, pair in enumerate(PAIRS) if are_identical(pair["one"], pair["other"])}
 
 
 def audit_pairs(folder: Path, *, vectors: bool) -> dict[int, str]:

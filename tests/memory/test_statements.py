@@ -1,14 +1,15 @@
-"""Recall folds only equivalent statements; audit groups paraphrases and contradictions."""
+"""Recall folds only identical statements; audit groups paraphrases and contradictions."""
 
 from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
+import pytest
 from statement_scores import PAIRS, audit_pairs, fold_pairs, score
 from tests.conftest import Opening
 
-from cortex.memory.statements.fixed_words import list_fixed_words
-from cortex.memory.statements.normal_form import normalize_statement
+from cortex.memory.statements.identity import are_identical
+from cortex.memory.statements.judge import Statement, judge_statements
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.recall import Recall
@@ -21,11 +22,11 @@ def list_findings(memory: Memory) -> list[tuple[str, set[str], bool]]:
     return [(each.kind, {fact.says for fact in each.facts}, each.either) for each in findings]
 
 
-def test_rewording_is_folded_but_one_different_word_is_not(memory: Memory) -> None:
+def test_identical_statement_is_folded_but_one_different_word_is_not(memory: Memory) -> None:
     for team in ("mobile", "desktop"):
         memory.store(f"The {team} team signs its releases with the key in the safe of the Zurich office")
     memory.store("Ana approves all releases on Mondays")
-    memory.store("On Mondays, all releases are approved by Ana.")
+    memory.store("Note: Ana approves all releases on Mondays.")
 
     briefing = memory.call(Recall(query="where do releases get signed"))
 
@@ -38,17 +39,25 @@ def test_no_labelled_pair_that_differs_is_folded() -> None:
     assert {"same"} == {PAIRS[place]["label"] for place in fold_pairs()}
 
 
-def test_texts_with_the_same_normal_form_have_the_same_fixed_words() -> None:
-    written = """
-        Ana can’t ship it|Ana cannot ship it; It won't run|It will not run; It doesn't work|It does not work
-        On Mondays, all releases are approved by Ana.|Ana approves all releases on Mondays; Send one e-mail|Send 1 email
-        We have to use k8s every day|We must use Kubernetes daily; Logs are kept in the DB|Logs get stored in a db
-    """
-    pairs = [pair.split("|") for pair in written.strip().replace("\n", ";").split(";")]
-    pairs += [[PAIRS[place]["one"], PAIRS[place]["other"]] for place in fold_pairs()]
-
-    assert [] == [one for one, other in pairs if list_fixed_words(one) != list_fixed_words(other)]
-    assert list_fixed_words("It uses port Alpha") != list_fixed_words("It uses port Beta")
+@pytest.mark.parametrize(
+    ("one", "other", "grade"),
+    [
+        ("Don’t deploy  on Fridays.", "Note: do not deploy on Fridays", "identical"),
+        ("Le caf\u00e9 ferme tôt", "le cafe\u0301 ferme tôt.", "identical"),
+        ("請求書は毎月三日に送る。", "請求書は毎月三日に送る", "identical"),
+        ("Sessions are stored in Redis", "Sessions are kept in Redis", "probably_same"),
+        ("if a:\n  stop()\n  log()", "if a:\n  stop()\nlog()", "probably_same"),
+        ("Copy the data from staging to production", "Copy the data to staging from production", "conflicting"),
+        ("Clean up with git branch -d", "Clean up with git branch -D", "conflicting"),
+        ("The offset is +2 hours", "The offset is -2 hours", "conflicting"),
+        ("Deploy the shop on Fridays", "Never deploy the shop on Fridays", "conflicting"),
+        ("The gateway calls the ledger", "The ledger calls the gateway", "related"),
+        ("The office is in Berlin", "Backups run at night", None),
+    ],
+)
+def test_grades(one: str, other: str, grade: str | None) -> None:
+    assert grade == judge_statements(Statement(one), Statement(other))
+    assert grade == judge_statements(Statement(other), Statement(one))
 
 
 def test_symbols_small_words_and_names_keep_statements_apart() -> None:
@@ -58,10 +67,15 @@ def test_symbols_small_words_and_names_keep_statements_apart() -> None:
         Read the user table|Read the users table; See the db folder|See the database folder; Run git add .|Run git add
         Plan A failed|Plan failed; A few tests fail|Few tests fail; Bo reviews Ana|Bo is reviewed by Ana
         Call `Run`|Call `run`; Read userId|Read userid; Closed on Friday|Closed on Fridays
+        Call Run first|Call run first; Use save!|Use save; Run go test ./...|Run go test ./..; cd docs|cd Docs
+        Path = 3|path = 3; X is the width|x is the width; PATH is read|path is read; Rule: deny|Note: deny; True|true
+        Indent with "  "|Indent with " "; Print 'we don't know'|Print 'we do not know'; It is 10²|It is 102
+        Wir helfen Ihnen|Wir helfen ihnen; Llama a Ana|Llama Ana; Sí funciona|Si funciona; AをBに移す|AにBを移す
+        Wait 1,000 ms|Wait 1.000 ms; Sync src/|Sync src; Use max here|Use maximum here; - 5 degrees|5 degrees
     """
     texts = [pair.split("|") for pair in pairs.strip().replace("\n", ";").split(";")]
 
-    assert [] == [one for one, other in texts if normalize_statement(one) == normalize_statement(other)]
+    assert [] == [one for one, other in texts if are_identical(one, other)]
 
 
 def test_the_same_words_under_another_key_or_in_another_project_are_not_folded(memory: Memory) -> None:

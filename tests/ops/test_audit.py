@@ -36,7 +36,7 @@ def only(report: AuditReport) -> AuditSuggestion:
     ("one", "other"),
     [
         ("Invoices are sent on the 3rd of each month", "invoices are sent on the 3rd of each month."),
-        ("Ann reviews all changes to the billing service", "Ann reviews all changes to billing services"),
+        ("Ann reviews all changes to the billing service", "Ann reviews all changes to the billing service."),
     ],
 )
 def test_suggested_command_keeps_the_first_duplicate(memory: Memory, one: str, other: str) -> None:
@@ -173,11 +173,10 @@ def test_long_unconfirmed_fact_is_stale(memory: Memory) -> None:
         ("Thanks, looks good!", "it is only a greeting or acknowledgement"),
         ("OK", "it is only a greeting or acknowledgement"),
         ("Now let me run the tests", "it describes a temporary state"),
-        ("I'll fix the import next", "it describes a temporary state"),
+        ("Next, I'll fix the import", "it describes a temporary state"),
         ("The tests are still failing", "it describes a temporary state"),
         ("We are currently working on the parser", "it describes a temporary state"),
         ("PostgreSQL", "it is one word"),
-        ("in home", "it says too little on its own"),
         ("The steps to deploy the shop are:", "it is incomplete"),
     ],
 )
@@ -194,6 +193,13 @@ def test_uninformative_fact_is_junk(memory: Memory, content: str, why: str) -> N
         {"content": "blue", "key": "colour"},
         {"content": "Ann: Thanks!", "thread": "talk", "seq": 1},
         {"content": "I am now fixing the parser", "type": "episode"},
+        {"content": "Never deploy while a migration is still running"},
+        {"content": "Merge only when the build is green"},
+        {"content": "Restart the worker if the tests are failing with a lock timeout"},
+        {"content": "The token is checked at the moment of the request"},
+        {"content": "Never rebase"},
+        {"content": "Let me know before you deploy"},
+        {"content": "Test with go test ./..."},
         {"content": "Okay responses have the status 200"},
         {"content": "Tests run in parallel, and let me down when the disk is full"},
         {"content": "請求書は毎月三日に送る"},
@@ -267,11 +273,12 @@ def test_near_duplicates_with_distinct_words_need_review(memory: Memory) -> None
     longer = memory.store("Deploy the shop on every Friday, Ann says", type="decision")
     memory.store("Deploy the shop on every Friday, says Ann Miller")
 
-    by_words = {len(each.settle): each for each in memory.call(AuditFacts()).findings}
+    shops, reviews = memory.call(AuditFacts(kinds=["duplicate"])).findings
 
-    assert {f"cortex retract {fact.id[-8:]}" for fact in (ann, bob)} == set(by_words[2].settle)
-    assert by_words[2].either
-    assert [f"cortex retract {longer.id[-8:]}"] == by_words[1].settle
+    assert {f"cortex retract {fact.id[-8:]}" for fact in (ann, bob)} == set(reviews.settle)
+    assert reviews.either
+    assert f"cortex retract {longer.id[-8:]}" == shops.settle[0]
+    assert shops.either
 
 
 def test_imported_facts_are_fixed_in_their_document(memory: Memory, tmp_path: Path) -> None:

@@ -267,7 +267,7 @@ def test_near_duplicates_that_contradict_are_both_kept(memory: Memory) -> None:
         ({"project": "user"}, {}, True),
         ({"key": "another"}, {}, False),
         ({"key": None}, {"key": None}, False),
-        ({"content": "  TABS "}, {"content": "tabs"}, False),
+        ({"content": "  tabs. "}, {"content": "tabs"}, False),
     ],
 )
 def test_facts_contradict_if_key_values_differ_for_the_same_time(

@@ -93,15 +93,27 @@ def test_votes_for_all_wordings_go_to_the_first(memory: Memory) -> None:
 
 
 @needs_model
-def test_model_distinguishes_a_paraphrase_from_another_value(opening: Opening) -> None:
+def test_only_an_identical_statement_votes(opening: Opening) -> None:
     memory = opening(embedder_folder=MODELS)
-    first = store(memory, CLAUDE, "The API rate limit is 100 requests per minute")
-    store(memory, GEMINI, "The API is rate limited to 200 requests per minute")
-    broad = store(memory, CLAUDE, "Deploys need approval")
-    store(memory, GEMINI, "Deploys to production need approval")
-    assert (votes(memory, first.id), votes(memory, broad.id)) == ({}, {})
-    store(memory, CODEX, "The API is rate limited to 100 requests per minute")
-    assert votes(memory, first.id) == {CLAUDE: 1, CODEX: 1}
+    pairs = {
+        "The API rate limit is 100 requests per minute": "The API is rate limited to 100 requests per minute",
+        "Deploys need approval": "Deploys to production need approval",
+        "Copy the data from staging to production": "Copy the data to staging from production",
+        "Clean up with git branch -d": "Clean up with git branch -D",
+        "The offset is +2 hours": "The offset is -2 hours",
+    }
+    for text, other in pairs.items():
+        first = store(memory, CLAUDE, text)
+        store(memory, GEMINI, other)
+        store(memory, CODEX, f"{text}.")
+        assert votes(memory, first.id) == {CLAUDE: 1, CODEX: 1}
+
+
+def test_echo_of_a_paraphrase_is_no_vote(memory: Memory) -> None:
+    first = store(memory, CLAUDE)
+    show(memory, CODEX, store(memory, CLAUDE, "Invoices get sent on the third of each month").id)
+    store(memory, CODEX)
+    assert votes(memory, first.id) == {}
 
 
 @pytest.mark.parametrize(

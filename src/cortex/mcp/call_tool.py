@@ -12,11 +12,13 @@ from mcp.types import INVALID_PARAMS, CallToolRequestParams
 from msgspec import Struct, structs
 
 from cortex.base import limits, times, token_count
+from cortex.base.quoting import abridge
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.errors import CortexError, Internal
+from cortex.errors import CortexError, Forbidden, Internal
 from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.jsonrpc import format_error
+from cortex.mcp.other_projects import suggest_projects
 from cortex.mcp.output import json_schema, redact, text, token_budget
 from cortex.mcp.output.result_cache import ResultCache
 from cortex.mcp.project import Calling
@@ -86,8 +88,14 @@ async def _answer(
     session: ClientSession, calling: Calling, tool: Operation, request: Request[Any], form: _ResultFormat
 ) -> dict[str, Any]:
     """Run a request and build its result. A notice about the project may follow the text, within the budget."""
-    response = await _run(session, calling, _cap_briefing_budget(request, session, form))
+    try:
+        response = await _run(session, calling, _cap_briefing_budget(request, session, form))
+    except Forbidden as error:  # the API key may have no access to the server's project
+        error.hint = await suggest_projects(session, calling, request, None) or error.hint
+        raise
     notice = session.resolver.tracker.take_notice()
+    if notice is None and (notice := await suggest_projects(session, calling, request, response)):
+        notice = abridge(notice, form.tokens)  # one character per token leaves most of the budget to the result
     if notice is None and not form.structured:
         notice = describe_named_project(request, response)
     if notice is not None:

@@ -46,6 +46,13 @@ class ProjectResolver:
         # The folder from which each project was detected, most recent last.
         self._folders: dict[str, Path] = {}
         self.tracker = ProjectTracker(former)
+        # True if a network client names its project in a header or in the URL.
+        self.is_project_named = False
+
+    @property
+    def uses_server_default(self) -> bool:
+        """True if the client named no project and has no folder, so that the server chose the project."""
+        return not self.is_project_named and self._folder is None and not self._folders
 
     async def project(self, calling: Calling) -> str:
         """Return the project for a request that names none. Raises RootsNeeded."""

@@ -102,6 +102,11 @@ class ClientSession:
             self._workspace = fields["name"] if name == "workspace.create" else None
         return response
 
+    @property
+    def last_project(self) -> str | None:
+        """The default project of the latest request."""
+        return None if self._last is None else self._last.caller.project
+
     def record_reply(self, calling: Calling, tool: str, response: Struct, result: dict[str, Any]) -> None:
         assert self._last is not None, "a request was run"
         self._recorder.add_reply(self._last.caller, get_client_name(calling), tool, response, result)

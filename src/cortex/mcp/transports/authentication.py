@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Protocol
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import parse_qsl, quote, unquote
 
 from msgspec import structs
 from starlette.types import Scope
@@ -25,6 +25,7 @@ from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.server.authentication import Authenticator
 from cortex.server.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT, decode_headers, is_local
 from cortex.settings import SETTINGS, Settings
+from cortex.settings.project_detection import check_name
 from cortex.settings.value_types import RawSetting
 
 # The limit on open connections and sessions, and the interval between checks for revoked keys.
@@ -101,6 +102,7 @@ class ApiKeyAuthenticator:
         headers = decode_headers(scope["headers"])
         admitted = self._authenticator.admit(headers)
         settings = _apply_url_settings(self._app.context.settings, scope["query_string"])
+        url_project = _read_url_project(scope["query_string"])
 
         def open_session() -> ClientSession:
             resolver = self._make_resolver(admitted, headers, scope)
@@ -111,7 +113,7 @@ class ApiKeyAuthenticator:
                 keeps=headers.get(KEEP_HEADER) != "off",
             )
             return ClientSession(
-                settings, self._get_app, self._identify(resolver), resolver, admitted.grant, connection
+                settings, self._get_app, self._identify(resolver, url_project), resolver, admitted.grant, connection
             )
 
         return IncomingMessage(headers, admitted.grant.key, open_session)
@@ -126,13 +128,17 @@ class ApiKeyAuthenticator:
     async def _get_app(self) -> App:
         return self._app
 
-    def _identify(self, resolver: ProjectResolver) -> Identify:
+    def _identify(self, resolver: ProjectResolver, url_project: str | None) -> Identify:
+        """`url_project` holds for the whole session, because an SSE client posts its messages to another URL."""
         # A cache of the last authenticated caller, its project, and the resulting caller.
         last: tuple[Caller, str | None, Caller] | None = None
 
         async def identify(calling: Calling) -> Caller:
             nonlocal last
             headers = get_incoming(calling).headers
+            if url_project is not None and not headers.get(PROJECT):
+                headers = {**headers, PROJECT: quote(url_project)}
+            resolver.is_project_named = bool(headers.get(PROJECT))
             # Check on every call: an agent name that was free when the session began may now belong to an API key.
             admitted = self._authenticator.recheck(headers)
             if admitted is None:
@@ -162,6 +168,11 @@ def _place_caller(caller: Caller, project: str | None, unnamed: Calling | None) 
         # The database's owner has no named API key, so use the client's name.
         caller = replace(caller, actor=get_client_name(unnamed), claimed=True)
     return caller if project is None or not caller.grant.reach.includes(project) else replace(caller, project=project)
+
+
+def _read_url_project(query: bytes) -> str | None:
+    name = dict(parse_qsl(query.decode(errors="replace"))).get("project")
+    return None if name is None else check_name(name)
 
 
 def _apply_url_settings(settings: Settings, query: bytes) -> Settings:

@@ -1,10 +1,10 @@
 """The audit rules, which find secrets, contradictions, duplicates, junk and stale facts.
 
-The rules run on facts, or on entries of other memory files. To compare many at once, each is reduced to a "statement"
-(`AuditedText`), which holds a few words instead of the full text.
+The rules run on facts, or on entries of other memory files. Each is reduced to an `AuditedText`, which holds no secret
+and nothing that depends on the database that it came from.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Literal
@@ -15,9 +15,9 @@ from cortex.base import limits, times
 from cortex.base.sensitive import credentials, match
 from cortex.memory import application_data
 from cortex.memory.checks import junk
-from cortex.memory.search import near_duplicates
-from cortex.memory.statements.comparison import ParsedStatement, Relation, compare_statements, parse_statement
+from cortex.memory.statements.judge import Statement, compute_digest
 from cortex.memory.statements.related_pairs import StoredVector, find_related
+from cortex.memory.updates import status
 from cortex.memory.updates.wording import Wording
 
 FLAW_SHOWN_CHARS = 100
@@ -27,10 +27,10 @@ _TOGETHER_SECONDS = 0.1
 Kind = Literal["secret", "contradiction", "duplicate", "junk", "stale", "update"]
 KINDS: tuple[Kind, ...] = ("secret", "contradiction", "duplicate", "junk", "stale", "update")
 
-_WHY_CONTRADICTION: dict[Relation, str] = {
-    "denial": "they say the opposite in the same words",
-    "other value": "they give different values for the same thing",
-}
+_OPPOSITE = "they say the opposite in the same words"
+_OTHER_VALUE = "they give different values for the same thing"
+_IDENTICAL = "they say the same, word for word"
+_PROBABLY_SAME = "they say nearly the same: compare them"
 
 # Fact types that describe a moment in time. It is normal for them to be about the past.
 _TRANSIENT_TYPES = frozenset({"episode", "task"})
@@ -61,12 +61,10 @@ class AuditedText(Struct, frozen=True, kw_only=True):
     # The kind and position of a credential in the fact. The credential is redacted in the other fields.
     secret: str | None
     junk: str | None
-    # Empty for a dialogue turn, because repetition is normal there.
-    words: frozenset[str]
-    said: int
-    negations: int
-    # None for dialogue turns, episodes, tasks and long texts.
-    parsed: ParsedStatement | None
+    type: str
+    # The start of the content. It is empty for dialogue turns and episodes, because repetition is normal there.
+    text: str
+    digest: str
     vector: StoredVector | None
 
 
@@ -109,15 +107,13 @@ def make_audited_text(
 
     If it `is_record`, its key is only its id in an imported file, which does not name a subject.
     """
+    digest = compute_digest(texts["content"])  # before redaction, which makes different secrets look the same
     secret = next(_find_secrets(texts), None)
     if secret is not None:
         texts = {name: match.redact(text, credentials.find(text)) for name, text in texts.items()}
     content, kind, key, thread = texts["content"], texts["type"], texts.get("key"), texts.get("thread")
     key = None if is_record else key
     text = content[: limits.LIKENESS_CHARS].strip()
-    tokens = tuple(near_duplicates.iter_tokens(text))
-    words = frozenset(map(_stem, near_duplicates.extract_words(text)))
-    named = key is not None or thread is not None
     is_statement = thread is None and kind not in application_data.TYPES
     may_be_junk = not document and kind not in (*_TRANSIENT_TYPES, *application_data.TYPES)
     return AuditedText(
@@ -136,11 +132,10 @@ def make_audited_text(
         document=document,
         standing=standing,
         secret=secret,
-        junk=junk.explain_junk(text, tokens, words, named=named) if may_be_junk else None,
-        words=words if is_statement and kind != "episode" else frozenset(),
-        said=hash(tokens),
-        negations=sum(map(tokens.count, near_duplicates.NEGATIONS.intersection(tokens))),
-        parsed=parse_statement(text) if holds and is_statement and kind not in _TRANSIENT_TYPES else None,
+        junk=_explain_junk(text, kind, key, thread) if may_be_junk else None,
+        type=kind,
+        text=text if holds and is_statement and kind != "episode" else "",
+        digest=digest,
         vector=vector,
     )
 
@@ -152,9 +147,10 @@ def _find_secrets(texts: Mapping[str, str]) -> Iterator[str]:
             yield f"the {name} holds what looks like a credential: {credential.kind} at {place}"
 
 
-def _stem(word: str) -> str:
-    """Strip the final s of a verb or plural, so that "does not like" matches "likes"."""
-    return word[:-1] if len(word) > 3 and word.endswith("s") and not word.endswith("ss") else word
+def _explain_junk(text: str, kind: str, key: str | None, thread: str | None) -> str | None:
+    if reason := junk.explain_junk(text, named=key is not None or thread is not None):
+        return reason
+    return junk.TEMPORARY if status.is_status(text, kind, key, thread) else None
 
 
 def audit(statements: Sequence[AuditedText], now: str) -> Iterator[AuditFinding]:
@@ -163,7 +159,7 @@ def audit(statements: Sequence[AuditedText], now: str) -> Iterator[AuditFinding]
     yield from (
         AuditFinding(kind="junk", why=each.junk, about=(each,), may_go=(each,)) for each in true_now if each.junk
     )
-    yield from _report_similar([each for each in true_now if each.words and not each.junk])
+    yield from _report_similar([each for each in true_now if each.text and not each.junk])
     yield from _report_key_conflicts([each for each in statements if each.believed], now)
     yield from _report_stale(true_now, times.parse(now))
 
@@ -172,7 +168,7 @@ def report_links(
     statements: Sequence[AuditedText], links: Sequence[tuple[str, str]], findings: Sequence[AuditFinding]
 ) -> Iterator[AuditFinding]:
     """Yield a finding for each inferred link (earlier id, later id) between two facts that are valid now."""
-    holding = {each.id: each for each in statements if each.holds and each.words and not each.junk}
+    holding = {each.id: each for each in statements if each.holds and each.text and not each.junk}
     duplicates, rivals = (
         {each.id: place for place, one in enumerate(findings) if one.kind == kind for each in one.about}
         for kind in ("duplicate", "contradiction")
@@ -202,19 +198,48 @@ def _report_secrets(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]
 
 
 def _report_similar(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]:
-    relations = dict(_relate_near_duplicates(statements)) | dict(_relate_semantically(statements))
-    for relation, why in _WHY_CONTRADICTION.items():
-        for places in _group(relations, relation):
-            group = tuple(statements[place] for place in places)
+    """Yield the contradictions and duplicates of each project, in the order of `statements`."""
+    projects: dict[str, list[int]] = defaultdict(list)
+    # Sorting by text makes candidates and groups independent of when and where the facts were stored.
+    for place in sorted(range(len(statements)), key=lambda place: statements[place].text):
+        projects[statements[place].project].append(place)
+    groups = []
+    for places in projects.values():
+        for why, pairs in _judge_pairs([statements[place] for place in places]).items():
+            groups += [(sorted(places[at] for at in members), why) for members in _group(pairs)]
+    for places, why in sorted(groups):
+        group = tuple(statements[place] for place in places)
+        if why == _PROBABLY_SAME:
+            yield _report_duplicates(group)
+        else:
             yield AuditFinding(kind="contradiction", why=why, about=group, may_go=group[::-1], all_go=False)
-    for places in _group(relations, "paraphrase"):
-        yield _report_duplicates([statements[place] for place in places])
 
 
-def _group(relations: Mapping[tuple[int, int], Relation], wanted: Relation) -> Iterator[list[int]]:
+def _judge_pairs(texts: Sequence[AuditedText]) -> dict[str, list[tuple[int, int]]]:
+    """Return the index pairs of the texts that repeat or contradict each other, by reason."""
+    statements = [Statement(each.text, each.digest) for each in texts]
+    pairs = defaultdict(list)
+    for first, second, grade in find_related(statements, [each.vector for each in texts]):
+        both = texts[first], texts[second]
+        # Facts with different keys describe different things.
+        if grade == "related" or all(each.key and not each.document for each in both):
+            continue
+        if grade != "identical" and any(each.type in _TRANSIENT_TYPES for each in both):
+            continue
+        if grade != "conflicting":
+            why = _PROBABLY_SAME
+        elif statements[first].is_negated != statements[second].is_negated:
+            why = _OPPOSITE
+        else:
+            why = _OTHER_VALUE
+        pairs[why].append((first, second))
+    return pairs
+
+
+def _group(pairs: Sequence[tuple[int, int]]) -> Iterator[list[int]]:
     """Group each statement with its direct relatives. Grouping transitively would join unrelated statements."""
     partners: dict[int, list[int]] = defaultdict(list)
-    for first, other in sorted(pair for pair, relation in relations.items() if relation == wanted):
+    for first, other in sorted(pairs):
         partners[first].append(other)
     taken: set[int] = set()
     for first, others in partners.items():
@@ -224,59 +249,14 @@ def _group(relations: Mapping[tuple[int, int], Relation], wanted: Relation) -> I
             yield group
 
 
-def _relate_near_duplicates(statements: Sequence[AuditedText]) -> Iterator[tuple[tuple[int, int], Relation]]:
-    for first, second in _find_near_duplicates(statements):
-        pair = statements[first], statements[second]
-        if (pair[0].negations - pair[1].negations) % 2:
-            if not _have_own_terms(*pair):
-                yield (first, second), "denial"
-        elif _collect_numbers(pair[0]) == _collect_numbers(pair[1]) and not _is_reversed(*pair):
-            yield (first, second), "paraphrase"
-
-
-def _relate_semantically(statements: Sequence[AuditedText]) -> Iterator[tuple[tuple[int, int], Relation]]:
-    projects: dict[str, dict[int, ParsedStatement]] = defaultdict(dict)
-    for place, each in enumerate(statements):
-        if each.parsed is not None:
-            projects[each.project][place] = each.parsed
-    for parsed in projects.values():
-        places = list(parsed)
-        for first, second, relation in find_related(list(parsed.values()), [statements[at].vector for at in places]):
-            pair = places[first], places[second]
-            # Facts with different keys describe different things.
-            if not all(statements[at].key and not statements[at].document for at in pair):
-                yield pair, relation
-
-
 def _report_duplicates(group: Sequence[AuditedText]) -> AuditFinding:
-    """Propose removing all duplicates but the best one. If the others have extra words, a person has to choose."""
+    """Propose removing all duplicates but the best one. Unless they are identical, a person has to choose."""
     best = max(reversed(group), key=_rank_duplicate)
     others = tuple(each for each in group if each is not best)
-    nothing_lost = all(
-        each.words <= best.words and near_duplicates.measure_likeness(each.words, best.words) >= near_duplicates.ALIKE
-        for each in others
-    )
-    if nothing_lost:
-        exact = all(each.said == best.said for each in others)
-        why = "they say the same, word for word" if exact else "the first contains everything that the others say"
-    else:
-        why = "they say nearly the same: compare them"
-    may_go = others if nothing_lost else (*others, best)
-    return AuditFinding(kind="duplicate", why=why, about=(best, *others), may_go=may_go, all_go=nothing_lost)
-
-
-def _have_own_terms(one: AuditedText, other: AuditedText) -> bool:
-    """Check whether each statement has a term that the other lacks, like "writes no XML" and "writes CSV"."""
-    if one.parsed is None or other.parsed is None:
-        return False
-    return bool(one.parsed.stems - other.parsed.stems and other.parsed.stems - one.parsed.stems)
-
-
-def _is_reversed(one: AuditedText, other: AuditedText) -> bool:
-    """Check whether the same words differ in order or direction, as in "A calls B" and "B calls A"."""
-    if one.parsed is None or other.parsed is None or one.parsed.stems != other.parsed.stems:
-        return False
-    return compare_statements(one.parsed, other.parsed, None) is None
+    about = (best, *others)
+    if all(each.digest == best.digest and each.until == best.until for each in others):
+        return AuditFinding(kind="duplicate", why=_IDENTICAL, about=about, may_go=others)
+    return AuditFinding(kind="duplicate", why=_PROBABLY_SAME, about=about, may_go=(*others, best), all_go=False)
 
 
 def _rank_duplicate(each: AuditedText) -> tuple[bool, float, bool, bool, int, int]:
@@ -285,30 +265,14 @@ def _rank_duplicate(each: AuditedText) -> tuple[bool, float, bool, bool, int, in
     The criteria are, in order: a vouched author, standing, confirmation, a fact key, more words, and age.
     """
     named = each.key is not None
-    return not each.apart, each.standing, each.confirmed, named, len(each.words), -times.to_micros(each.recorded_at)
-
-
-def _collect_numbers(statement: AuditedText) -> frozenset[str]:
-    """Return the words that contain digits. Different versions, dates or ports rule out a duplicate."""
-    return frozenset(word for word in statement.words if any(map(str.isdigit, word)))
-
-
-def _find_near_duplicates(statements: Sequence[AuditedText]) -> Iterator[tuple[int, int]]:
-    """Yield index pairs of near duplicates. Each statement is paired with the earlier ones that resemble it."""
-    marked: dict[tuple[str, int], list[int]] = defaultdict(list)
-    exact: dict[tuple[str, int], int] = {}
-    for place, each in enumerate(statements):
-        first = exact.setdefault((each.project, each.said), place)
-        if first != place:
-            yield first, place
-            continue
-        marks = [(each.project, mark) for mark in near_duplicates.compute_marks(each.words)]
-        hits = Counter(before for mark in marks for before in marked[mark][-limits.LIKENESS_BUCKET :])
-        for before, _ in hits.most_common(limits.LIKENESS_CANDIDATES):
-            if near_duplicates.measure_likeness(each.words, statements[before].words) >= near_duplicates.ALIKE:
-                yield before, place
-        for mark in marks:
-            marked[mark].append(place)
+    return (
+        not each.apart,
+        each.standing,
+        each.confirmed,
+        named,
+        len(each.text.split()),
+        -times.to_micros(each.recorded_at),
+    )
 
 
 def _report_key_conflicts(statements: Sequence[AuditedText], now: str) -> Iterator[AuditFinding]:
@@ -320,7 +284,7 @@ def _report_key_conflicts(statements: Sequence[AuditedText], now: str) -> Iterat
         if each.holds or each.document or each.since > now or (each.until is not None and each.until <= now):
             continue
         newer = holding.get((each.project, each.key or ""))
-        if newer is not None and newer.actor != each.actor and newer.said != each.said:
+        if newer is not None and newer.actor != each.actor and newer.digest != each.digest:
             why = f"{newer.actor} and {each.actor} stored different values for the key {each.key}"
             yield AuditFinding(kind="contradiction", why=why, about=(newer, each), may_go=(each, newer), all_go=False)
 

@@ -1,7 +1,6 @@
 """Collection of the cases that need review. Hooks import this module, so it uses no model and no code memory."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
 from typing import NamedTuple
 
 from cortex.base import times
@@ -11,7 +10,6 @@ from cortex.memory.recall import fading
 from cortex.memory.review import decisions, undo_log, updates
 from cortex.memory.review.cases import KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX, FactRow, RowReader, select_latest_revisions
-from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS, Source
 
@@ -178,6 +176,5 @@ def _explain_junk(row: FactRow, tasks_fade: str) -> str | None:
 
 
 def _judge_text(text: str, *, named: bool) -> str | None:
-    first_words = [*islice(near_duplicates.iter_tokens(text), junk.POLITE_WORDS_MAX + 1)]
-    reason = junk.explain_junk(text, first_words, near_duplicates.extract_words(text), named=named)
+    reason = junk.explain_junk(text, named=named)
     return reason and f"{reason.capitalize()}."

@@ -15,8 +15,6 @@ _LABELS = frozenset(
 )
 # A shorter text after a label may be the value of a setting, as in "Rule: deny".
 _SENTENCE_WORDS_MIN = 3
-# Other words of one or two letters may be variables or units, such as "X" and "Mb".
-_SHORT_WORDS = frozenset({"An", "As", "At", "Be", "By", "Do", "If", "In", "It", "My", "No", "On", "To", "We"})
 _IRREGULAR_NEGATIONS = {"ca": "cannot", "wo": "will not"}
 
 _SPELLING = compile_lazily(
@@ -63,10 +61,10 @@ def _drop_label(text: str) -> str:
 
 
 def _lower_first_word(text: str) -> str:
-    """Lower the capital that starts a sentence. Keep that of "PATH", "UserId", "Docs/api" and "Limit = 5"."""
+    """Lower the capital that starts a sentence. Keep that of "X", "PATH", "UserId", "Docs/api" and "Limit = 5"."""
     word, _, rest = text.partition(" ")
     letters = word.removesuffix(",").replace("'", "").replace("’", "")
-    is_plain = letters.isalpha() and letters.istitle() and (len(letters) > 2 or letters in _SHORT_WORDS)
+    is_plain = letters.isalpha() and letters.istitle() and len(letters) > 1
     following = rest.lstrip()[:1]
     if is_plain and (following.isalnum() or following == "`"):
         return f"{word.lower()} {rest}"

@@ -1,11 +1,14 @@
-"""Search for paraphrases and conflicts among many statements. Each is compared with only a few candidates."""
+"""Search for duplicates and conflicts among many statements. The judge sees only a few candidates for each."""
 
 import itertools
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from cortex.memory.statements.comparison import RELATED_COSINE, ParsedStatement, Relation, compare_statements
+from cortex.base import limits
+from cortex.memory.search import near_duplicates
+from cortex.memory.statements.judge import RELATED_COSINE, Grade, Statement, judge_statements
+from cortex.memory.statements.parsing import ParsedStatement
 
 # Index each statement under every pair of its rarest terms. Compare it with the last few entries for each pair.
 _RARE_TERMS = 3
@@ -15,26 +18,43 @@ _SERIES_MIN = 5
 
 
 class StoredVector(NamedTuple):
-    """The vector of an entire text, and the id of its embedder."""
+    """The vector of an entire text, and the name of its embedder."""
 
-    embedder: int
+    embedder: str
     codes: bytes
 
 
 def find_related(
-    statements: Sequence[ParsedStatement], vectors: Sequence[StoredVector | None]
-) -> Iterator[tuple[int, int, Relation]]:
-    """Yield (earlier index, later index, relation) for related statements. `vectors` has one entry per statement."""
-    cosines = dict(_pair_by_vectors(vectors))
-    outlines = [_hash_outline(each) for each in statements]
-    by_words = (pair for pair in _pair_by_words(statements, outlines) if pair not in cosines)
-    series = Counter(outline for outline, _ in set(zip(outlines, (each.stems for each in statements), strict=True)))
-    for one, other in itertools.chain(cosines, by_words):
-        relation = compare_statements(statements[one], statements[other], cosines.get((one, other)))
-        if relation == "other value" and max(series[outlines[one]], series[outlines[other]]) >= _SERIES_MIN:
+    statements: Sequence[Statement], vectors: Sequence[StoredVector | None]
+) -> Iterator[tuple[int, int, Grade]]:
+    """Yield (lower index, higher index, grade) for related statements. `vectors` has one entry per statement."""
+    parsed = {place: each.parsed for place, each in enumerate(statements) if each.parsed}
+    outlines = {place: _hash_outline(each) for place, each in parsed.items()}
+    series = Counter(outline for outline, _ in {(outlines[place], each.stems) for place, each in parsed.items()})
+    listed = {place for place, outline in outlines.items() if series[outline] >= _SERIES_MIN}
+    cosines = dict(_pair_by_vectors({place: vectors[place] for place in parsed}))
+    for one, other in {*cosines, *_pair_by_words(parsed, outlines), *_pair_near_duplicates(statements)}:
+        grade = judge_statements(statements[one], statements[other], cosines.get((one, other)))
+        is_other_value = grade == "conflicting" and statements[one].is_negated == statements[other].is_negated
+        if grade is not None and not (is_other_value and listed.intersection((one, other))):
+            yield one, other, grade
+
+
+def _pair_near_duplicates(statements: Sequence[Statement]) -> Iterator[tuple[int, int]]:
+    marked: dict[int, list[int]] = defaultdict(list)
+    first_by_digest: dict[str, int] = {}
+    for place, each in enumerate(statements):
+        first = first_by_digest.setdefault(each.digest, place)
+        if first != place:
+            yield first, place
             continue
-        if relation is not None:
-            yield one, other, relation
+        marks = near_duplicates.compute_marks(each.words)
+        hits = Counter(before for mark in marks for before in marked[mark][-limits.LIKENESS_BUCKET :])
+        for before, _ in hits.most_common(limits.LIKENESS_CANDIDATES):
+            if near_duplicates.measure_likeness(each.words, statements[before].words) >= near_duplicates.ALIKE:
+                yield before, place
+        for mark in marks:
+            marked[mark].append(place)
 
 
 def _hash_outline(statement: ParsedStatement) -> int:
@@ -43,9 +63,9 @@ def _hash_outline(statement: ParsedStatement) -> int:
     return hash(frozenset([*(term.stem for term in subject), *(term.kind or term.stem for term in rest)]))
 
 
-def _pair_by_vectors(vectors: Sequence[StoredVector | None]) -> Iterator[tuple[tuple[int, int], float]]:
-    by_embedder: dict[int, dict[int, bytes]] = defaultdict(dict)
-    for place, vector in enumerate(vectors):
+def _pair_by_vectors(vectors: Mapping[int, StoredVector | None]) -> Iterator[tuple[tuple[int, int], float]]:
+    by_embedder: dict[str, dict[int, bytes]] = defaultdict(dict)
+    for place, vector in vectors.items():
         if vector is not None:
             by_embedder[vector.embedder][place] = vector.codes
     for codes in by_embedder.values():
@@ -56,10 +76,10 @@ def _pair_by_vectors(vectors: Sequence[StoredVector | None]) -> Iterator[tuple[t
             yield (places[one], places[other]), cosine
 
 
-def _pair_by_words(statements: Sequence[ParsedStatement], outlines: list[int]) -> Iterator[tuple[int, int]]:
-    counts = Counter(stem for each in statements for stem in each.stems)
+def _pair_by_words(statements: Mapping[int, ParsedStatement], outlines: Mapping[int, int]) -> Iterator[tuple[int, int]]:
+    counts = Counter(stem for each in statements.values() for stem in each.stems)
     filed: dict[object, list[int]] = defaultdict(list)
-    for place, each in enumerate(statements):
+    for place, each in statements.items():
         rare = sorted((counts[stem], stem) for stem in each.stems if counts[stem] > 1)[:_RARE_TERMS]
         candidates: set[int] = set()
         for key in (outlines[place], *itertools.combinations([stem for _, stem in rare], 2)):

@@ -45,7 +45,7 @@ AUDIT_STEP_FACTS = 1_000
 FLAWS_SHOWN = 10
 
 _VECTORS = (
-    "SELECT v.embedder_id, v.codes, e.name FROM vector AS v JOIN embedder AS e ON e.id = v.embedder_id"
+    "SELECT e.name, v.codes FROM vector AS v JOIN embedder AS e ON e.id = v.embedder_id"
     f" WHERE v.revision_id = ? AND v.kind = {vector_store.PASSAGE} AND length(v.codes) = e.dimension LIMIT 2"
 )
 _LINKS = (
@@ -241,9 +241,9 @@ def _read_vector(tx: Tx, revision: lookup.Revision) -> StoredVector | None:
     """Return a revision's vector. It must be a single passage, embedded by a model that supports its language."""
     rows: list[Any] = tx.execute(_VECTORS, (revision.row_id,)).fetchall()
     # The English model gives similar vectors to any two texts in another language.
-    if len(rows) != 1 or (rows[0][2] == model_files.ENGLISH.version and is_foreign(revision.fact.content)):
+    if len(rows) != 1 or (rows[0][0] == model_files.ENGLISH.version and is_foreign(revision.fact.content)):
         return None
-    return StoredVector(*rows[0][:2])
+    return StoredVector(*rows[0])
 
 
 def _find_secret_vote_reason(tx: Tx, fact: str) -> str:

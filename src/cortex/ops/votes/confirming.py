@@ -1,11 +1,11 @@
 """Automatic votes. If an agent stores a known fact that it was never shown, that counts as a confirmation.
 
-A wrong vote is worse than a missing one, so no vote is cast in case of doubt.
+A wrong vote is worse than a missing one, so only a statement that the judge calls identical counts.
 """
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Collection, Sequence
-from functools import partial
 from typing import Any
 
 from msgspec import structs
@@ -18,12 +18,12 @@ from cortex.ledger import attribution
 from cortex.memory import captured, kept_sessions, lookup
 from cortex.memory.activity import shown
 from cortex.memory.activity.client_names import identify_client
-from cortex.memory.model import CONFIRMS_NOTE, Fact, StoredFact, is_resolved_false
+from cortex.memory.model import CONFIRMS_NOTE, Fact, NearbyFact, StoredFact, is_resolved_false
 from cortex.memory.recall import ranks
+from cortex.memory.statements.identity import are_identical
+from cortex.memory.statements.judge import Grade, Statement, judge_statements
 from cortex.memory.time_view import TimeView, compute_effective_now
-from cortex.memory.updates import wording
 from cortex.memory.updates.reading import WORDINGS_MAX, get_date_key, list_wording_ids
-from cortex.memory.updates.wording import Wording
 from cortex.ops.agents import persons
 from cortex.ops.agents.persons import is_client_agent
 from cortex.ops.context import Context
@@ -32,7 +32,6 @@ from cortex.ops.votes.ballots import CountedVote
 from cortex.ops.votes.client_agents import AUTOMATIC, act_as
 from cortex.ops.votes.held_votes import read_held_votes
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.retrieval.embed import model_files
 from cortex.votes import log as logs
 
 # Retagging a fact does not make an agent its author, so this looks for the first revision with the text.
@@ -87,15 +86,25 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
 
 
 async def _find_unseen_wordings(ctx: Context, stored: StoredFact) -> list[Fact]:
-    """Return the earlier facts with the same meaning, oldest first. Return none if the caller may have seen any."""
-    same = await _select_same(ctx, stored, _list_candidates(stored))
+    """Return the earlier identical facts, oldest first. Return none if the caller may have seen the statement."""
+    if (
+        not stored.duplicate
+        and not stored.similar_to
+        and not any(_may_be_identical(stored, one) for one in stored.nearest)
+    ):
+        return []  # most stores end here, without another read
+    graded = await _grade_facts(ctx, stored, {*stored.similar_to, *(fact.id for fact in stored.nearest)})
+    same = graded["identical"]
     if stored.duplicate:
         same.append(stored)
-    wordings = await _list_wordings(ctx, stored, same) if same else None
+    if not same:
+        return []
+    # A paraphrase earns no vote, but an agent that was shown one is not independent either.
+    wordings = await _list_wordings(ctx, stored, [*same, *graded["probably_same"]])
     if wordings is None or not await asyncio.to_thread(_is_independent, ctx, wordings):
         return []
-    same += await _select_same(ctx, stored, wordings - {fact.id for fact in same})
-    return sorted(same, key=get_date_key)
+    linked = await _grade_facts(ctx, stored, wordings - {fact.id for fact in same})
+    return sorted([*same, *linked["identical"]], key=get_date_key)
 
 
 async def _list_clients_that_voted(ctx: Context, same: Sequence[Fact], target: Fact) -> set[str]:
@@ -124,49 +133,26 @@ def _is_statement(fact: Fact) -> bool:
     return not (is_event or is_captured or ranks.is_unconfirmed(fact) or ranks.find_document(fact))
 
 
-def _list_candidates(stored: StoredFact) -> list[str]:
-    """Return the ids of similar facts that may mean the same. Most stores have none, and need no further reads."""
-    new, has_cosines = Wording(stored.content), stored.compared_by == "meaning"
-    different = set()
-    for fact in stored.nearest:
-        if not fact.content.endswith("…"):  # otherwise the result has only an excerpt
-            old = Wording(fact.content)
-            if new.numbers != old.numbers or not _is_same(new, old, 1.0 if has_cosines else None, are_preferences=True):
-                different.add(fact.id)
-    return [each for each in (*stored.similar_to, *(fact.id for fact in stored.nearest)) if each not in different]
+def _may_be_identical(stored: StoredFact, nearby: NearbyFact) -> bool:
+    is_excerpt = nearby.content.endswith("…")
+    return is_excerpt or are_identical(stored.content, nearby.content)
 
 
-async def _select_same(ctx: Context, stored: StoredFact, fact_ids: Collection[str]) -> list[Fact]:
-    if not fact_ids:
-        return []
-    others = await ctx.database.read(lambda tx: _read_comparable(tx, stored, fact_ids, ctx.now()))
-    new, embedder = Wording(stored.content), ctx.semantic_index.embedder
-    # Only the English model's cosine similarity detects paraphrases reliably.
-    has_cosines = stored.compared_by == "meaning" and embedder.name == model_files.ENGLISH.version
-    same = []
-    for fact in others:
-        cosine = None
-        if has_cosines:
-            cosine = float(await embedder.embed_query(stored.content) @ await embedder.embed_query(fact.content))
-        if _is_same(new, Wording(fact.content), cosine, are_preferences=stored.type == fact.type == "preference"):
-            same.append(fact)
-    return same
-
-
-def _is_same(new: Wording, old: Wording, cosine: float | None, *, are_preferences: bool) -> bool:
-    is_repeat = partial(wording.is_repeat, new, old, are_preferences=are_preferences)
-    return is_repeat(None) or (cosine is not None and not _is_narrower(new, old) and is_repeat(cosine))
-
-
-def _is_narrower(new: Wording, old: Wording) -> bool:
-    """Check whether `new` may claim less than `old`, as "deploys to production" is narrower than "deploys"."""
-    return new.terms > old.terms or ("only" in new.words) != ("only" in old.words)
+async def _grade_facts(ctx: Context, stored: StoredFact, fact_ids: Collection[str]) -> dict[Grade | None, list[Fact]]:
+    """Group the comparable facts among `fact_ids` by the judge's grade."""
+    graded: dict[Grade | None, list[Fact]] = defaultdict(list)
+    if fact_ids:
+        new = Statement(stored.content)
+        for fact in await ctx.database.read(lambda tx: _read_comparable(tx, stored, fact_ids, ctx.now())):
+            # Assume equal vectors. That finds more paraphrases, which can only prevent a vote.
+            graded[judge_statements(new, Statement(fact.content), cosine=1.0)].append(fact)
+    return graded
 
 
 def _read_comparable(tx: Tx, stored: StoredFact, fact_ids: Collection[str], now: str) -> list[Fact]:
     """Return the current facts among `fact_ids` whose project, fact key and validity are compatible with `stored`."""
     now = compute_effective_now(tx, now)
-    if len(stored.content) > wording.COMPARED_CHARS or stored.valid_from > now:
+    if stored.valid_from > now:
         return []
     visible, bindings = TimeView(as_of=now).to_sql()
     read = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE r.fact_id = :id AND p.name = :project AND {visible}"
@@ -175,10 +161,7 @@ def _read_comparable(tx: Tx, stored: StoredFact, fact_ids: Collection[str], now:
     return [
         fact
         for fact in map(lookup.decode_fact, rows)
-        if _is_statement(fact)
-        and len(fact.content) <= wording.COMPARED_CHARS
-        and fact.valid_until == stored.valid_until
-        and not (fact.key and stored.key)
+        if _is_statement(fact) and fact.valid_until == stored.valid_until and not (fact.key and stored.key)
     ]
 
 
