@@ -26,7 +26,8 @@ _SPAN_WITH_SPACE = compile_lazily(r"[`\"]([\w./-]+(?: [\w./-]+){1,4}\.\w+)[`\"]"
 # Languages such as Japanese and Korean put no space between a name and the next word.
 _ASCII_WORD = compile_lazily(r"[!-~]+")
 _REMOVED = r"(?:removed|deleted|dropped|retired|renamed|moved|replaced|superseded)"
-_MORE_NAMES = r"(?:[ `,]++(?:and|the|old|obsolete|unused|legacy|from|file|folder|directory|script|target|\w++[./][\w./-]++)){{0,6}}"
+_FILLER = "and|the|old|obsolete|unused|legacy|from|file|folder|directory|script|target"
+_MORE_NAMES = rf"(?:[ `,]++(?:{_FILLER}|\w++[./][\w./-]++)){{0,6}}"
 _REMOVED_BEFORE = compile_lazily(
     rf"(?i)\b(?:{_REMOVED}|replaces|formerly|previously|instead of|no longer \w+){_MORE_NAMES}[ `*\"'(\[:]+$"
 )
@@ -119,6 +120,8 @@ def _locate_scripts(program: str, words: list[str], *, is_code: bool) -> Iterato
     has_run = False
     for position, word in enumerate(words):
         previous = words[position - 1] if position else ""
+        if "=" in word and word.count('"') + word.count("'") == 1:  # the next words are part of a quoted value
+            return
         is_value = previous in _OPTIONS_WITH_VALUE or (program, previous) == ("npm", "-w")
         if is_value or word.startswith("-") or word == "workspace" or "=" in word:
             continue
