@@ -32,7 +32,8 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     "--suite",
     default="memory",
     metavar="NAME",
-    help="Suite to run: memory, commands, vectors, retrieval, month, notes, trust, ledger, edge, cluster, code.",
+    help="Suite to run: memory, commands, vectors, retrieval, sessions, notes, month, trust, ledger, edge, cluster,"
+    " code.",
 )
 @click.option(
     "--against",
@@ -51,11 +52,13 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     default="",
     metavar="PATH",
     help="Dataset for the retrieval suite (LoCoMo, LongMemEval, JSONL or a BEIR folder), a story for month,"
-    " or a git clone for notes.",
+    " a git clone for notes, or a folder of Claude Code transcripts for sessions.",
 )
 @click.option(
-    "--results", default="", metavar="FILE", help="Write per-question details to a new file (retrieval, month)."
+    "--results", default="", metavar="FILE", help="Write the details to a new file (retrieval, sessions, month)."
 )
+@click.option("--first", type=click.IntRange(min=0), default=0, metavar="N", help="Replay only the N oldest sessions.")
+@click.option("--labels", default="", metavar="FILE", help="Score a results file of sessions that you have labelled.")
 @click.option("--agent", default="", metavar="KIND", help="Run the month suite with one agent: noisy, tidy or silent.")
 @click.option("--plot", default="", metavar="FILE", help="Plot the trust suite to a new .svg or .png file.")
 @click.option("--quick", is_flag=True, help="Run a smoke test that takes seconds and measures little.")
@@ -80,4 +83,6 @@ def benchmark(ctx: click.Context, /, named_suite: str | None, **flags: Any) -> i
         terminal.say_json(msgspec.json.encode(result).decode())
     else:
         terminal.say(table.lines(result))
+    if isinstance(result, bench.SessionsResult):
+        return int(bool(result.problems))
     return int(isinstance(result, bench.MonthResult) and any(run.problems for run in result.runs))

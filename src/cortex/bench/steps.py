@@ -35,6 +35,8 @@ class Options(Struct, frozen=True, kw_only=True):
     repository: str = ""
     data: str = ""
     results: str = ""
+    first: int = 0
+    labels: str = ""
     agent: str = ""
     plot: str = ""
     quick: bool = False

@@ -21,6 +21,8 @@ from cortex.bench.month.suite import MonthResult
 from cortex.bench.notes import suite as notes
 from cortex.bench.retrieval import suite
 from cortex.bench.retrieval.suite import Retrieval, RetrievalSets
+from cortex.bench.sessions import suite as sessions
+from cortex.bench.sessions.suite import LabelScore, SessionsResult
 from cortex.bench.steps import Options, Step, StepCounter
 from cortex.bench.votes import plots, scenarios
 from cortex.errors import CortexError, Invalid
@@ -57,6 +59,7 @@ _SUITE_OPTIONS = MappingProxyType(
         "vectors": {"against", "facts"},
         "retrieval": {"data", "results"},
         "month": {"data", "results", "agent"},
+        "sessions": {"data", "results", "first", "labels"},
         "notes": {"data"},
         "trust": {"plot"},
         "ledger": {"entries"},
@@ -69,7 +72,9 @@ _SUITE_OPTIONS = MappingProxyType(
 SUITES = tuple(_SUITE_OPTIONS)
 
 
-def run(options: Options, progress: Progress = ignore_progress) -> Benchmark | Retrieval | RetrievalSets | MonthResult:
+def run(
+    options: Options, progress: Progress = ignore_progress
+) -> Benchmark | Retrieval | RetrievalSets | MonthResult | SessionsResult | LabelScore:
     """Run a suite in a temporary folder. This blocks for minutes unless `quick` is set.
 
     Raises Invalid for unknown values or options that the suite does not accept, Unavailable if disk space or matplotlib
@@ -78,6 +83,8 @@ def run(options: Options, progress: Progress = ignore_progress) -> Benchmark | R
     _check_options(options)
     _check_plot(options)
     _check_repository(options)
+    if options.suite == "sessions":
+        return sessions.run(options, progress)
     if options.suite == "notes":
         return notes.run(options, progress)
     if options.suite == "month":
@@ -123,7 +130,7 @@ def _run_suite(options: Options, progress: Progress) -> Benchmark:
 def _check_options(options: Options) -> None:
     if options.suite not in SUITES:
         raise Invalid(f"unknown suite {options.suite!r}", f"choose one of {', '.join(SUITES)}")
-    for name in ("against", "facts", "entries", "files", "repository", "data", "results", "agent", "plot"):
+    for name in sorted(set(chain(*_SUITE_OPTIONS.values()))):
         if getattr(options, name) and name not in _SUITE_OPTIONS[options.suite]:
             owners = [suite for suite, owned in _SUITE_OPTIONS.items() if name in owned]
             raise Invalid(

@@ -8,6 +8,7 @@ from cortex.bench.month.suite import MonthResult, MonthScore
 from cortex.bench.node.rates import LOAD_MEASURES
 from cortex.bench.retrieval.scores import MEASURES, NAMES, SESSION_NAMES, Measures, Scores, Spread
 from cortex.bench.retrieval.suite import MODES, Measured, Retrieval, RetrievalSets
+from cortex.bench.sessions.suite import LabelScore, SessionsResult
 from cortex.bench.votes.simulation_suite import COLUMNS
 from cortex.cli import terminal
 
@@ -18,7 +19,11 @@ _MONTH_HEAD = (
 )  # fmt: skip
 
 
-def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult) -> Iterator[str]:
+def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult | SessionsResult | LabelScore) -> Iterator[str]:
+    if isinstance(result, LabelScore):
+        share = f"{result.relevant} of {result.labelled} labelled lines ({result.relevant / result.labelled:.0%})"
+        yield f"Relevant: {share}. Not labelled: {result.lines - result.labelled}."
+        return
     yield f"Suite {result.suite}, {result.started_at[:10]}, {result.seconds:g} s"
     yield _format_machine(result.machine)
     match result:
@@ -32,6 +37,28 @@ def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult) -> Iterat
         case MonthResult():
             for _, runs in groupby(result.runs, key=lambda run: run.story):
                 yield from format_month(list(runs))
+        case SessionsResult():
+            yield from _format_sessions(result)
+
+
+def _format_sessions(result: SessionsResult) -> Iterator[str]:
+    rows = [
+        ("sessions", f"{result.sessions:,}", ""),
+        ("prompts", f"{result.prompts:,}", ""),
+        ("prompts with lines", f"{result.prompts_with_lines:,}", f"{result.prompts_with_lines / result.prompts:.0%}"),
+        ("lines", f"{result.lines:,}", ""),
+        ("lines from the same session, before a compaction", f"{result.own_lines:,}", ""),
+        ("tokens with prompts", f"{result.prompt_tokens:,}", f"{result.prompt_tokens / result.prompts:.0f} a prompt"),
+        ("tokens in briefings", f"{result.briefing_tokens:,}", ""),
+        ("prompt hook, median", f"{result.hook_ms_p50:.0f} ms", f"p95 {result.hook_ms_p95:.0f} ms"),
+    ]
+    yield ""
+    yield from _format_table(rows, right={1})
+    if result.skipped:
+        yield f"Transcripts that were skipped, since they have no prompt in Claude Code's format: {result.skipped}."
+    if result.embedder is None:
+        yield "Replayed without an embedding model. `cortex model pull` installs one."
+    yield from (f"A hook failed: {terminal.printable(problem)}" for problem in result.problems)
 
 
 def format_month(runs: Sequence[MonthScore]) -> Iterator[str]:

@@ -47,6 +47,7 @@ _PROBES = MappingProxyType(
         "play month": ("cortex.bench.month.player", "play"),
         "ask month": ("cortex.bench.month.player", "ask"),
         "review month": ("cortex.bench.month.player", "review"),
+        "replay sessions": ("cortex.bench.sessions.replay", "replay"),
         "note links": ("cortex.bench.notes.links", "probe"),
         "note flags": ("cortex.bench.notes.flags", "probe"),
         "embedder": ("cortex.bench.vectors.index", "measure_embedder"),

@@ -71,11 +71,8 @@ class SimulatedClient:
     def _run_hooks(self, event: str, **fields: object) -> str:
         common = {"session_id": self._session_id, "transcript_path": str(self.transcript.path)}
         data = json.dumps({**common, "cwd": str(self._repository), "hook_event_name": event, **fields}).encode()
-        texts = []
-        for group in self._hooks.get(event, []):
-            for hook in group["hooks"]:
-                arguments = hooks_entry.split_words(hook["command"].partition(" -m cortex ")[2])
-                texts.append(_extract_context(self._user.run(arguments, self._repository, self._env, data)))
+        commands = list_hook_commands(self._hooks, event)
+        texts = [extract_context(self._user.run(command, self._repository, self._env, data)) for command in commands]
         if shown := "\n".join(filter(None, texts)):
             self.transcript.add_context(event, shown)
         return shown
@@ -96,7 +93,13 @@ class SimulatedClient:
         raise Unavailable(f"the MCP server exited before it responded to {method}")
 
 
-def _extract_context(output: str) -> str:
+def list_hook_commands(hooks: dict[str, Any], event: str) -> list[list[str]]:
+    """Return the arguments of `cortex` for each hook that a client's configuration lists for an event."""
+    commands = (hook["command"] for group in hooks.get(event, []) for hook in group["hooks"])
+    return [hooks_entry.split_words(command.partition(" -m cortex ")[2]) for command in commands]
+
+
+def extract_context(output: str) -> str:
     if not output.startswith("{"):
         return output.strip()
     return str(json.loads(output).get("hookSpecificOutput", {}).get("additionalContext", ""))

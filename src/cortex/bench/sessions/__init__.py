@@ -1,0 +1,1 @@
+"""The `sessions` suite, which replays real agent sessions through the hooks."""

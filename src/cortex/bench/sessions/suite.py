@@ -1,0 +1,182 @@
+"""The runner that replays recorded sessions and reports what the hooks added, or scores the user's labels."""
+
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct, structs
+
+from cortex.base import times
+from cortex.base.progress import Progress
+from cortex.base.system import files
+from cortex.bench import figures, machine
+from cortex.bench.figures import Machine
+from cortex.bench.probe_process import measure
+from cortex.bench.sessions import records, sources
+from cortex.bench.sessions.records import ReplayRecord
+from cortex.bench.sessions.sources import RecordedSession
+from cortex.bench.sessions.timeline import Timeline, move_transcript
+from cortex.bench.steps import Options, make_temporary_folder
+from cortex.bench.task import Task
+from cortex.errors import Invalid, Unavailable
+from cortex.importers.transcripts.private_text import PrivateWords, split_private
+from cortex.integrations.hooks.session_summary import remove_sensitive
+
+BENCH_REPLAY_SECONDS = 12 * 3_600
+
+_QUICK_SESSIONS = 3
+_LABEL_HINT = 'write the file with --results, then set "relevant" to true or false in some of its lines'
+
+
+class SessionsResult(Struct, frozen=True, kw_only=True):
+    """What the hooks added to recorded sessions. A line is one fact that was shown with a prompt."""
+
+    suite: str
+    started_at: str
+    seconds: float
+    machine: Machine
+    embedder: str | None
+    sessions: int
+    skipped: Annotated[int, Meta(description="Transcripts without a prompt in Claude Code's format.")]
+    prompts: int
+    prompts_with_lines: int
+    lines: int
+    own_lines: Annotated[int, Meta(description="Lines from the session itself, before it was compacted.")]
+    prompt_tokens: Annotated[int, Meta(description="The total for all prompts.")]
+    briefing_tokens: Annotated[int, Meta(description="The total for all briefings.")]
+    hook_ms_p50: float
+    hook_ms_p95: float
+    problems: Annotated[list[str], Meta(description="Failed hooks.")]
+
+
+class LabelScore(Struct, frozen=True, kw_only=True):
+    """The counts of a labelled results file."""
+
+    suite: str
+    lines: int
+    labelled: int
+    relevant: int
+
+
+class _Pair(Struct, frozen=True, kw_only=True):
+    """A prompt and one line that was added to it. The user fills in `relevant`."""
+
+    relevant: bool | None
+    prompt: str
+    line: str
+    previous_answer: str = ""
+    session: str = ""
+    own: bool = False
+
+
+def run(options: Options, progress: Progress) -> SessionsResult | LabelScore:
+    """Replay the sessions in `options.data`, or score `options.labels`. Raises Invalid or NotFound for bad input."""
+    if options.labels:
+        if options.data or options.results or options.first:
+            raise Invalid("--labels cannot be combined with a replay", "pass --labels alone")
+        return _score_labels(Path(options.labels))
+    if not options.data:
+        raise Invalid("the sessions suite needs --data", sources.DATA_HINT)
+    if shutil.which("git") is None:
+        raise Unavailable("cannot replay sessions: git is not installed", "install git and run the suite again")
+    try:
+        return _replay_sessions(options, progress)
+    except OSError as error:
+        raise Unavailable(f"cannot replay {options.data}: {error}") from error
+
+
+def _replay_sessions(options: Options, progress: Progress) -> SessionsResult:
+    started_at = times.now()
+    started = time.monotonic()
+    limit = options.first or (_QUICK_SESSIONS if options.quick else None)
+    recorded = sources.list_sessions(Path(options.data).expanduser())[:limit]
+    with make_temporary_folder(2 * sum(session.size for session in recorded)) as temporary:
+        folder = temporary.resolve()
+        replayed = _write_timeline(recorded, folder)
+        if not replayed:
+            raise Invalid(
+                f"cannot replay {options.data}: no transcript has a prompt in Claude Code's format", sources.DATA_HINT
+            )
+        described = machine.describe(folder, quick=options.quick)
+        with files.create_file(Path(options.results)) if options.results else nullcontext() as results:
+            progress(0, replayed, "sessions")
+            task = Task(probe="replay sessions", folder=str(folder), quick=False, seconds=BENCH_REPLAY_SECONDS)
+            if failure := measure(task).failed:
+                raise Unavailable(f"cannot replay {options.data}: {failure}")
+            record = msgspec.json.decode((folder / records.REPLAYED).read_bytes(), type=ReplayRecord)
+            if results is not None:
+                results.writelines(msgspec.json.encode(pair) + b"\n" for pair in _list_pairs(record))
+    lines = [line for prompt in record.prompts for line in prompt.lines]
+    hook_ms = [round(prompt.hook_ms, 1) for prompt in record.prompts]
+    return SessionsResult(
+        suite=options.suite,
+        started_at=started_at,
+        seconds=round(time.monotonic() - started, 1),
+        machine=described,
+        embedder=record.embedder,
+        sessions=replayed,
+        skipped=len(recorded) - replayed,
+        prompts=len(record.prompts),
+        prompts_with_lines=sum(bool(prompt.lines) for prompt in record.prompts),
+        lines=len(lines),
+        own_lines=sum(line.is_own for line in lines),
+        prompt_tokens=sum(prompt.tokens for prompt in record.prompts),
+        briefing_tokens=sum(record.briefing_tokens),
+        hook_ms_p50=figures.percentile(hook_ms, 50),
+        hook_ms_p95=figures.percentile(hook_ms, 95),
+        problems=record.problems,
+    )
+
+
+def _write_timeline(recorded: list[RecordedSession], folder: Path) -> int:
+    """Write the worker's input, and return the number of sessions in it."""
+    timeline = Timeline()
+    (folder / records.TRANSCRIPTS).mkdir()
+    for session in recorded:
+        transcript = move_transcript(session.read(), folder / records.REPOSITORY)
+        path = folder / records.TRANSCRIPTS / str(len(timeline.sessions))
+        if timeline.add_session(session.name, transcript):
+            path.write_bytes(transcript + b"\n")
+    (folder / records.TIMELINE).write_bytes(msgspec.json.encode(structs.replace(timeline, first_seen={})))
+    return len(timeline.sessions)
+
+
+def _list_pairs(record: ReplayRecord) -> Iterator[_Pair]:
+    """Yield the pairs without secrets and private text, since the user may hand them to someone else to label."""
+    earlier: dict[str, list[tuple[str, str]]] = {}
+    for prompt in record.prompts:
+        parts = earlier.setdefault(prompt.session, [])
+        parts.append(split_private(prompt.prompt))
+        for line in prompt.lines:
+            public, private = zip(*parts, strict=True)
+            answer = PrivateWords(private, public).remove_sentences(prompt.previous_answer)
+            yield _Pair(
+                relevant=None,
+                prompt=remove_sensitive(public[-1]),
+                line=line.text,
+                previous_answer=remove_sensitive(answer),
+                session=prompt.session,
+                own=line.is_own,
+            )
+
+
+def _score_labels(path: Path) -> LabelScore:
+    try:
+        rows = path.read_bytes().removeprefix(files.BOM).splitlines()
+    except OSError as error:
+        raise Invalid(f"cannot read {path}: {error.strerror}", _LABEL_HINT) from error
+    labels = []
+    for number, row in enumerate(rows, 1):
+        try:
+            if row.strip():
+                labels.append(msgspec.json.decode(row, type=_Pair).relevant)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise Invalid(f"invalid pair in line {number} of {path}: {error}", _LABEL_HINT) from error
+    labelled = len(labels) - labels.count(None)
+    if not labelled:
+        raise Invalid(f"no line of {path} is labelled", _LABEL_HINT)
+    return LabelScore(suite="sessions", lines=len(labels), labelled=labelled, relevant=labels.count(True))
