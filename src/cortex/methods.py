@@ -23,7 +23,7 @@ from cortex.ingest.team.model import (
     UpdateTeamMemory,
 )
 from cortex.ledger.findings import Verification
-from cortex.memory.graph.traversal import EntitySummary
+from cortex.memory.graph.entity_graph import EntitySummary
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall.briefings import Briefing
@@ -414,6 +414,7 @@ class Methods:
         kinds: list[Literal["secret", "contradiction", "duplicate", "junk", "stale", "update"]] | None = None,
         limit: int | None = None,
         before: str | None = None,
+        sample: bool | None = None,
     ) -> AuditReport:
         """Find secrets, contradictions, duplicates and other clutter.
 

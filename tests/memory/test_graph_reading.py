@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory.graph import traversal
+from cortex.memory.graph.entity_graph import EntityGraph, Node, build_source
 from cortex.memory.graph.traversal import GraphPath, Subgraph
 from cortex.memory.time_view import TimeView
 from cortex.ops.facts.graph import ListEntities, RelateEntities
@@ -29,19 +30,25 @@ def read(memory: Memory, run: Callable[[Tx], T]) -> T:
     return asyncio.run(memory.app.context.database.read(run))
 
 
-def number(tx: Tx, name: str) -> int:
-    found = traversal.find_entity(tx, 1, name, TimeView(as_of=None))
+def open_graph(tx: Tx, view: TimeView) -> EntityGraph:
+    return EntityGraph([build_source(tx, 1, view)])
+
+
+def number(tx: Tx, name: str) -> Node:
+    found = traversal.find_entity(open_graph(tx, TimeView(as_of=None)), name)
     assert found is not None
     return found
 
 
 def around(memory: Memory, name: str, view: TimeView = NOW, **bounds: int) -> Subgraph:
     given = {"depth": 1, "limit": 25, **bounds}
-    return read(memory, lambda tx: traversal.find_subgraph(tx, number(tx, name), view, **given))
+    return read(memory, lambda tx: traversal.find_subgraph(open_graph(tx, view), number(tx, name), **given))
 
 
 def path(memory: Memory, start: str, end: str, view: TimeView = NOW, hops: int = 4) -> GraphPath:
-    return read(memory, lambda tx: traversal.find_path(tx, number(tx, start), number(tx, end), view, hops=hops))
+    return read(
+        memory, lambda tx: traversal.find_path(open_graph(tx, view), number(tx, start), number(tx, end), hops=hops)
+    )
 
 
 def join(memory: Memory, pairs: Iterable[tuple[str, str]], **fields: Any) -> list[str]:

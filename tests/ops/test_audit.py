@@ -12,7 +12,7 @@ from cortex.errors import Invalid, NotFound
 from cortex.ingest.imports.import_files import ImportFiles
 from cortex.memory.checks import audit_rules
 from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts import audit
+from cortex.ops.facts import audit_samples
 from cortex.ops.facts.audit import AuditFacts, AuditReport, AuditSuggestion
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
@@ -250,8 +250,8 @@ def test_secret_is_found_in_metadata_and_history(memory: Memory) -> None:
 def test_audit_reports_its_range_and_continues_with_older_facts(
     memory: Memory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(audit, "AUDIT_FACTS_MAX", 4)
-    monkeypatch.setattr(audit, "AUDIT_STEP_FACTS", 2)
+    monkeypatch.setattr(audit_samples, "AUDIT_FACTS_MAX", 4)
+    monkeypatch.setattr(audit_samples, "AUDIT_STEP_FACTS", 2)
     memory.call(StoreFacts(facts=[NewFact(content=f"word{number}") for number in range(7)]))
 
     first = memory.call(AuditFacts(limit=3))

@@ -168,17 +168,18 @@ class IdempotentRequests:
             with suppress(CortexError):
                 await ctx.database.write(lambda tx: _release_claim(tx, claim))
             raise
+        # Responses are saved in the shared database, and the owner's may hold private facts.
+        if ctx.caller.grant.key is None and ctx.private.exists():
+            may_save = False
         if recorded is None:
             await ctx.database.write(
                 lambda tx: _save_response(tx, claim, _encode_response(answer) if may_save else _NOT_SAVED)
             )
-        elif recorded != answer:
+        elif recorded != answer and may_save:
             # `store` adds similar facts to its response after the commit. If saving them fails, a retry gets the
             # response without them.
             with suppress(CortexError):
-                await ctx.database.write(
-                    lambda tx: _save_response(tx, claim, _encode_response(answer) if may_save else _NOT_SAVED)
-                )
+                await ctx.database.write(lambda tx: _save_response(tx, claim, _encode_response(answer)))
         return answer
 
 

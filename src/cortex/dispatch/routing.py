@@ -231,10 +231,9 @@ ROUTES: dict[str, Route] = {
     "transfer.count_imports": _route_by_project,
     "transfer.documents": _defer("private_documents", "list_documents", "ingest.imports"),
     "transfer.end_documents": _defer("private_documents", "end_documents", "ingest.imports"),
-    **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),
+    "memory.relate": _route_by_project,
     "episode.record": _record_episode,
     "episode.list": _defer("listing", "list_episodes"),
     **dict.fromkeys(("pattern.list", "pattern.draw"), _defer("listing", "list_patterns")),
-    "memory.audit": _defer("listing", "audit"),
     **dict.fromkeys(("memory.days", "code.facts"), _route_by_project),
 }

@@ -1,5 +1,6 @@
 """Text output of audit findings, each with its facts, its reason and the command that fixes it."""
 
+import json
 import os
 import shlex
 from collections.abc import Iterator
@@ -15,6 +16,9 @@ from cortex.settings import document_naming
 
 
 def render_audit(result: AuditReport, screen: Screen) -> Iterator[str]:
+    if result.sample is not None:
+        yield json.dumps(result.sample)
+        return
     for project in result.projects:
         yield f"{one_line(project.name)}: {_summarize_project(project)}"
         findings = [each for each in result.findings if each.project == project.name]

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, count_cells, one_line
-from cortex.memory.graph.traversal import EntitySummary, GraphEdge
+from cortex.memory.graph.entity_graph import EntitySummary, GraphEdge
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
 
 
@@ -18,6 +18,7 @@ def render_entities(result: EntityList, screen: Screen) -> Iterator[str]:
     if result.more:
         yield "more: raise --limit, or filter with --query or --kind"
     yield from _format_pending(result.pending)
+    yield from map(one_line, result.notes)
 
 
 def render_neighbourhood(result: Neighbourhood, screen: Screen) -> Iterator[str]:
@@ -35,6 +36,7 @@ def render_neighbourhood(result: Neighbourhood, screen: Screen) -> Iterator[str]
     if result.more:
         yield "more: raise --limit"
     yield from _format_pending(result.pending)
+    yield from map(one_line, result.notes)
 
 
 def render_path(result: EntityPath, screen: Screen) -> Iterator[str]:
@@ -44,6 +46,7 @@ def render_path(result: EntityPath, screen: Screen) -> Iterator[str]:
     else:
         yield "no path" if result.complete else "the search reached its limit before finding a path: try fewer --hops"
     yield from _format_pending(result.pending)
+    yield from map(one_line, result.notes)
 
 
 def _format_edges(edges: Iterable[GraphEdge], screen: Screen) -> Iterator[str]:

@@ -13,9 +13,13 @@ import msgspec
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
 from cortex.memory import captured
+from cortex.memory.model import Fact
 
 if TYPE_CHECKING:
     from cortex.memory.graph.extract import Extracted, Mentioned
+
+# The project id of the entities that `fill_scratch` stores.
+SCRATCH_PROJECT = 1
 
 _CHUNK = 200
 _TABLES = ("mention", "relation", "link", "entity_form", "entity")
@@ -140,6 +144,27 @@ def rebuild(tx: Tx) -> None:
     while chunk := _read_next_ids(tx, last):
         derive(tx, chunk)
         last = chunk[-1]
+
+
+def fill_scratch(scratch: Tx, template: Tx, facts: Sequence[Fact]) -> None:
+    """Build the graph of some facts, oldest first, in an empty database. The tables are defined as in `template`."""
+    from cortex.memory.graph import extract  # imported lazily: it loads slowly, and most commands only read
+
+    definitions = template.execute(
+        "SELECT sql FROM sqlite_schema WHERE tbl_name IN (SELECT value FROM json_each(?)) AND sql IS NOT NULL"
+        " ORDER BY type = 'index'",
+        (_encode(_TABLES).decode(),),
+    )
+    with scratch:
+        for (definition,) in definitions:
+            scratch.execute(definition)
+        scratch.execute("CREATE TABLE revision (id INTEGER PRIMARY KEY, fact_id TEXT, recorded_at TEXT)")
+        results = []
+        for row_id, fact in enumerate(facts):
+            scratch.execute("INSERT INTO revision VALUES (?, ?, ?)", (row_id, fact.id, fact.recorded_at))
+            meta = _encode(fact.meta).decode() if fact.meta else None
+            results.append((row_id, SCRATCH_PROJECT, extract.extract(fact.content, fact.tags, meta)))
+        _insert(scratch, results)
 
 
 def _read_next_ids(tx: Tx, last: int) -> list[int]:
@@ -272,11 +297,11 @@ def _update_display_names(tx: Tx, entities: Iterable[int]) -> None:
             "SELECT name, kind, stated, facts FROM entity_form WHERE entity_id = ?", (entity,)
         ).fetchall()  # type: ignore[assignment]
         if forms:
-            changed.append((*_choose_display(forms), entity))
+            changed.append((*choose_display(forms), entity))
     tx.executemany("UPDATE entity SET name = ?1, kind = ?2 WHERE id = ?3 AND (name <> ?1 OR kind <> ?2)", changed)
 
 
-def _choose_display(forms: list[tuple[str, str, int, int]]) -> tuple[str, str]:
+def choose_display(forms: list[tuple[str, str, int, int]]) -> tuple[str, str]:
     """Choose the most frequent name and the most specific kind. Among stated kinds, the most frequent one wins."""
     from cortex.memory.graph import extract  # imported lazily: it loads slowly, and most commands only read
 

@@ -5,6 +5,7 @@ Each word is looked up in a limited number of recent facts, so the cost does not
 
 import math
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -38,7 +39,12 @@ _FILLERS = frozenset(
 
 
 def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) -> dict[int, float]:
-    """Return the revisions that pass `narrow` and share enough words with the text. Scores range up to 1.
+    """Return the revisions that pass `narrow` and share enough words with the text, with their scores."""
+    return score_overlaps(text, _read_candidates(tx, _list_content_words(text), narrow), lenient=lenient)
+
+
+def score_overlaps(text: str, candidates: Iterable[tuple[int, str]], *, lenient: bool) -> dict[int, float]:
+    """Score the numbered texts that share enough words with `text`. Scores range up to 1.
 
     With `lenient`, a shared first word counts twice. This finds more true matches, and more false ones.
     """
@@ -46,7 +52,7 @@ def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) 
     stems = _stem_words(words)
     tools = frozenset(word for word in words if word in subjects.CHOICES)
     scores = {}
-    for row_id, content in _read_candidates(tx, words, narrow):
+    for row_id, content in candidates:
         other_words = _list_content_words(content)
         other_stems = _stem_words(other_words)
         shared = len(set(stems).intersection(other_stems))

@@ -1,57 +1,37 @@
 """The audit finds facts that need cleanup, in the database or an export file. It suggests a command for each."""
 
 import asyncio
-import json
 import re
 import shlex
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection
 from functools import partial
-from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
+import msgspec
 from msgspec import Meta, Struct
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.sensitive import credentials
-from cortex.db.connect import Tx
-from cortex.errors import Invalid
-from cortex.importers import document_names, readers
-from cortex.importers.detect import detect
-from cortex.importers.items import Item
-from cortex.memory import captured, import_marks, lookup
-from cortex.memory.anchors import stored
+from cortex.errors import Invalid, NotFound
+from cortex.importers import readers
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
-from cortex.memory.language_share import is_foreign
 from cortex.memory.lookup import Filters
-from cortex.memory.model import is_resolved_false
-from cortex.memory.project_access import ProjectAccess
-from cortex.memory.statements.related_pairs import StoredVector
-from cortex.memory.time_view import TimeView, compute_effective_now
-from cortex.ops import fields, refuse_secrets
-from cortex.ops.anchors.reading import attach_to_all
+from cortex.memory.sources import has_private_user_project
+from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.facts import audit_samples
+from cortex.ops.facts.audit_samples import AuditSample
+from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.server_facts import Server, fetch_facts, find_server
 from cortex.ops.operation import Cli, FileUse, Request, Tool, operation
-from cortex.retrieval.embed import model_files
-from cortex.retrieval.index import vector_store
+from cortex.ops.sources import Sources, open_sources
+from cortex.settings.project_detection import USER
 
-# The maximum number of facts that one audit compares, and the number read per transaction.
-AUDIT_FACTS_MAX = 20_000
-AUDIT_STEP_FACTS = 1_000
 FLAWS_SHOWN = 10
-
-_VECTORS = (
-    "SELECT e.name, v.codes FROM vector AS v JOIN embedder AS e ON e.id = v.embedder_id"
-    f" WHERE v.revision_id = ? AND v.kind = {vector_store.PASSAGE} AND length(v.codes) = e.dimension LIMIT 2"
-)
-_LINKS = (
-    "SELECT l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
-    " WHERE NOT l.repeats ORDER BY l.score DESC"
-)
 
 
 class Audited(Struct, frozen=True, kw_only=True):
@@ -104,6 +84,10 @@ class AuditReport(Struct, frozen=True, kw_only=True):
     findings: list[AuditSuggestion]
     next: str | None
     changed_files: Annotated[list[str], Meta(description="Unfollowed files that changed after their import.")] = []
+    sample: Annotated[dict[str, Any] | None, Meta(description="The examined facts, if requested.")] = None
+
+
+_Counts = TypeVar("_Counts", AuditReport, AuditedProject)
 
 
 class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
@@ -137,6 +121,10 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
         ]
         | None
     ) = None
+    sample: Annotated[
+        bool,
+        Meta(description="Return the facts as JSON instead of findings, for a client to audit with private facts."),
+    ] = False
 
     def check(self) -> None:
         """Raise Invalid for a format without files, or for files with options that apply only to the database."""
@@ -158,10 +146,11 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     order="local",
     method="audit",
     cli=(Cli("audit [PATHS...]", rename={"kinds": "kind"}),),
-    mcp=Tool("all", title="Audit the memory", hidden=("paths", "format")),
+    mcp=Tool("all", title="Audit the memory", hidden=("paths", "format", "sample")),
     http=("POST /v1/audit",),
     confined=True,
     heavy=True,
+    reads_sources=True,
 )
 async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     """Find secrets, contradictions, duplicates and other clutter.
@@ -170,151 +159,124 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     facts are compared with each other; the result says how many, and how to continue.
     """
     if request.paths:
-        sample = await asyncio.to_thread(_read_file_sample, request.paths, request.format, ctx.now())
-    else:
-        sample = await _read_fact_sample(ctx, request)
-    findings = await asyncio.to_thread(lambda: list(audit_rules.audit(sample.statements, sample.now)))
-    if not request.paths and (not request.kinds or "stale" in request.kinds):
-        findings = await _add_outdated(ctx, findings, sample.statements, sample.now)
-    if not request.paths and (not request.kinds or "update" in request.kinds):
-        await ctx.semantic_index.link_before_read(embeds=False)
-        ids = json.dumps([each.id for each in sample.statements if each.holds])
-        links: list[Any] = await ctx.database.read(lambda tx: tx.execute(_LINKS, (ids,)).fetchall())
-        findings += list(audit_rules.report_links(sample.statements, links, findings))
-    return _build_report(request, sample, findings)
-
-
-@dataclass(frozen=True)
-class _Sample:
-    """The statements to audit, newest first, and the time of the audit.
-
-    `total` counts all unretracted facts. `following` is the fact after which the next audit continues.
-    """
-
-    statements: list[AuditedText]
-    now: str
-    total: int
-    following: str | None = None
-
-
-async def _read_fact_sample(ctx: Context, request: AuditFacts) -> _Sample:
+        sample = await asyncio.to_thread(audit_samples.read_file_sample, request.paths, request.format, ctx.now())
+        return await _audit_sample(request, sample)
+    sources = await open_sources(ctx)
     filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=request.all_projects), [], [])
-    now = await ctx.database.read(lambda tx: compute_effective_now(tx, ctx.now()))
-    before: int | None = limits.SEQ_MAX
+    is_private_page = await _is_private_cursor(sources, request.before)
+    samples = await _read_local_samples(sources, filters, request, is_private_page=is_private_page)
+    server = await find_server(ctx, None if request.all_projects else fields.project_name(ctx, request.project))
+    if server is not None and not is_private_page:
+        remote = await _fetch_sample(ctx, server, request)
+        if remote is None:
+            return await _audit_with_old_server(server, request, await _add_links(sources, filters, request, samples))
+        samples.insert(0, remote)
+    # Each page of shared facts is compared with the private ones, but only the first page reports on those.
+    reported = {each.id for sample in samples[1:] for each in sample.statements} if request.before else set()
+    return await _audit_sample(request, await _add_links(sources, filters, request, samples), reported)
+
+
+async def _is_private_cursor(sources: Sources, before: str | None) -> bool:
+    """Check whether the audit continues in the private database, whose older facts follow all shared ones."""
+    last = sources.contexts[-1]
+    if before is None or not last.settings.is_private_file:
+        return False
+    try:
+        await last.database.read(partial(audit_samples.find_row, name=before, reach=last.reach))
+    except NotFound:
+        return False
+    return True
+
+
+async def _read_local_samples(
+    sources: Sources, filters: Filters, request: AuditFacts, *, is_private_page: bool
+) -> list[AuditSample]:
+    visible, now = await sources.read(filters, lambda files, now: ([file.filters for file in files], now))
+    kinds = request.kinds or audit_rules.KINDS
+    samples = []
+    for source, own_filters in zip(sources.contexts, visible, strict=True):
+        if source.settings.is_private_file == is_private_page:
+            samples.append(await audit_samples.read_database_sample(source, own_filters, now, request.before, kinds))
+        elif source.settings.is_private_file:
+            samples.append(await audit_samples.read_database_sample(source, own_filters, now, None, kinds))
+    return samples
+
+
+async def _add_links(
+    sources: Sources, filters: Filters, request: AuditFacts, samples: list[AuditSample]
+) -> AuditSample:
+    sample = audit_samples.join_samples(samples)
+    if request.kinds and "update" not in request.kinds:
+        return sample
+    return await audit_samples.add_links(sources, filters, sample)
+
+
+async def _fetch_sample(ctx: Context, server: Server, request: AuditFacts) -> AuditSample | None:
+    """Fetch the facts that a server would audit. Return None if it is too old to send them."""
+    try:
+        report = await server(replace(request, sample=True))
+    except Invalid:
+        return None  # if the fault is in another field, the plain request reports it
+    sample = msgspec.convert(report.sample, AuditSample)
+    if not await ctx.database.read(has_private_user_project):
+        return sample
+    # The server's `user` facts are other people's.
+    hidden = sum(each.believed for each in sample.statements if each.project == USER)
+    visible = [each for each in sample.statements if each.project != USER]
+    return replace(sample, statements=visible, total=sample.total - hidden)
+
+
+async def _audit_with_old_server(server: Server, request: AuditFacts, private: AuditSample) -> AuditReport:
+    """Add the findings about private facts to a server's own report. Its facts are compared with them by words."""
+    shared: AuditReport = await server(request)
     if request.before is not None:
-        before = await ctx.database.read(partial(_find_row, name=request.before, reach=ctx.reach))
-    statements: list[AuditedText] = []
-    unretracted: list[str] = []
-    while before is not None and len(unretracted) < AUDIT_FACTS_MAX:
-        read, before = await ctx.database.read(partial(_read_batch, filters=filters, now=now, before=before))
-        statements += read
-        unretracted += [each.id for each in read if each.believed]
-        ctx.progress(len(unretracted), 0, "examining facts")
-    if before is None and request.before is None:
-        return _Sample(statements, now, len(unretracted))
-    # Counting reads every row, so do it only if the audit did not cover all facts.
-    total = await ctx.database.read(partial(lookup.count, filters=filters))
-    return _Sample(statements, now, total, None if before is None else unretracted[-1])
-
-
-def _find_row(tx: Tx, name: str, reach: ProjectAccess) -> int:
-    return lookup.find_row_id(tx, lookup.get_current(tx, lookup.resolve(tx, name, reach)))
-
-
-def _read_batch(tx: Tx, filters: lookup.Filters, now: str, before: int) -> tuple[list[AuditedText], int | None]:
-    """Read the next batch of statements. Also return the row to continue from, or None at the end."""
-    revisions = lookup.iter_revisions(tx, filters, TimeView(now), before=before, limit=AUDIT_STEP_FACTS)
-    rows, statements = [], []
-    for revision in revisions:
-        rows.append(revision.row_id)
-        statement = _convert_revision(
-            revision,
-            _find_secret_vote_reason(tx, revision.fact.id),
-            _read_vector(tx, revision) if revision.holds else None,
-        )
-        if (statement.believed and not captured.is_candidate(revision.fact)) or statement.secret:
-            statements.append(statement)
-    return statements, rows[-1] if len(rows) == AUDIT_STEP_FACTS else None
-
-
-def _read_vector(tx: Tx, revision: lookup.Revision) -> StoredVector | None:
-    """Return a revision's vector. It must be a single passage, embedded by a model that supports its language."""
-    rows: list[Any] = tx.execute(_VECTORS, (revision.row_id,)).fetchall()
-    # The English model gives similar vectors to any two texts in another language.
-    if len(rows) != 1 or (rows[0][0] == model_files.ENGLISH.version and is_foreign(revision.fact.content)):
-        return None
-    return StoredVector(*rows[0])
-
-
-def _find_secret_vote_reason(tx: Tx, fact: str) -> str:
-    reasons: Any = tx.execute("SELECT reason FROM vote_reason WHERE fact = ?", (fact,))
-    return next((reason for (reason,) in reasons if refuse_secrets.holds_secret(reason)), "")
-
-
-def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVector | None) -> AuditedText:
-    """Build the statement for a fact. Include the vote reason, because forgetting the fact erases that too."""
-    fact = revision.fact
-    return audit_rules.make_audited_text(
-        id=fact.id,
-        project=fact.project,
-        texts={**dict(refuse_secrets.texts(fact)), "reason of a vote": reason},
-        actor=fact.actor,
-        since=fact.valid_from,
-        until=fact.valid_until,
-        recorded_at=fact.recorded_at,
-        believed=fact.retired_at is None,
-        holds=revision.holds and not is_resolved_false(fact),
-        confirmed=fact.revision > 1 or revision.voted,
-        apart=revision.apart,
-        document=document_names.find_document(fact.key, fact.source),
-        is_record=import_marks.is_record_key(fact.key, fact.meta),
-        standing=fact.consensus_score,
-        vector=vector,
+        return replace(shared, next=shared.next or private.following)
+    listing = ListFacts(project=request.project, all_projects=request.all_projects)
+    page = await fetch_facts(server, listing, audit_samples.AUDIT_FACTS_MAX)
+    listed = [audit_samples.convert_listed(fact) for fact in page.facts if fact.project != USER]
+    sample = audit_samples.join_samples([AuditSample(statements=listed, now=private.now, total=0), private])
+    own = await _audit_sample(request, sample, {each.id for each in listed})
+    projects = {project.name: project for project in shared.projects}
+    for project in own.projects:
+        projects[project.name] = _add_counts(project, projects.get(project.name))
+    return replace(
+        _add_counts(own, shared),
+        projects=[projects[name] for name in sorted(projects)],
+        findings=sorted([*shared.findings, *own.findings], key=lambda finding: finding.project),
+        next=shared.next or own.next,
     )
 
 
-def _read_file_sample(paths: list[str], file_format: str | None, now: str) -> _Sample:
-    """Read the first entries of the files. As in the database, only the latest value of each fact key is current."""
-    statements: list[AuditedText] = []
-    total = 0
-    for path in map(Path, paths):
-        for item in _read_items(path, file_format):
-            total += 1
-            if total <= AUDIT_FACTS_MAX:
-                statements.append(_convert_item(item, path.name, now))
-    begun = sorted((each for each in statements if each.holds and each.key), key=lambda each: each.since)
-    latest = {(each.project, each.key): each for each in begun}
-    return _Sample(
-        [
-            each if each.key is None or latest.get((each.project, each.key)) is each else replace(each, holds=False)
-            for each in reversed(statements)
-        ],
-        now,
-        total,
-    )
+def _add_counts(one: _Counts, other: _Counts | None) -> _Counts:
+    counts = {name: value for name, value in asdict(one).items() if type(value) is int}
+    return replace(one, **{name: count + getattr(other, name, 0) for name, count in counts.items()})
 
 
-def _read_items(path: Path, file_format: str | None) -> Iterator[Item]:
-    entries = readers.read(path, file_format or detect(path), name=path.name)
-    return (entry for entry in entries if isinstance(entry, Item))
+async def _audit_sample(request: AuditFacts, sample: AuditSample, reported: Collection[str] = ()) -> AuditReport:
+    """Audit a sample. Another report covers the facts in `reported`, so they are only compared with the others."""
+    if request.sample:
+        return replace(_build_report(request, sample, []), sample=msgspec.to_builtins(sample))
+    findings = await asyncio.to_thread(_list_findings, sample)
+    findings = [finding for finding in findings if any(each.id not in reported for each in finding.about)]
+    counted = [each for each in sample.statements if each.id not in reported]
+    return _build_report(request, replace(sample, statements=counted), findings)
 
 
-def _convert_item(item: Item, file: str, now: str) -> AuditedText:
-    since = item.valid_from or now
-    return audit_rules.make_audited_text(
-        id=item.where,
-        project=f"{file}: {item.project}" if item.project else file,
-        texts=dict(refuse_secrets.texts(item)),
-        actor=file,
-        is_record=item.record_id is not None,
-        since=since,
-        until=item.valid_until,
-        recorded_at=min(since, now),
-        holds=since <= now and (item.valid_until is None or item.valid_until > now),
-    )
+def _list_findings(sample: AuditSample) -> list[AuditFinding]:
+    """Run the rules. A finding about a fact's code replaces one about its age."""
+    outdated = sample.outdated
+    findings = [
+        AuditFinding(kind="stale", why=outdated[each.id], about=(each,), may_go=(each,), all_go=False, by_code=True)
+        for each in sample.statements
+        if each.holds and each.id in outdated
+    ]
+    by_rules = audit_rules.audit(sample.statements, sample.now)
+    findings += [finding for finding in by_rules if finding.kind != "stale" or finding.about[0].id not in outdated]
+    links = [(earlier, later) for earlier, later, _ in sorted(sample.links, key=lambda link: -link[2])]
+    return [*findings, *audit_rules.report_links(sample.statements, links, findings)]
 
 
-def _build_report(request: AuditFacts, sample: _Sample, findings: list[AuditFinding]) -> AuditReport:
+def _build_report(request: AuditFacts, sample: AuditSample, findings: list[AuditFinding]) -> AuditReport:
     wanted = [flaw for flaw in findings if not request.kinds or flaw.kind in request.kinds]
     wanted.sort(key=lambda flaw: (flaw.about[0].project, audit_rules.KINDS.index(flaw.kind)))
     suggestions: list[AuditSuggestion] = []
@@ -400,20 +362,3 @@ def _build_suggestion(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
         settle=fixes if commands else [],
         either=not flaw.all_go,
     )
-
-
-async def _add_outdated(
-    ctx: Context, findings: list[AuditFinding], statements: Sequence[AuditedText], now: str
-) -> list[AuditFinding]:
-    """Prepend a finding for each fact whose code changed or is gone. It replaces any finding about that fact's age."""
-    holding = {statement.id: statement for statement in statements if statement.holds}
-    filters = Filters(projects=tuple({statement.project for statement in holding.values()}), reach=ctx.reach)
-    facts = await ctx.database.read(lambda tx: stored.find_anchored(tx, filters, TimeView(now)))
-    outdated = {}
-    for fact in await attach_to_all(ctx, [fact for fact in facts if fact.id in holding], wait=True):
-        if changes := "; ".join(anchor.describe() for anchor in fact.anchors if anchor.is_outdated):
-            about = (holding[fact.id],)
-            outdated[fact.id] = AuditFinding(
-                kind="stale", why=f"its code changed: {changes}", about=about, may_go=about, all_go=False, by_code=True
-            )
-    return [*outdated.values(), *(one for one in findings if one.kind != "stale" or one.about[0].id not in outdated)]

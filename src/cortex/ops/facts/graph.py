@@ -1,30 +1,45 @@
 """Operations on the entity graph: list entities, show their neighbours, find a path, and add a relation."""
 
-from typing import Annotated
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Annotated, TypeVar, cast
 
-from msgspec import Meta, Struct
+import apsw
+from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
-from cortex.db.connect import Tx
 from cortex.db.sqlite_errors import is_out_of_space
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.memory import projects
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.background import backlog
-from cortex.memory.graph import extract, name_patterns, relation_words, traversal
-from cortex.memory.graph.traversal import EntitySummary, GraphEdge, GraphNode
-from cortex.memory.model import StoredFact
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.graph import extract, name_patterns, relation_words, tables, traversal
+from cortex.memory.graph.entity_graph import (
+    EntityGraph,
+    EntitySummary,
+    GraphEdge,
+    GraphNode,
+    GraphSource,
+    Node,
+    build_source,
+)
+from cortex.memory.model import Fact, StoredFact
+from cortex.memory.sources import FactSource
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
+from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.server_facts import fetch_facts, find_server
 from cortex.ops.facts.write import NewFact, decide
 from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.sources import open_sources
 
 GRAPH_NODES_DEFAULT = 25
 GRAPH_NODES_MAX = 200
 PATH_HOPS_DEFAULT = 4
 PATH_HOPS_MAX = 6
+# The most facts that a client fetches from its server, to join their graph with the private one.
+GRAPH_FETCHED_MAX = 5_000
 
 EntityName = Annotated[
     str,
@@ -38,6 +53,8 @@ EntityKind = Annotated[
         max_length=limits.TYPE_CHARS_MAX,
     ),
 ]
+Notes = Annotated[list[str], Meta(description="Says if some facts were left out.")]
+R = TypeVar("R", bound=Struct)
 _TYPE = "relation"
 
 
@@ -50,6 +67,7 @@ class EntityList(Struct, frozen=True, kw_only=True):
     entities: list[EntitySummary]
     more: bool
     pending: int
+    notes: Notes = []
 
 
 class ListEntities(Request[EntityList], frozen=True, kw_only=True):
@@ -74,6 +92,7 @@ class ListEntities(Request[EntityList], frozen=True, kw_only=True):
     cli=(Cli("entities"),),
     mcp=Tool("all", title="List entities"),
     http=("GET /v1/entities",),
+    reads_sources=True,
     confined=True,
 )
 async def entities(ctx: Context, request: ListEntities) -> EntityList:
@@ -82,18 +101,13 @@ async def entities(ctx: Context, request: ListEntities) -> EntityList:
     Entities are people, projects, files, packages, symbols, dates and tags. The most mentioned come first, each with
     its number of facts.
     """
-    name = fields.project_name(ctx, request.project)
     kind = None if request.kind is None else name_patterns.clean_name(request.kind.lower())
-    pending = await _extract_pending(ctx)
 
-    def read(tx: Tx) -> EntityList:
-        view = _make_view(ctx, tx, request)
-        summaries, more = traversal.list_entities(
-            tx, projects.find_number(tx, name), view, kind=kind, prefix=request.query, limit=request.limit
-        )
+    def read(graph: EntityGraph, pending: int) -> EntityList:
+        summaries, more = traversal.list_entities(graph, kind=kind, prefix=request.query, limit=request.limit)
         return EntityList(entities=summaries, more=more, pending=pending)
 
-    return await ctx.database.read(read)
+    return await _read_graph(ctx, request, read)
 
 
 class Neighbourhood(Struct, frozen=True, kw_only=True):
@@ -109,6 +123,7 @@ class Neighbourhood(Struct, frozen=True, kw_only=True):
     edges: list[GraphEdge]
     more: bool
     pending: int
+    notes: Notes = []
 
 
 class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
@@ -132,6 +147,7 @@ class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
     cli=(Cli("graph ENTITY"),),
     mcp=Tool("all", title="Show the graph around an entity"),
     http=("GET /v1/graph",),
+    reads_sources=True,
     confined=True,
     example={"entity": "billing"},
 )
@@ -141,23 +157,21 @@ async def show(ctx: Context, request: ShowGraph) -> Neighbourhood:
     Includes relations that facts state, and entities that facts mention together. The strongest come first.
     """
     name = fields.project_name(ctx, request.project)
-    pending = await _extract_pending(ctx)
 
-    def read(tx: Tx) -> Neighbourhood:
-        view = _make_view(ctx, tx, request)
-        start = _require_entity(tx, name, request.entity, view)
-        around = traversal.find_subgraph(tx, start, view, depth=request.depth, limit=request.limit)
+    def read(graph: EntityGraph, pending: int) -> Neighbourhood:
+        start = _require_entity(graph, name, request.entity)
+        around = traversal.find_subgraph(graph, start, depth=request.depth, limit=request.limit)
         return Neighbourhood(
             entity=around.nodes[0].name,
             kind=around.nodes[0].kind,
-            evidence=traversal.list_mentioning_facts(tx, start, view, limit=limits.GRAPH_EVIDENCE_MAX),
+            evidence=graph.list_mentioning_facts(start, limit=limits.GRAPH_EVIDENCE_MAX),
             nodes=around.nodes,
             edges=around.edges,
             more=around.more,
             pending=pending,
         )
 
-    return await ctx.database.read(read)
+    return await _read_graph(ctx, request, read)
 
 
 class EntityPath(Struct, frozen=True, kw_only=True):
@@ -170,6 +184,7 @@ class EntityPath(Struct, frozen=True, kw_only=True):
     edges: list[GraphEdge]
     complete: bool
     pending: int
+    notes: Notes = []
 
 
 class FindPath(Request[EntityPath], frozen=True, kw_only=True):
@@ -193,20 +208,19 @@ class FindPath(Request[EntityPath], frozen=True, kw_only=True):
     cli=(Cli("path FROM TO", rename={"start": "from", "end": "to"}),),
     mcp=Tool("all", title="Find a path between entities"),
     http=("GET /v1/graph/path",),
+    reads_sources=True,
     confined=True,
 )
 async def path(ctx: Context, request: FindPath) -> EntityPath:
     """Find a shortest path between two entities, with the facts behind each step."""
     name = fields.project_name(ctx, request.project)
-    pending = await _extract_pending(ctx)
 
-    def read(tx: Tx) -> EntityPath:
-        view = _make_view(ctx, tx, request)
-        start, end = (_require_entity(tx, name, entity, view) for entity in (request.start, request.end))
-        route = traversal.find_path(tx, start, end, view, hops=request.hops)
+    def read(graph: EntityGraph, pending: int) -> EntityPath:
+        start, end = (_require_entity(graph, name, entity) for entity in (request.start, request.end))
+        route = traversal.find_path(graph, start, end, hops=request.hops)
         return EntityPath(nodes=route.nodes, edges=route.edges, complete=route.complete, pending=pending)
 
-    return await ctx.database.read(read)
+    return await _read_graph(ctx, request, read)
 
 
 class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
@@ -287,16 +301,48 @@ def _build_relation_fact(request: RelateEntities) -> NewFact:
     )
 
 
-def _make_view(ctx: Context, tx: Tx, request: ListEntities | ShowGraph | FindPath) -> TimeView:
-    return fields.view(request.as_of, request.known_at, compute_effective_now(tx, ctx.now()))
+async def _read_graph(
+    ctx: Context, request: ListEntities | ShowGraph | FindPath, read: Callable[[EntityGraph, int], R]
+) -> R:
+    """Call `read` with the project's graph over all the caller's sources, and the number of facts not yet scanned.
+
+    A client does not walk its server's graph, because the requests would reveal the names in private facts. It fetches
+    the server's facts instead.
+    """
+    name = fields.project_name(ctx, request.project)
+    sources = await open_sources(ctx)
+    pending = sum([await _extract_pending(each) for each in sources.contexts])
+    fetched: list[Fact] = []
+    notes = []
+    if server := await find_server(ctx, name):
+        if not await ctx.database.read(lambda tx: projects.has_facts(tx, name)):
+            return cast("R", await server(request))
+        listing = ListFacts(project=request.project, as_of=request.as_of, known_at=request.known_at)
+        page = await fetch_facts(server, listing, GRAPH_FETCHED_MAX)
+        fetched = page.facts[::-1]
+        if page.next is not None:
+            with suppress(NotFound):  # only private facts may mention the entity
+                note = f"private facts were left out: the project has over {GRAPH_FETCHED_MAX:,} facts on the server"
+                return cast("R", structs.replace(await server(request), notes=[note]))
+            notes.append(f"only the server's newest {len(fetched):,} facts were read")
+
+    def read_sources(files: list[FactSource], now: str) -> R:
+        view = fields.view(request.as_of, request.known_at, now)
+        parts = [build_source(tx, projects.find_number(tx, name), view) for tx, filters in files if filters.projects]
+        if not fetched:
+            return read(EntityGraph(parts), pending)
+        with closing(apsw.Connection(":memory:")) as scratch:
+            tables.fill_scratch(scratch, files[0].tx, fetched)
+            return read(EntityGraph([GraphSource(scratch, tables.SCRATCH_PROJECT, "TRUE", {}), *parts]), pending)
+
+    return structs.replace(await sources.read(fields.filters(ctx, (name,), [], []), read_sources), notes=notes)
 
 
-def _require_entity(tx: Tx, project: str, name: str, view: TimeView) -> int:
-    number = projects.find_number(tx, project)
-    entity = traversal.find_entity(tx, number, name, view)
+def _require_entity(graph: EntityGraph, project: str, name: str) -> Node:
+    entity = traversal.find_entity(graph, name)
     if entity is not None:
         return entity
-    similar = traversal.suggest_names(tx, number, name, view)
+    similar = traversal.suggest_names(graph, name)
     hint = f"similar names: {', '.join(map(repr, similar))}" if similar else "`cortex entities` lists them"
     raise NotFound(f"no fact in the project {project!r} mentions {name!r}", hint)
 

@@ -1,21 +1,33 @@
 """The search for facts similar to a newly stored one. It runs after the commit, so it never blocks the writer."""
 
+import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 from msgspec import structs
 
+from cortex.base.quoting import abridge
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory import kept_sessions, lookup, projects
 from cortex.memory.language_share import is_foreign
-from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
+from cortex.memory.model import (
+    NEAREST_MAX,
+    ComparedBy,
+    NearbyFact,
+    RevisionContent,
+    StoredFact,
+    is_resolved_false,
+)
 from cortex.memory.nearest import word_overlap
 from cortex.memory.nearest.word_overlap import COMPARED_CHARS
 from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
+from cortex.ops.sources import Sources, open_sources
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE
@@ -28,9 +40,16 @@ _COSINE_MIN = {model_files.ENGLISH.version: 0.3, model_files.MULTILINGUAL.versio
 # process embeds up to _UNEMBEDDED_SCANNED_MAX, because no background thread has run yet.
 _UNEMBEDDED_MAX = 4
 _UNEMBEDDED_SCANNED_MAX = 50
+# A client compares a private fact with this many of its server's newest facts, and waits this long for them.
+_FETCHED_MAX = 1_000
+_FETCH_TIMEOUT_SECONDS = 2
+# Above any sum of word overlap and cosine.
+_NEAR_DUPLICATE_SCORE = 3.0
+
+_Scored = tuple[float, NearbyFact]
 
 
-def should_compare(ctx: Context, fact: RevisionContent, now: str) -> bool:
+def should_compare(ctx: Context, fact: RevisionContent | StoredFact, now: str) -> bool:
     """Decide whether to look for similar facts by default. Episodes, conversation turns and bulk loads skip it."""
     if fact.thread is not None or fact.type == kept_sessions.TYPE:
         return False
@@ -53,22 +72,82 @@ def choose_method(ctx: Context, content: str) -> ComparedBy:
     return "words" if foreign else "meaning"
 
 
-async def add_nearest(ctx: Context, fact: StoredFact) -> StoredFact:
-    """List the facts that this one may repeat or contradict. It is already stored, so a failure only adds a note."""
+async def add_nearest(ctx: Context, fact: StoredFact, from_server: Sequence[NearbyFact] = ()) -> StoredFact:
+    """List the facts that this one may repeat or contradict, from the caller's databases and `from_server`.
+
+    The fact is already stored, so a failure only adds a note.
+    """
+    notes = list(fact.notes)
+    scored: list[_Scored] = []
+    methods: list[ComparedBy] = []
     try:
-        cosines = await _find_semantic_matches(ctx, fact) if fact.compared_by == "meaning" else None
+        sources = await open_sources(ctx)
     except CortexError as error:
-        cosines, fact = (
-            None,
-            structs.replace(fact, notes=[*fact.notes, f"Semantic comparison was skipped ({error.kind})."]),
-        )
+        notes.append(f"Not compared with private facts ({error.kind}).")
+        sources = Sources((ctx,))
+    for source in sources.contexts:
+        cosines = None
+        try:
+            if fact.compared_by == "meaning":
+                cosines = await _find_semantic_matches(source, fact)
+        except CortexError as error:
+            notes.append(f"Semantic comparison was skipped ({error.kind}).")
+        try:
+            scored += await source.database.read(partial(_read_nearest, ctx=source, fact=fact, cosines=cosines))
+            scored += await _score_server_facts(source, fact, from_server, has_cosines=cosines is not None)
+            methods.append("words" if cosines is None else "meaning")
+        except CortexError as error:
+            notes.append(f"Not compared with {'other' if source is ctx else 'private'} facts ({error.kind}).")
+    if not methods:
+        return structs.replace(fact, compared_by=None, notes=notes)
+    ended = {old.id for old in fact.replaced}  # A fact replaced at a future time is still current.
+    scored.sort(key=lambda pair: pair[0], reverse=True)
+    nearest = list(dict.fromkeys(other for _, other in scored if other.id not in ended))
+    return structs.replace(
+        fact, nearest=nearest[:NEAREST_MAX], compared_by=methods[0], notes=list(dict.fromkeys(notes))
+    )
+
+
+async def add_nearest_with_server(ctx: Context, fact: StoredFact) -> StoredFact:
+    """Run `add_nearest` for a client's private fact. Its text must not be sent, so the server's facts are fetched."""
+    # Imported late for fast start-up.
+    from cortex.ops.facts.read import ListFacts
+    from cortex.ops.facts.server_facts import fetch_facts, find_server
+
+    project = _choose_project(ctx, fact)
+    others = []
     try:
-        nearest = await ctx.database.read(lambda tx: _read_nearest(tx, ctx, fact, cosines))
-    except CortexError as error:
-        return structs.replace(
-            fact, compared_by=None, notes=[*fact.notes, f"Not compared with other facts ({error.kind})."]
-        )
-    return structs.replace(fact, nearest=nearest, compared_by="words" if cosines is None else "meaning")
+        if server := await find_server(ctx, project):
+            async with asyncio.timeout(_FETCH_TIMEOUT_SECONDS):
+                page = await fetch_facts(server, ListFacts(project=project), _FETCHED_MAX)
+            others = [
+                other
+                for other in page.facts
+                if not is_resolved_false(other) and not kept_sessions.is_saved_session(other.type, other.key)
+            ]
+    except (CortexError, TimeoutError):
+        fact = structs.replace(fact, notes=[*fact.notes, "Not compared with the server's facts: it did not list them."])
+    overlaps = word_overlap.score_overlaps(fact.content, enumerate(other.content for other in others), lenient=True)
+    best = [others[place] for place in sorted(overlaps, key=overlaps.__getitem__, reverse=True)[:NEAREST_MAX]]
+    nearby = [
+        NearbyFact(id=one.id, project=one.project, content=abridge(one.content, lookup.NEARBY_CHARS_MAX))
+        for one in best
+    ]
+    return await add_nearest(ctx, fact, nearby)
+
+
+async def _score_server_facts(
+    ctx: Context, fact: StoredFact, others: Sequence[NearbyFact], *, has_cosines: bool
+) -> list[_Scored]:
+    """Score a server's facts on the same scale as the local ones."""
+    embed = ctx.semantic_index.embedder.embed_query
+    scored = []
+    for other in others:
+        score = word_overlap.score_overlaps(fact.content, [(0, other.content)], lenient=not has_cosines).get(0, 0)
+        if has_cosines:
+            score += float(await embed(fact.content[:COMPARED_CHARS]) @ await embed(other.content))
+        scored.append((score, other))
+    return scored
 
 
 async def _find_semantic_matches(ctx: Context, fact: StoredFact) -> dict[int, float] | None:
@@ -82,6 +161,8 @@ async def _find_semantic_matches(ctx: Context, fact: StoredFact) -> dict[int, fl
         if index.find_foreign_embedder(tx) is not None:
             return None, {}
         condition = _filter_others(tx, ctx, fact)
+        if not condition.projects:
+            return {}, {}
         return {hit.revision_id: hit.cosine for hit in near(tx, PASSAGE, NEAREST_MAX, condition)}, _read_unembedded(
             tx, condition, limit
         )
@@ -106,27 +187,31 @@ def _read_unembedded(tx: Tx, condition: VectorFilter, limit: int) -> dict[int, s
     return dict(rows)
 
 
-def _read_nearest(tx: Tx, ctx: Context, fact: StoredFact, cosines: dict[int, float] | None) -> list[NearbyFact]:
-    """Read the most similar facts: near duplicates first, then by the sum of word overlap and cosine."""
+def _read_nearest(tx: Tx, ctx: Context, fact: StoredFact, cosines: dict[int, float] | None) -> list[_Scored]:
+    """Read one database's most similar facts. The score is the sum of word overlap and cosine."""
     condition = _filter_others(tx, ctx, fact)
     if not condition.projects:
-        return []  # its project was renamed just now
+        return []  # the database has none of the projects
     overlaps = word_overlap.find_overlapping(tx, fact.content, condition, lenient=cosines is None)
     cosines = cosines or {}
-    rows = sorted(overlaps | cosines, key=lambda row: (overlaps.get(row, 0) + cosines.get(row, 0), row), reverse=True)
+    scores = {row: overlaps.get(row, 0) + cosines.get(row, 0) for row in overlaps | cosines}
+    # Near duplicates are found among facts of any age, so the search by words may have missed them.
+    scored = [(_NEAR_DUPLICATE_SCORE, other) for other in lookup.read_nearby(tx, fact.similar_to)]
     # Filter again: the cosines come from an earlier snapshot, and a forgotten fact's row id may have been reused.
     query = f"SELECT r.fact_id {lookup.FROM} WHERE r.id = :row AND {condition.sql}"
-    fact_ids = [
-        str(each) for row in rows[:NEAREST_MAX] for (each,) in tx.execute(query, {**condition.bindings, "row": row})
-    ]
-    ended = {old.id for old in fact.replaced}  # A fact replaced at a future time is still current.
-    return lookup.read_nearby(tx, dict.fromkeys(one for one in [*fact.similar_to, *fact_ids] if one not in ended))[
-        :NEAREST_MAX
-    ]
+    for row in sorted(scores, key=lambda row: (scores[row], row), reverse=True)[:NEAREST_MAX]:
+        fact_ids = [str(each) for (each,) in tx.execute(query, {**condition.bindings, "row": row})]
+        scored += [(scores[row], other) for other in lookup.read_nearby(tx, fact_ids)]
+    return scored
+
+
+def _choose_project(ctx: Context, fact: StoredFact) -> str:
+    return ctx.caller.project if fact.project == USER else fact.project
 
 
 def _filter_others(tx: Tx, ctx: Context, fact: StoredFact) -> VectorFilter:
-    names = (USER, ctx.caller.project if fact.project == USER else fact.project)
+    projects_compared = (USER, _choose_project(ctx, fact))
+    names = tuple(name for name in projects_compared if name != USER or not ctx.hides_user)
     filters = lookup.Filters(projects=names, reach=ctx.reach, sessions="without", hide_false=True)
     view = TimeView(as_of=compute_effective_now(tx, ctx.now()))
     condition = build_vector_filter(filters, view, projects.find_numbers(tx, names, ctx.reach))

@@ -42,7 +42,7 @@ class StaleFacts(NamedTuple):
             since=fact.valid_from,
             until=fact.valid_until,
             recorded_at=fact.recorded_at,
-            holds=False,  # skips parsing, which only comparisons need
+            holds=False,
         )
         return audited.junk is None
 

@@ -63,29 +63,6 @@ async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
     return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
 
 
-async def audit(both: BothFiles, request: Any) -> Any:
-    """Audit each database by itself. The private one follows the last page of the shared one."""
-    if both.is_only_private(request) or (request.before and await both.find_private(request.before)):
-        return await both.private(request)
-    shared = await both.shared(request)
-    if request.paths or shared.next is not None:
-        return shared
-    private = await both.private(structs.replace(request, before=None))
-    by_name = {project.name: project for project in shared.projects}
-    for project in private.projects:
-        by_name[project.name] = _add_counts(project, by_name.get(project.name))
-    return structs.replace(
-        _add_counts(private, shared),
-        projects=[by_name[name] for name in sorted(by_name)],
-        findings=sorted([*shared.findings, *private.findings], key=lambda finding: finding.project),
-    )
-
-
-def _add_counts(one: Any, other: Any) -> Any:
-    counts = {name: value for name, value in structs.asdict(one).items() if type(value) is int}
-    return structs.replace(one, **{name: count + getattr(other, name, 0) for name, count in counts.items()})
-
-
 async def list_episodes(both: BothFiles, request: Any) -> Any:
     private = await both.private(request)
     if both.is_only_private(request):

@@ -1,13 +1,15 @@
 """Writes that go to the shared database, the private one, or both."""
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
 from cortex.errors import Invalid, NotFound
 from cortex.memory import kept_sessions, private_record, projects, slots
+from cortex.memory.model import StoredFact
 from cortex.memory.personal_preferences import is_about_person
-from cortex.ops.facts import preferences
+from cortex.ops.facts import nearest, preferences
 from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.private import replacing
 from cortex.ops.private.files import BothFiles
@@ -44,13 +46,31 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
         )
     )
     if not is_private:
-        return await both.shared(request)
+        return await _compare_with_private(both, await both.shared(request))
     olds = await replacing.read_replaceable(both, shared_names, USER if is_personal else project, shared=True)
-    fact = await both.private(structs.replace(request, private=False, replaces=private_ids))
+    fact = await both.private(structs.replace(request, private=False, replaces=private_ids, compare=False))
     if olds:
         since = ctx.now() if fact.duplicate and request.valid_from is None else fact.valid_from
         fact = await replacing.end_in_other_file(both, fact, olds, since=since, is_private=True)
+    if request.compare or (request.compare is None and nearest.should_compare(ctx, fact, ctx.now())):
+        fact = await _compare_with_all(both, fact)
     return structs.replace(fact, notes=[*fact.notes, STORED_NOTE], new_project=False)
+
+
+async def _compare_with_private(both: BothFiles, fact: StoredFact) -> StoredFact:
+    """Add the private facts that a fact stored on a server resembles. A local store reads both databases itself."""
+    if not both.is_remote or fact.compared_by is None:
+        return fact
+    visible = [other for other in fact.nearest if not both.is_hidden(other.project)]
+    local = structs.replace(fact, compared_by=nearest.choose_method(both.ctx, fact.content))
+    return structs.replace(await nearest.add_nearest(both.ctx, local, visible), compared_by=fact.compared_by)
+
+
+async def _compare_with_all(both: BothFiles, fact: StoredFact) -> StoredFact:
+    fact = structs.replace(fact, compared_by=nearest.choose_method(both.ctx, fact.content))
+    if both.shared_ctx is not None:
+        return await nearest.add_nearest(both.shared_ctx, fact)
+    return await nearest.add_nearest_with_server(replace(both.ctx, server=both.shared), fact)
 
 
 async def store_batch(both: BothFiles, request: StoreFacts) -> Any:

@@ -4,7 +4,7 @@ from starlette.responses import Response
 
 from cortex.base import limits
 from cortex.errors import NotFound
-from cortex.memory.graph.traversal import EntitySummary
+from cortex.memory.graph.entity_graph import EntitySummary
 from cortex.ops.facts.graph import ListEntities, Neighbourhood, ShowGraph
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.server.dashboard import rendering
