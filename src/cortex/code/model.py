@@ -126,6 +126,7 @@ class SessionMergeRecord(Struct, frozen=True, kw_only=True):
     """A completed merge. `overwritten` lists the files in which `force` replaced changes of the target.
 
     A merge with commits put `branch` at `commit`. `merged_commit` is the session's last commit, if none was held back.
+    `tracks_dropped_work` is false for earlier versions, which did not store the user's work that a session dropped.
     """
 
     at: str
@@ -141,3 +142,4 @@ class SessionMergeRecord(Struct, frozen=True, kw_only=True):
     commit: str | None = None
     branch: str | None = None
     merged_commit: str | None = None
+    tracks_dropped_work: bool = False

@@ -140,6 +140,8 @@ def forget_snapshots(shop: Repository) -> None:
     (file,) = shop.home.settings.code_folder.glob("*/work.db")
     with closing(apsw.Connection(str(file))) as db:
         db.execute("DELETE FROM tree WHERE name GLOB 'sessions/*/d*'")
+        without_field = "json_remove(CAST(record AS TEXT), '$.tracks_dropped_work')"
+        db.execute(f"UPDATE session_merge SET record = CAST({without_field} AS BLOB)")
 
 
 @pytest.mark.parametrize("way", ["amend", "revert", "continue"])
@@ -166,7 +168,7 @@ def test_work_of_the_user_is_safe_after_a_merge_by_an_earlier_version(shop: Repo
 
 @pytest.mark.parametrize(
     ("task", "way"),
-    [("folder", "merge"), ("folder", "update"), ("adopted", "adopt"), ("folder", "upgrade")],
+    [("folder", "merge"), ("folder", "update"), ("adopted", "adopt")],
     indirect=["task"],
 )
 def test_restored_work_stays_out_after_the_user_has_changed_it(shop: Repository, task: Repository, way: str) -> None:
@@ -179,8 +181,6 @@ def test_restored_work_stays_out_after_the_user_has_changed_it(shop: Repository,
         shop.ask(UpdateSession(session="task"))
     elif way == "adopt":
         task.ask(StartSession(name="task", adopt=True))
-    elif way == "upgrade":
-        forget_snapshots(shop)
 
     assert merge(shop, commit=True).merged
 
@@ -250,11 +250,62 @@ def test_work_of_the_user_stays_out_after_an_abandoned_adoption(shop: Repository
     assert read(shop, "notes.txt") == f"DEBUG\n{MINE}"
 
 
-def test_restored_work_that_the_session_has_edited_is_a_conflict(shop: Repository) -> None:
-    task = start(name_user(shop).write({"notes.txt": f"{MINE}draft\n"}))
-    task.git("stash")
-    merge(shop, commit=True, strategy="ours", keep_open=True)
-    shop.git("checkout", "notes.txt")
-    commit(task, "Edit", {"notes.txt": f"{MINE}final\n"})
+DRAFT = "first draft\nsecond draft\nhost = hidden\n"
 
-    assert not merge(shop, commit=True).merged
+
+def drop_draft(shop: Repository) -> Repository:
+    """Start a session that stashes the user's work and merges. The user then discards that work."""
+    task = start(name_user(shop).write({"notes.txt": NOTES + DRAFT, "plan.txt": DRAFT}))
+    task.git("stash", "-u")
+    assert merge(shop, commit=True, strategy="ours", keep_open=True).merged
+    shop.write({"notes.txt": NOTES, "plan.txt": None})
+    return task
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"notes.txt": f"{NOTES}one\ntwo\nhost = hidden\n"},
+        {"notes.txt": f"{NOTES}server = 'hidden'\n"},
+        {"notes.txt": f"  host=hidden\r\n{NOTES}"},
+        {"notes.txt": None, "moved.txt": f"{NOTES}server = hidden\n"},
+        {"plan.txt": "server = hidden\n"},
+        {"docs/new.txt": "one\ntwo\nthree\nhost = hidden\n"},
+    ],
+)
+@pytest.mark.parametrize("is_reverted", [False, True])
+def test_part_of_the_dropped_work_is_not_committed(shop: Repository, files: dict, is_reverted: bool) -> None:
+    task = drop_draft(shop)
+    commit(task, "Rewrite", files)
+    if is_reverted:
+        task.git("revert", "--no-edit", "HEAD")
+        commit(task, "Feature", {"a.txt": "a\n"})
+
+    with pytest.raises(Conflict, match="earlier uncommitted work"):
+        merge(shop, commit=True)
+
+    assert "hidden" not in shop.git("log", "-p")
+    report = merge(shop)
+    assert report.merged
+    assert any("earlier uncommitted work" in warning for warning in report.warnings)
+
+
+def test_own_edits_in_the_place_of_dropped_work_are_committed(shop: Repository) -> None:
+    commit(drop_draft(shop), "Own", {"notes.txt": f"{NOTES}own line\n", "other.txt": "another draft\n"})
+
+    assert merge(shop, commit=True).merged
+
+    assert shop.git("show", "HEAD:notes.txt") == f"{NOTES}own line"
+
+
+def test_work_dropped_under_an_earlier_version_is_not_committed(shop: Repository) -> None:
+    task = drop_draft(shop)
+    forget_snapshots(shop)
+    commit(task, "Feature", {"a.txt": "a\n"})
+    assert merge(shop, commit=True, keep_open=True).merged
+    task.git("stash", "pop")
+
+    with pytest.raises(Conflict, match=r"earlier uncommitted work in notes\.txt, plan\.txt"):
+        merge(shop, commit=True)
+
+    assert "hidden" not in shop.git("log", "-p")

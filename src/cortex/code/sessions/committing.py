@@ -299,6 +299,7 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _
         checked_by=job.check_with,
         decisions=[replace(resolution, text=None) for resolution in plan.decisions.applied],
         overwritten=plan.overwritten,
+        tracks_dropped_work=True,
     )
     is_own_target = sides.name_target(workspace, plan.target) == session.target
     may_continue = is_own_target and (job.keep_open or session.kind == "adopted")

@@ -4,14 +4,16 @@ That merge took the work out of the base, so after `git stash pop` or a revert i
 may change the work meanwhile. The merge therefore stores two snapshots of those files, with and without the work.
 """
 
+import re
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
+from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, make_tree, read_available
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
 from cortex.code.sessions import own_commits, sides
-from cortex.code.sessions.held_back import rebuild_delivered
+from cortex.code.sessions.line_merges import try_merge_lines
 from cortex.code.sessions.undone_work import SharedEdits, apply_edit, has_edit
 from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
@@ -19,6 +21,18 @@ from cortex.code.versions import rows as tree_rows
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict
+
+_WORD = re.compile(rb"[\w\x80-\xff]+")
+
+
+class _Version(NamedTuple):
+    """One version of a file."""
+
+    tree: Tree
+    path: str
+
+    def read(self) -> bytes:
+        return read_available(self.tree, self.path) or b""
 
 
 class _DroppedWork(NamedTuple):
@@ -61,67 +75,89 @@ def inherit_copied_work(workspace: Workspace, session: CodeSession, earlier: Cod
 def add_returned_work(
     workspace: Workspace, session: CodeSession, trees: sides.SessionSides, shared: SharedEdits, *, with_commits: bool
 ) -> Tree:
-    """Return the base with the dropped work that the session has again. Raises Conflict if commits would include it."""
+    """Return the base with the dropped work that the session has again. Raises Conflict if commits may include it."""
     base, tree, target = trees
     if not (session.folder and target):
         return base
     dropped = _read_stored(workspace, session)
-    dropped += list(_rebuild_unstored(workspace, session, target, dropped))
-    if not dropped:
+    unstored = _list_unstored_paths(workspace, session)
+    if not (dropped or unstored):
         return base
     own = own_commits.read_session_log(workspace, session, tree, target).own
-    versions = [*(change for commit in own for change in commit.changes), *(change for change, _ in shared.edits)]
+    edits = [change for commit in own for change in commit.changes]
+    edits += [change for change, _ in shared.edits]
+    versions = [_Version(make_tree(base, change), change.path) for change in edits]
+    versions += [_Version(tree, change.path) for change in compare_files(base.files, tree.files)]
+    doubtful = unstored.intersection(version.path for version in versions)
     completed = DraftTree(base)
+    committed = workspace.trees.open_commit(target.head.commit)
     for work in dropped:
         in_base = _find_moves(work.before, base)
         in_session = _find_moves(work.after, tree)
+        in_commits = [_find_moves(work.after, make_tree(base, *commit.changes)) for commit in own]
         for change in compare_files(work.before.files, work.after.files):
             places = {change.path, in_session.get(change.path, change.path)}
-            holders = [(make_tree(base, one), one.path) for one in versions if one.path in places]
-            holders += [(tree, place) for place in places]
+            holders = [version for version in versions if version.path in places]
             moved = PathChange(in_base.get(change.path, change.path), change.old, change.new)
-            added = _read_lines(work.after, change.path) - _read_lines(work.before, change.path)
-            added -= _read_lines(base, moved.path)
-            # The session may have edited some of the lines that it restored.
-            has_half = any(2 * len(added & _read_lines(one, path)) >= len(added) > 0 for one, path in holders)
-            has_all = any(has_edit(one, PathChange(path, change.old, change.new), work) for one, path in holders)
-            if not (has_half or has_all):
+            if any(has_edit(one, PathChange(path, change.old, change.new), work) for one, path in holders):
+                if not apply_edit(workspace, completed, moved, work):
+                    doubtful.add(moved.path)
                 continue
-            if not apply_edit(workspace, completed, moved, work) and with_commits:
-                raise Conflict(
-                    f"cannot commit: the session restored your earlier uncommitted work in {name_some([moved.path])}",
-                    "take it out of the session's commits, or merge without commits (--no-commit); nothing was changed",
-                )
+            places.update(moves[change.path] for moves in in_commits if change.path in moves)
+            holders = [version for version in versions if version.path in places]
+            if not places & tree.files.keys():
+                # A file that was renamed and mostly rewritten looks like a new one.
+                holders += [version for version in versions if version.path not in base.files]
+            known = [_Version(side, moved.path) for side in (base, committed)]
+            doubtful.update(_find_remains(work, change.path, holders, places, known))
+    if doubtful:
+        fault = f"the session may have restored your earlier uncommitted work in {name_some(sorted(doubtful))}"
+        if with_commits:
+            hint = "merge with --no-commit, check those files and commit them yourself; nothing was changed"
+            raise Conflict(f"cannot commit: {fault}", hint)
+        shared.warnings.append(f"Check before you commit: {fault}.")
     if returned := [change.path for change in compare_files(base.files, completed.files)]:
         shared.warnings.append(f"Left out the session's copy of your earlier work: {name_some(returned)}.")
     return completed
 
 
-def _read_lines(tree: Tree, path: str) -> set[bytes]:
-    return set(filter(bytes.strip, (read_available(tree, path) or b"").splitlines()))
+def _find_remains(
+    work: _DroppedWork, path: str, versions: list[_Version], places: set[str], known: list[_Version]
+) -> Iterator[str]:
+    """Yield the paths of the versions that may contain a part of the user's work on one file.
+
+    One of the work's lines is enough. Where the session edited the same place, one of its words is enough. `places`
+    are the file's paths in the session. Text that a `known` version has proves nothing.
+    """
+    before = _Version(work.before, path).read()
+    after = _Version(work.after, path).read()
+    known_text = b"\n".join([before, *(version.read() for version in known)])
+    lines = _split_lines(after) - _split_lines(known_text)
+    words = set(_WORD.findall(after)) - set(_WORD.findall(known_text))
+    for version in versions:
+        text = version.read()
+        shares_word = version.path in places and not words.isdisjoint(_WORD.findall(text))
+        if lines & _split_lines(text) or (shares_word and try_merge_lines(Three(before, after, text)) is None):
+            yield version.path
+
+
+def _split_lines(text: bytes) -> set[tuple[bytes, ...]]:
+    """Return the words of each line, so that formatting makes no difference."""
+    return {tuple(_WORD.findall(line)) for line in text.splitlines()} - {()}
 
 
 def _find_moves(files: Tree, tree: Tree) -> dict[str, str]:
     return find_renames(files, tree, compare_files(files.files, tree.files))
 
 
-def _rebuild_unstored(
-    workspace: Workspace, session: CodeSession, target: Tree, stored: list[_DroppedWork]
-) -> Iterator[_DroppedWork]:
-    """Find the work that was dropped under an earlier version of Cortex, in delivered commits and in the target."""
-    git = workspace.trees.git
-    merges = [merge for merge in session_rows.list_merges(workspace.work_db, session) if merge.commit]
-    kept = {one.path for merge in merges for one in merge.decisions if one.choice == "ours"}
-    kept -= {path for work in stored for side in work for path in side.files}
-    if not (git and kept):
-        return
-    for merge in merges:
-        if merge.merged_commit and git.find_commit(merge.merged_commit):
-            own = workspace.trees.open_commit(merge.merged_commit)
-            yield _select_files(_DroppedWork(rebuild_delivered(workspace, merge), own), kept)
-    committed = workspace.trees.open_commit(target.head.commit)
-    edited = kept.intersection(change.path for change in workspace.changes(target))
-    yield _select_files(_DroppedWork(committed, target), edited)
+def _list_unstored_paths(workspace: Workspace, session: CodeSession) -> set[str]:
+    """Return the files from which work may have been dropped under an earlier version, which did not store it."""
+    if session.kind == "adopted":
+        merges = session_rows.list_worktree_merges(workspace.work_db, session.folder, None)
+    else:
+        merges = session_rows.list_merges(workspace.work_db, session)
+    decisions = (decision for merge in merges if not merge.tracks_dropped_work for decision in merge.decisions)
+    return {decision.path for decision in decisions if decision.choice == "ours"}
 
 
 def _select_files(work: _DroppedWork, paths: Collection[str]) -> _DroppedWork:
