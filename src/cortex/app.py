@@ -124,7 +124,7 @@ def _record_private_file(settings: Settings, app: App) -> None:
         raise
 
 
-def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex) -> App:
+def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex, answers: AnswerCache) -> App:
     """Open the private database next to an open shared one. Both use one embedder, so the model loads once."""
     private_record.prepare_opening(settings)
     private_settings = settings.for_private_file()
@@ -139,6 +139,7 @@ def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex
     app = create_app(database, private_settings, caller, embedder_handle=shared.embedder)
     _record_private_file(settings, app)
     app.context.semantic_index.link_across(shared)
+    answers.followers.append(app.context.answers.clear)  # Its results quote shared facts too.
     return app
 
 
@@ -190,7 +191,7 @@ def create_app(
         caller=caller,
         invoke_request=invoke_request,
         load_membership=_load_membership,
-        private=PrivateHandle(settings, lambda: _open_private_file(settings, caller, semantic_index)),
+        private=PrivateHandle(settings, lambda: _open_private_file(settings, caller, semantic_index, answers)),
     )
     if settings.redis_url is not None and not caller.alone:
         context.answers.share(settings.redis_url)

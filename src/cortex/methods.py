@@ -27,7 +27,8 @@ from cortex.memory.graph.entity_graph import EntitySummary
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall.briefings import Briefing
-from cortex.memory.search.search import Hit
+from cortex.memory.search.candidates import Candidates
+from cortex.memory.search.query import Hit
 from cortex.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent
@@ -82,6 +83,7 @@ from cortex.ops.operation import Request
 from cortex.ops.private.enable import EnablePrivate, PrivateFile
 from cortex.ops.private.sharing import SharedFacts, SharePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue, UndoReview
+from cortex.ops.search.candidates import ReadCandidates
 from cortex.ops.search.embed import Embedded, EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
@@ -394,6 +396,27 @@ class Methods:
         Unlike a search, it returns nothing for most prompts.
         """
         return await self.call(SelectHookFacts(**_drop_unset(locals())))
+
+    async def search_candidates(
+        self,
+        query: str,
+        *,
+        project: str | None = None,
+        all_projects: bool | None = None,
+        types: list[str] | None = None,
+        tags: list[str] | None = None,
+        as_of: Time | None = None,
+        known_at: Time | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
+        mode: Literal["hybrid", "text", "semantic", "deep"] | None = None,
+        top_k: int | None = None,
+    ) -> Candidates:
+        """Read the raw scores and word statistics of a search of the shared facts.
+
+        A client uses them to rank its private facts together with the hits, without sending anything about those facts.
+        """
+        return await self.call(ReadCandidates(**_drop_unset(locals())))
 
     async def days(
         self, *, project: str | None = None, all_projects: bool | None = None, limit: int | None = None

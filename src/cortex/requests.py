@@ -49,6 +49,7 @@ from cortex.ops.node.health import ReadHealth
 from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.private.sharing import SharePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
+from cortex.ops.search.candidates import ReadCandidates
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
@@ -280,6 +281,7 @@ __all__ = [
     "ProveVote",
     "PullModel",
     "ReadAgentHistory",
+    "ReadCandidates",
     "ReadClusterStatus",
     "ReadEdgeHealth",
     "ReadEdgeMetrics",

@@ -59,6 +59,7 @@ from cortex.ops.operation import Request, encode_custom
 from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.private.sharing import SharePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
+from cortex.ops.search.candidates import ReadCandidates
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
@@ -257,6 +258,7 @@ STEPS: list[Step] = [
     lambda s: JoinCluster(node_id="node2", peers=["127.0.0.1:8484"]),
     lambda s: LeaveCluster(),
     lambda s: StoreFact(content="A note in the wrong place", project="acme/shoq", tags=["draft"]),
+    lambda s: ReadCandidates(query="where is the note", project="acme/shoq"),
     lambda s: SelectHookFacts(prompt="where is the note", project="acme/shoq"),
     lambda s: ForgetTagged(tags=["draft"], all_projects=True),
     lambda s: RetractFacts(whole_project=True, project="acme/shoq", yes=True),

@@ -50,6 +50,7 @@ from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
 from cortex.ops.permissions import Permissions
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
+from cortex.ops.search.candidates import ReadCandidates
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.recall import Recall
@@ -278,6 +279,7 @@ ASKED: dict[str, list[Request[Any]]] = {
     ],
     "activity.list": [ListActivity(full=True), ListActivity(session="last"), ListActivity(client="cursor")],
     "activity.facts": [LookUpToldFacts(revisions=[ToldRevision(id=one) for one in (seen(1), hidden(1), hidden(3))])],
+    "memory.candidates": [ReadCandidates(query="invoices", project=name) for name in PROJECTS],
     "memory.hook_facts": [
         SelectHookFacts(prompt=query, project=name) for query in (None, "invoices") for name in PROJECTS
     ],

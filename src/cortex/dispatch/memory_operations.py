@@ -11,7 +11,7 @@ from cortex.ops.ledger import operations as ledger
 from cortex.ops.node import api_keys, database_file, doctor, edge, health
 from cortex.ops.operation import Operation
 from cortex.ops.review import deciding, listing, undoing
-from cortex.ops.search import embed, hook_facts, model, recall, search
+from cortex.ops.search import candidates, embed, hook_facts, model, recall, search
 from cortex.ops.sync import hub
 from cortex.ops.transfer import export
 from cortex.ops.votes import operations as votes
@@ -32,6 +32,7 @@ OPERATIONS: tuple[Operation, ...] = (
     search.find,
     recall.brief,
     hook_facts.select_hook_facts,
+    candidates.read_candidates,
     day_counts.count_days,
     audit.audit,
     read.show,

@@ -46,14 +46,11 @@ async def route_request(
     """
     declared = BY_REQUEST[type(request)]
     if declared.reads_sources and is_remote:
-        request = await spelling.respell_labels(private, declared, request)
         return await declared.run(replace(private, server=shared), request)
     name = declared.name
     route = ROUTES.get(name)
     if route is None:
         return await shared(request)
-    if name == "memory.recall" and private.caller.face == "mcp":
-        private = replace(private, hides_tag=captured.find_own_tag(private.caller.actor))
 
     async def run_privately(part: Any) -> Any:
         operation = BY_REQUEST[type(part)]
@@ -208,8 +205,6 @@ ROUTES: dict[str, Route] = {
     "fact.forget": _wrap_forget(_defer("forgetting", "forget")),
     "private.share": _defer("sharing", "share_facts"),
     "project.rename": _defer("writing", "rename_project"),
-    "memory.search": _defer("reading", "search"),
-    "memory.recall": _defer("reading", "recall"),
     "memory.hook_facts": _defer("reading", "select_hook_facts"),
     "fact.list": _defer("listing", "list_facts"),
     "project.list": _defer("listing", "list_projects"),

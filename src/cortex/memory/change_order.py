@@ -4,14 +4,9 @@ On a single node this is the row order. A merged database stores rows in order o
 which is the same on every node. There is no extra index for this, since it would also slow down single nodes.
 """
 
-from typing import TYPE_CHECKING, Any
-
-import msgspec
+from typing import Any
 
 from cortex.db.connect import Tx, query_value
-
-if TYPE_CHECKING:
-    from cortex.retrieval.index.fuse import Fused
 
 # Sort a set of up to this many revisions, or this fraction of all. Read larger sets through the index on `rev`.
 SORTED_ROWS = 500
@@ -26,18 +21,6 @@ _BY_PROJECT = "FROM project AS p CROSS JOIN revision AS r ON p.id = r.project_id
 def is_merged(tx: Tx) -> bool:
     """Check whether the database has ever received entries from another node."""
     return query_value(tx, "SELECT seen FROM member") is not None
-
-
-def order_ties(tx: Tx, ranked: list["Fused"]) -> list["Fused"]:
-    """Order search results with equal scores oldest first, as they already are on a single node."""
-    if not is_merged(tx):
-        return ranked
-    rows: Any = tx.execute(
-        "SELECT id, rev FROM revision WHERE id IN (SELECT value FROM json_each(?))",
-        (msgspec.json.encode([one.id for one in ranked]).decode(),),
-    )
-    revs = dict(rows)
-    return sorted(ranked, key=lambda one: (-one.score, revs.get(one.id, "")))
 
 
 def choose_source(tx: Tx, within: str, bindings: dict[str, Any]) -> str:

@@ -3,7 +3,7 @@
 A reader builds its filters once. `build_sources` is the only code that adapts them to a database.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from msgspec import structs
@@ -13,6 +13,9 @@ from cortex.memory import projects
 from cortex.memory.lookup import Filters
 from cortex.memory.time_view import compute_effective_now
 from cortex.settings.project_detection import USER
+
+# Row ids are unique only within a database. A pooled row id also holds the position of its source, above these bits.
+_ROW_BITS = 48
 
 
 class FactSource(NamedTuple):
@@ -44,6 +47,21 @@ def narrow_sources(sources: Sequence[FactSource], **changes: Any) -> list[FactSo
 def compute_now(sources: Sequence[FactSource], wall: str) -> str:
     """Return the time that a read of these sources treats as now."""
     return max((compute_effective_now(source.tx, wall) for source in sources), default=wall)
+
+
+def pool_row(source: int, row: int) -> int:
+    """Return an id for a row that is unique among all sources. The rows of the first source keep their ids."""
+    return source << _ROW_BITS | row
+
+
+def locate_row(pooled: int) -> tuple[int, int]:
+    """Return the position of a pooled row's source, and the row's id there."""
+    return divmod(pooled, 1 << _ROW_BITS)
+
+
+def list_own_rows(source: int, pooled: Iterable[int]) -> list[int]:
+    """Return the ids in one source of the pooled rows that belong to it."""
+    return [row for place, row in map(locate_row, pooled) if place == source]
 
 
 def has_private_user_project(tx: Tx) -> bool:

@@ -190,8 +190,6 @@ class Context:
     server: Callable[[Any], Awaitable[Any]] | None = None
     # True if the `user` facts in this database belong to other people, so searches must exclude them.
     hides_user: bool = False
-    # Briefings omit facts with this tag, because the caller's client already loads them itself.
-    hides_tag: str | None = None
     code: CodeHandle = field(default_factory=CodeHandle)
     # None unless this process runs a cluster member.
     cluster: "RunningMember | None" = None

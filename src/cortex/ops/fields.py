@@ -152,7 +152,6 @@ def filters(
     for name, texts in (("a type", types), ("a tag", tags), ("key", [key]), ("thread", [thread])):
         for text in texts:
             check_name(name, text)
-    hidden = None if ctx.hides_tag in tags else ctx.hides_tag
     return Filters(
         projects=names,
         reach=ctx.reach,
@@ -160,7 +159,6 @@ def filters(
         tags=tuple(tags),
         key=key,
         thread=thread,
-        without_tag=hidden,
     )
 
 

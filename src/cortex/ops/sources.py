@@ -6,8 +6,9 @@ from typing import TypeVar
 
 from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
-from cortex.memory.sources import FactSource, build_sources, compute_now
+from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project
 from cortex.ops.context import Context
+from cortex.settings.project_detection import USER
 
 T = TypeVar("T")
 
@@ -17,6 +18,15 @@ class Sources:
     """The context of each local database, the shared one first. A server's client has only the private one."""
 
     contexts: tuple[Context, ...]
+
+    @property
+    def is_single(self) -> bool:
+        """Whether one local database is the only source."""
+        return len(self.contexts) == 1 and self.contexts[0].server is None
+
+    async def find_hidden_project(self) -> str | None:
+        """Return the project whose facts on the server belong to other people, if there is one."""
+        return USER if await self.contexts[-1].database.read(has_private_user_project) else None
 
     async def read(self, filters: Filters, read: Callable[[list[FactSource], str], T]) -> T:
         """Call `read` with a snapshot of each database, in the order of `contexts`, and the effective current time."""

@@ -75,17 +75,26 @@ async def respell_labels(ctx: Context, operation: Operation, request: Any) -> An
     labels = sum(len(_list_labels(fact)) for fact in facts)
     if not (labels or getattr(request, "types", None) or (operation.name == "fact.list" and request.key)):
         return request
+    if not labels:
+        return await respell_filters(ctx, request)
     from cortex.ops import label_spelling
 
     project = ctx.caller.project
-    if not labels:
-        respell = partial(label_spelling.respell_filters, request=request, default_project=project, reach=ctx.reach)
-        return await (ctx.database.read(respell) if request.all_projects else _read(ctx, respell))
     if not is_store:
         return await ctx.database.read(partial(label_spelling.respell_revision, request=request, reach=ctx.reach))
     respell = partial(label_spelling.respell_new, facts=facts, default_project=project)
     facts = await (_read(ctx, respell) if labels <= _LABELS_INLINE_MAX else ctx.database.read(respell))
     return structs.replace(request, facts=facts) if hasattr(request, "facts") else facts[0]
+
+
+async def respell_filters(ctx: Context, request: Any) -> Any:
+    """Adapt the type and key filters of a request to the spellings in the database of `ctx`."""
+    from cortex.ops import label_spelling
+
+    respell = partial(
+        label_spelling.respell_filters, request=request, default_project=ctx.caller.project, reach=ctx.reach
+    )
+    return await (ctx.database.read(respell) if request.all_projects else _read(ctx, respell))
 
 
 async def describe_split(ctx: Context, project: str | None) -> str | None:

@@ -43,6 +43,7 @@ SHARED_ONLY = {
     "policy": "confirm_clock set",
     "private": "enable",
     "search": "semantic",
+    "memory": "candidates",  # a client ranks its private facts itself
     "session": "abandon clean diff extend list merge preview resolve show start status update use",
     "team": "link read update",
     "vfs": "copy create_file delete diff drop edit forget history list move read restore snapshot status"
@@ -65,11 +66,11 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     shared_only = {f"{group}.{name}" for group, names in SHARED_ONLY.items() for name in names.split()}
     naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
 
-    assert shared_only == {one.name for one in OPERATIONS} - ROUTES.keys()
+    assert shared_only == {one.name for one in OPERATIONS if not one.reads_sources} - ROUTES.keys()
     assert ROUTES.keys() <= {one.name for one in OPERATIONS}
     not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.link", "team.read", "team.update"}  # they refuse `user`, the only private project
-    assert not_facts | refusing_private == naming & shared_only
+    assert not_facts | refusing_private | {"memory.candidates"} == naming & shared_only
 
 
 def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None:

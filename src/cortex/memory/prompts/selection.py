@@ -48,12 +48,12 @@ def select_for_start(
     """
     assert filters.projects, "a session has a project"
     view = TimeView(as_of=now)
-    candidates = essentials.select_essentials(tx, filters, view, max_tokens=max_tokens)
+    candidates = essentials.select_essentials([Source(tx, filters)], view, max_tokens=max_tokens)
     in_use = projects.keep_with_facts(tx, [name for name in former if filters.reach.includes(name)])
     notice = known_folders.describe_former_names(filters.projects[0], in_use)
     selected = HookFacts(
         facts=candidates.facts,
-        unvouched=sorted(candidates.apart),
+        unvouched=candidates.unvouched,
         notes=[notice] if notice else [],
         unread=candidates.unread,
     )

@@ -30,6 +30,25 @@ class Arrangement(Struct, frozen=True, kw_only=True):
     repeats: dict[str, int] = {}
 
 
+class Selection(Arrangement, frozen=True, kw_only=True):
+    """The facts for a briefing before it is written. `unread` is the number of further facts."""
+
+    unvouched: list[str] = []
+    notes: list[str] = []
+    unread: int = 0
+
+
+NOTHING = Selection(facts=[])
+
+
+def add_links(arranged: Arrangement, remote: Arrangement) -> Arrangement:
+    """Add the links that a server found among its facts. No local database has them."""
+    if not remote.facts:
+        return arranged
+    facts = put_later_first(arranged.facts, remote)
+    return Arrangement(facts=facts, later=remote.later | arranged.later, repeats=remote.repeats | arranged.repeats)
+
+
 def arrange_facts(
     sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], apart: Collection[str] = ()
 ) -> Arrangement:

@@ -9,13 +9,12 @@ from cortex.base import limits, times, token_count
 from cortex.base.anchors import Anchor
 from cortex.base.plurals import format_count
 from cortex.base.quoting import flatten
-from cortex.db.connect import Tx
 from cortex.memory import unvouched
-from cortex.memory.lookup import Filters
 from cortex.memory.model import Contradicts, Fact, Objection
 from cortex.memory.recall import arranging, fact_lines, folding
-from cortex.memory.recall.arranging import Arrangement
+from cortex.memory.recall.arranging import Arrangement, Selection
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, LineWriter
+from cortex.memory.sources import FactSource
 from cortex.memory.time_view import Period
 from cortex.votes.tally import Verdict
 
@@ -80,19 +79,11 @@ def estimate_capacity(max_tokens: int) -> int:
     return min(limits.RECALL_FACTS_MAX, max_tokens // RECALL_LINE_TOKENS)
 
 
-def collect(
-    tx: Tx, filters: Filters, limit: int, fetch: Callable[[Filters], list[Fact]], *, max_tokens: int
-) -> tuple[list[Fact], frozenset[str]]:
-    """Return up to `limit` facts for a briefing, and the ids of the unvouched ones, which come last.
-
-    `fetch` returns the first `limit` facts that pass the filters.
-    """
-    facts = fetch(filters)
-    apart = unvouched.find_unvouched_ids(tx, facts)
-    if len(facts) == limit and limit - len(apart) < estimate_capacity(max_tokens):
-        # Otherwise a prolific unvouched agent would crowd out everyone else.
-        facts = [*fetch(structs.replace(filters, vouched=True)), *(fact for fact in facts if fact.id in apart)][:limit]
-    return sorted(facts, key=lambda fact: fact.id in apart), apart
+def find_unvouched(sources: Sequence[FactSource], facts: Sequence[Fact]) -> frozenset[str]:
+    """Return the ids of the facts that a briefing sets apart."""
+    if not facts:
+        return frozenset()
+    return frozenset(fact_id for source in sources for fact_id in unvouched.find_unvouched_ids(source.tx, facts))
 
 
 def build_briefing(
@@ -167,6 +158,18 @@ def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str]
     )
     omitted = rebuilt.omitted + briefing.omitted if has_query else rebuilt.omitted
     return structs.replace(rebuilt, omitted=omitted, period=briefing.period)
+
+
+def restore_selection(briefing: Briefing) -> Selection:
+    """Convert a server's briefing back to the facts and links that it was written from."""
+    return Selection(
+        facts=[restore_fact(fact) for fact in briefing.facts],
+        later={fact.id: fact.later for fact in briefing.facts if fact.later},
+        repeats={fact.id: fact.repeats for fact in briefing.facts if fact.repeats},
+        unvouched=[fact.id for fact in briefing.facts if not fact.vouched],
+        notes=briefing.notes,
+        unread=briefing.omitted,
+    )
 
 
 def restore_fact(recalled: Recalled) -> Fact:

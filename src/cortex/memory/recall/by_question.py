@@ -3,63 +3,68 @@
 from collections.abc import Sequence
 from functools import partial
 
-from msgspec import structs
-
 from cortex.base import limits
-from cortex.db.connect import Tx
-from cortex.memory import lookup
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, fading, ranks
+from cortex.memory.recall.arranging import Selection
 from cortex.memory.search import search, session_questions
+from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
-from cortex.memory.updates.reading import Source
 
 # If no fact is close to the query, show only this many of the nearest instead of filling the budget.
 FAR_FACTS_MAX = 5
 
 
 def brief_on_question(
-    tx: Tx,
+    sources: Sequence[FactSource],
     wanted: search.SearchQuery,
-    filters: lookup.Filters,
     view: TimeView,
+    remote: Selection,
     *,
     max_tokens: int,
     notes: Sequence[str],
     anchors: BriefingAnchors,
 ) -> briefings.Briefing:
     """Build the briefing within `max_tokens`. A long fact is reduced to the passage that matches the query."""
-    close = False
-    sources = [Source(tx, filters)]
-
-    def find(within: lookup.Filters) -> list[Fact]:
-        nonlocal close
-        facts, any_close = session_questions.search_beginnings(tx, wanted, within, view, chars=limits.RECALL_FACT_CHARS)
-        close |= any_close
-        facts = _rank_lasting_first(sources, view, facts, wanted.query)
-        return facts if any_close else facts[:FAR_FACTS_MAX]
-
-    matches, apart = briefings.collect(
-        tx, session_questions.exclude_sessions(filters), wanted.top_k, find, max_tokens=max_tokens
-    )
-    lasting = _find_standing(tx, filters, view, max_tokens // briefings.LASTING_PART, wanted.now)
+    searched = [FactSource(tx, session_questions.exclude_sessions(filters)) for tx, filters in sources]
+    matches, close = _find_matches(searched, wanted, view)
+    apart = briefings.find_unvouched(sources, matches).union(remote.unvouched)
+    if len(matches) == wanted.top_k and wanted.top_k - len(apart) < briefings.estimate_capacity(max_tokens):
+        # Otherwise a prolific unvouched agent would crowd out everyone else.
+        vouched, _ = _find_matches(narrow_sources(searched, vouched=True), wanted, view)
+        matches = [*vouched, *(fact for fact in matches if fact.id in apart)][: wanted.top_k]
+    matches.sort(key=lambda fact: fact.id in apart)
+    lasting = _find_standing(sources, view, remote, max_tokens // briefings.LASTING_PART, wanted.now)
     first = {fact.id for fact in lasting}
     others = [fact for fact in matches if fact.id not in first]
     warning = briefings.ONLY_NEAREST if others else briefings.NOTHING_CLOSE
     arranged = arranging.arrange_facts(sources, view, anchors.add_nearby([*lasting, *others], apart), apart)
+    arranged = arranging.add_links(arranged, remote)
     return briefings.build_briefing(
         anchors.attach_states(arranged.facts),
         max_tokens=max_tokens,
         now=wanted.now,
         apart=apart,
         notes=notes if anchors.nearby or (matches and close) else [warning, *notes],
-        passage=partial(search.find_passage, tx, wanted),
+        passage=partial(search.find_passage, sources, wanted),
         links=arranged,
     )
 
 
-def _rank_lasting_first(sources: list[Source], view: TimeView, facts: list[Fact], query: str) -> list[Fact]:
+def is_standing(fact: Fact) -> bool:
+    """Check whether a fact applies to every task."""
+    return fact.pinned or fact.type == "preference"
+
+
+def _find_matches(sources: Sequence[FactSource], wanted: search.SearchQuery, view: TimeView) -> tuple[list[Fact], bool]:
+    """Return the matching facts, and whether any is close."""
+    hits, _, ranking = session_questions.search_with_sessions(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)
+    facts = _rank_lasting_first(sources, view, [hit.fact for hit in hits], wanted.query)
+    return facts if ranking.close else facts[:FAR_FACTS_MAX], ranking.close
+
+
+def _rank_lasting_first(sources: Sequence[FactSource], view: TimeView, facts: list[Fact], query: str) -> list[Fact]:
     """Put facts before episodes, unless the query asks what was done. Keep a recent status only if it ranks first."""
     lasting, passing = fading.split_faded(sources, view, facts)
     if not session_questions.asks_for_sessions(query):
@@ -68,16 +73,18 @@ def _rank_lasting_first(sources: list[Source], view: TimeView, facts: list[Fact]
     return [*lasting[:1], *best, *lasting[1:]] if lasting else passing
 
 
-def _find_standing(tx: Tx, filters: lookup.Filters, view: TimeView, max_tokens: int, now: str) -> list[Fact]:
+def _find_standing(
+    sources: Sequence[FactSource], view: TimeView, remote: Selection, max_tokens: int, now: str
+) -> list[Fact]:
     """Return the pinned facts and preferences that fit. Unvouched ones appear only if they match the query."""
-    vouched = structs.replace(filters, vouched=True)
-    facts = essentials.find_pinned(tx, vouched, view)
-    if not filters.types or "preference" in filters.types:
-        preferences = structs.replace(vouched, types=("preference",))
-        facts += [
-            fact
-            for fact in essentials.select_essentials(tx, preferences, view, max_tokens=max_tokens).facts
-            if not fact.pinned
-        ]
+    vouched = narrow_sources(sources, vouched=True)
+    facts = essentials.find_pinned(vouched, view)
+    types = sources[0].filters.types
+    if not types or "preference" in types:
+        preferences = narrow_sources(vouched, types=("preference",))
+        selected = essentials.select_essentials(preferences, view, max_tokens=max_tokens)
+        facts += [fact for fact in selected.facts if not fact.pinned]
+    if others := [fact for fact in remote.facts if is_standing(fact) and fact.id not in remote.unvouched]:
+        facts = essentials.order_by_rank(facts, others, ())
     fitting = {fact.id for fact in briefings.build_briefing(facts, max_tokens=max_tokens, now=now).facts}
     return [fact for fact in facts if fact.id in fitting]

@@ -1,7 +1,8 @@
 """Selection of the facts for a briefing without a query: some of each type, and the last session."""
 
+import heapq
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -10,16 +11,17 @@ from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import change_order, kept_sessions, lookup, pins, unvouched
+from cortex.memory import change_order, kept_sessions, lookup, pins
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, fading, ranks, shares
+from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS
+from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
-from cortex.memory.updates.reading import Source
 
 # The last session is searched for among this many recent episodes.
 RECALL_EPISODES_LOOKED = 10
@@ -52,55 +54,74 @@ _VERIFIED_IDS = " UNION ALL ".join(
 _HAS_LATER = "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT repeats)"
 
 
-class Essentials(Struct, frozen=True):
-    """Ranked facts, the ids of the unvouched ones, and the number of further facts."""
-
-    facts: list[Fact]
-    apart: frozenset[str]
-    unread: int
-
-
 def brief_essentials(
-    tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int, now: str, anchors: BriefingAnchors | None = None
+    sources: Sequence[FactSource],
+    view: TimeView,
+    remote: Selection,
+    *,
+    max_tokens: int,
+    now: str,
+    anchors: BriefingAnchors,
 ) -> Briefing:
-    filters = filters.without_false(view.known_at)
-    candidates = select_essentials(tx, filters, view, max_tokens=max_tokens)
-    facts = anchors.add_nearby(candidates.facts, candidates.apart) if anchors else candidates.facts
-    arranged = arranging.arrange_facts([Source(tx, filters)], view, facts, candidates.apart)
+    """Build the briefing within `max_tokens`. `remote` holds the facts that a server selected for it."""
+    candidates = select_essentials(sources, view, remote, max_tokens=max_tokens)
+    apart = frozenset(candidates.unvouched)
+    arranged = arranging.arrange_facts(sources, view, anchors.add_nearby(candidates.facts, apart), apart)
+    arranged = arranging.add_links(arranged, remote)
     return briefings.build_briefing(
-        anchors.attach_states(arranged.facts) if anchors else arranged.facts,
+        anchors.attach_states(arranged.facts),
         max_tokens=max_tokens,
         now=now,
-        apart=candidates.apart,
+        apart=apart,
+        notes=remote.notes,
         links=arranged,
         unread=arranging.count_unread(candidates.unread, candidates.facts, arranged),
     )
 
 
-def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int) -> Essentials:
+def select_essentials(
+    sources: Sequence[FactSource], view: TimeView, remote: Selection = NOTHING, *, max_tokens: int
+) -> Selection:
     """Select the candidates for a briefing of `max_tokens`. Of the saved sessions, only the last is included."""
-    filters = filters.without_false(view.known_at)
-    narrow = filters if filters.types else structs.replace(filters, sessions="without")
-    reader = _Reader(tx, narrow, view, max_tokens)
+    sources = narrow_sources(sources, hide_false=view.known_at is None)
+    has_types = bool(sources[0].filters.types)
+    narrow = sources if has_types else narrow_sources(sources, sessions="without")
+    reader = _Reader(narrow, view, max_tokens)
     facts = reader.read_all_types()
-    apart = unvouched.find_unvouched_ids(tx, facts)
+    apart = briefings.find_unvouched(sources, facts)
     if apart:  # otherwise a prolific unvouched agent would crowd out the others
-        vouched = _Reader(tx, structs.replace(narrow, vouched=True), view, max_tokens).read_all_types()
+        vouched = _Reader(narrow_sources(narrow, vouched=True), view, max_tokens).read_all_types()
         facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
-    if not filters.types and (last := _find_last_session(tx, filters, view)):
+    if not has_types and (last := _find_last_session(sources, view)):
         facts = [last, *facts]
-    facts = [*facts, *_find_verified(tx, narrow, view)]
-    pinned = find_pinned(tx, filters, view)
+    facts += [fact for source in narrow for fact in _find_verified(*source, view)]
+    pinned = find_pinned(sources, view)
     unread = reader.unread
     if not reader.has_read_all and (apart or pinned or unread < briefings.COUNTED_MAX):
-        unread = _count_others(tx, narrow, view, [*pinned, *facts])
-    facts = [*pinned, *fading.split_faded([Source(tx, filters)], view, facts)[0]]
-    facts = list({fact.id: fact for fact in facts}.values())
-    apart |= unvouched.find_unvouched_ids(tx, (fact for fact in facts if fact.pinned))
-    return Essentials(sorted(facts, key=lambda fact: (fact.id in apart, ranks.rank_fact(fact))), apart, unread)
+        unread = sum(_count_others(*source, view, [*pinned, *facts]) for source in narrow)
+    facts = [*pinned, *fading.split_faded(sources, view, facts)[0]]
+    apart = apart.union(briefings.find_unvouched(sources, pinned), remote.unvouched)
+    return Selection(
+        facts=order_by_rank(facts, remote.facts, apart), unvouched=sorted(apart), unread=unread + remote.unread
+    )
 
 
-def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
+def order_by_rank(facts: Sequence[Fact], others: Sequence[Fact], apart: Collection[str]) -> list[Fact]:
+    """Order two lists of facts for a briefing. Within a rank, each list keeps its order, and newer facts go first."""
+    by_rank: dict[Any, tuple[list[Fact], list[Fact]]] = {}
+    for side, group in enumerate((facts, others)):
+        for fact in group:
+            by_rank.setdefault((fact.id in apart, ranks.rank_fact(fact)), ([], []))[side].append(fact)
+    merged = (heapq.merge(*by_rank[rank], key=reading.get_date_key, reverse=True) for rank in sorted(by_rank))
+    return list({fact.id: fact for group in merged for fact in group}.values())
+
+
+def find_pinned(sources: Sequence[FactSource], view: TimeView) -> list[Fact]:
+    pinned = [fact for source in sources for fact in _read_pinned(*source, view)]
+    return sorted(pinned, key=lambda fact: fact.valid_from, reverse=True)
+
+
+def _read_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
     if not (pinned := pins.list_pinned_rows(tx)):
         return []
     narrow, params = filters.to_sql()
@@ -149,18 +170,24 @@ def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]
     return query_integer(tx, f"SELECT count(*) FROM ({rows})", bindings | {"read": ids})
 
 
-def _find_last_session(tx: Tx, filters: Filters, view: TimeView) -> Fact | None:
-    sessions = structs.replace(filters, types=(kept_sessions.TYPE,), vouched=True)
-    latest = lookup.list_ranked_facts(
-        tx, sessions, view, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS
-    )
+def _find_last_session(sources: Sequence[FactSource], view: TimeView) -> Fact | None:
+    latest = []
+    for tx, sessions in narrow_sources(sources, types=(kept_sessions.TYPE,), vouched=True):
+        latest += lookup.list_ranked_facts(
+            tx, sessions, view, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS
+        )
     worked = (fact for fact in latest if ranks.is_episode(fact) and not kept_sessions.is_idle(fact.key, fact.content))
     return max(worked, key=lambda fact: fact.valid_from, default=None)
+
+
+# A source, and the id of a project in it.
+_Project = tuple[FactSource, int]
 
 
 class _Row(Struct, frozen=True):
     """A candidate before its text is read."""
 
+    tx: Tx
     row_id: int
     tokens: int
     document: str | None
@@ -169,21 +196,21 @@ class _Row(Struct, frozen=True):
 class _Reader:
     """Reads the best facts of each type, up to the type's share of the budget."""
 
-    def __init__(self, tx: Tx, filters: Filters, view: TimeView, max_tokens: int) -> None:
-        self._tx = tx
-        self._filters = filters
+    def __init__(self, sources: Sequence[FactSource], view: TimeView, max_tokens: int) -> None:
+        self._sources = sources
         self._budget = max_tokens
         self._limit = briefings.estimate_capacity(max_tokens)
         self._view = view
         self.has_read_all = False
         # A lower bound on the number of facts left unread.
         self.unread = 0
-        self._tie = "r.rev" if change_order.is_merged(tx) else "r.id"
+        self._tie = "r.rev" if len(sources) > 1 or change_order.is_merged(sources[0].tx) else "r.id"
 
     def read_all_types(self) -> list[Fact]:
-        kinds: dict[str, list[int]] = {}
-        for project, kind in lookup.list_types(self._tx, self._filters):
-            kinds.setdefault(kind, []).append(project)
+        kinds: dict[str, list[_Project]] = {}
+        for source in self._sources:
+            for project, kind in lookup.list_types(*source):
+                kinds.setdefault(kind, []).append((source, project))
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
             # half the budget still exceeds one type's share
@@ -203,7 +230,7 @@ class _Reader:
             not self.unread and len(chosen) < self._limit and len(lists) == len(kinds) and "task" not in kinds
         )
         read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
-        return [lookup.decode_fact(one) for row in chosen for one in self._tx.execute(read, (row.row_id,))]
+        return [lookup.decode_fact(one) for row in chosen for one in row.tx.execute(read, (row.row_id,))]
 
     def _estimate_shares(self, sizes: dict[str, int]) -> dict[str, float]:
         """Estimate the tokens that each type will get, from the token counts of its candidates."""
@@ -215,10 +242,10 @@ class _Reader:
                 quotas[kind] = max(quotas[kind], min(sizes[kind], share * self._budget, room))
         return quotas
 
-    def _list_rows(self, kind: str, projects: list[int]) -> Iterator[_Row]:
+    def _list_rows(self, kind: str, projects: list[_Project]) -> Iterator[_Row]:
         """Yield individually stored facts, then document sections. Sections beyond a document's share come last."""
         yield from self._query(kind, projects, is_section=False, excluded=[])
-        if not any(query_value(self._tx, _HAS_SECTIONS, (project, kind)) for project in projects):
+        if not any(query_value(source.tx, _HAS_SECTIONS, (project, kind)) for source, project in projects):
             return
         used: Counter[str | None] = Counter()
         beyond_share = []
@@ -234,9 +261,31 @@ class _Reader:
                 break
         yield from beyond_share
 
-    def _query(self, kind: str, projects: list[int], *, is_section: bool, excluded: list[str | None]) -> list[_Row]:
+    def _query(
+        self, kind: str, projects: list[_Project], *, is_section: bool, excluded: list[str | None]
+    ) -> list[_Row]:
+        rows = [
+            row
+            for project in projects
+            for row in self._read_rows(kind, project, is_section=is_section, excluded=excluded)
+        ]
+        rows.sort(
+            key=lambda row: (
+                not row[6],
+                datetime.fromisoformat(row[0]).timestamp() + row[2] * _REPEAT_DAYS * 86_400,
+                row[1],
+            ),
+            reverse=True,
+        )
+        line_max = max(shares.LINE_TOKENS_MIN, int(shares.DOCUMENT_SHARE * self._budget))
+        return [
+            _Row(row[-1], row[3], min(line_max, RECALL_LINE_TOKENS + row[4] // CHARS_PER_TOKEN), row[5]) for row in rows
+        ]
+
+    def _read_rows(self, kind: str, project: _Project, *, is_section: bool, excluded: list[str | None]) -> list[Any]:
+        (tx, filters), place = project
         # Collapse repeats per type, so that a preference keeps its rank even if it is repeated as knowledge.
-        condition, bindings = _build_lasting_sql(structs.replace(self._filters, types=(kind,)), self._view)
+        condition, bindings = _build_lasting_sql(structs.replace(filters, types=(kind,)), self._view)
         document = "substr(r.key, 1, instr(r.key, '#') - 1)" if is_section else "NULL"
         others = "".join(f" AND {document} <> :but_{number}" for number in range(len(excluded)))
         sql = (
@@ -247,22 +296,10 @@ class _Reader:
             f" AND {condition} ORDER BY r.valid_from DESC, {self._tie} DESC LIMIT {self._limit}"
         )
         named = bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(excluded)}
-        rows: list[Any] = []
-        for place in projects:
-            # Most tasks in a large database have faded, so look for tasks with a key only among the latest tasks.
-            looked = query_value(self._tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
-            oldest = min(str(looked or ""), fading.subtract_days(self._view, fading.TASK_DAYS))
-            rows += self._tx.execute(sql, named | {"place": place, "oldest": oldest})
-        rows.sort(
-            key=lambda row: (
-                not row[6],
-                datetime.fromisoformat(row[0]).timestamp() + row[2] * _REPEAT_DAYS * 86_400,
-                row[1],
-            ),
-            reverse=True,
-        )
-        line_max = max(shares.LINE_TOKENS_MIN, int(shares.DOCUMENT_SHARE * self._budget))
-        return [_Row(row[3], min(line_max, RECALL_LINE_TOKENS + row[4] // CHARS_PER_TOKEN), row[5]) for row in rows]
+        # Most tasks in a large database have faded, so look for tasks with a key only among the latest tasks.
+        looked = query_value(tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
+        oldest = min(str(looked or ""), fading.subtract_days(self._view, fading.TASK_DAYS))
+        return [(*row, tx) for row in tx.execute(sql, named | {"place": place, "oldest": oldest})]
 
 
 def _take(rows: list[_Row], tokens: float) -> Iterator[_Row]:

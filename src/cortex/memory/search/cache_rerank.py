@@ -15,12 +15,15 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import lookup, projects
-from cortex.memory.search import ranked_lists, search
+from cortex.memory.search import collecting, ranked_lists, search
 from cortex.memory.search.cache_revalidate import NewFacts
+from cortex.memory.search.candidates import Candidates
+from cortex.memory.search.query import choose_depth
+from cortex.memory.search.ranking import rank_candidates, take_best
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
 from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.time_view import TimeView
-from cortex.retrieval.index.fuse import ListName, Ranked, find_positions, fuse
+from cortex.retrieval.index.fuse import ListName, Ranked, find_positions
 from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE
 
@@ -75,7 +78,7 @@ def rerank(
 
     None of the `added` facts may contain a word of the query.
     """
-    depth = search.choose_depth(wanted, windows=False)
+    depth = choose_depth(wanted, is_reordered=False)
     narrow = build_vector_filter(filters, view, projects.find_numbers(tx, filters.projects, filters.reach))
     hidden = set(added.hidden) - _filter_visible(tx, added.hidden, narrow)
     words = None if cached.words is None else [one for one in _unpack(cached.words) if one[0] not in hidden]
@@ -109,8 +112,9 @@ def _reorder_hits(
     tx: Tx, lists: dict[ListName, Ranked], cached_hits: dict[int, Hit], wanted: SearchQuery
 ) -> tuple[list[Hit], tuple[int, ...]] | None:
     """Reorder the cached hits by these lists. Return them with their rows, or None if the set of hits changed."""
-    unjudged = search.find_unembedded(tx, lists)
-    fused = search.select_top(tx, wanted, fuse(lists, wanted.fusion, unjudged, weights=wanted.weights))
+    candidates = Candidates(lists=lists, nearness="close", understood=wanted.understood)
+    candidates = collecting.add_traits(tx, wanted, candidates, is_pooled=False)
+    fused = take_best(wanted, rank_candidates(wanted, candidates, limits.LIST_DEPTH).fused)
     if len(fused) != len(cached_hits) or any(one.id not in cached_hits for one in fused):
         return None
     positions = find_positions(lists, cached_hits)
@@ -138,9 +142,9 @@ def _update_vector_list(
     before = _unpack(cached.near)
     near = [one for one in before if one[0] not in hidden]
     if new:
-        assert wanted.near is not None, "the cached search was semantic"
+        assert wanted.near, "the cached search was semantic"
         near = sorted(
-            [*near, *ranked_lists.to_ranked(wanted.near(tx, PASSAGE, depth, narrow, among=new))], key=_get_sort_key
+            [*near, *ranked_lists.to_ranked(wanted.near[0](tx, PASSAGE, depth, narrow, among=new))], key=_get_sort_key
         )
     if not cached.whole:
         # Unknown vectors may rank anywhere after the last cached one.

@@ -12,7 +12,7 @@ from typing import Any
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import lookup, projects
-from cortex.memory.search import search
+from cortex.memory.search import collecting
 from cortex.retrieval.index import full_text, spellings
 
 
@@ -70,7 +70,7 @@ def _has_query_word(tx: Tx, shown: CachedAnswer, numbers: tuple[int, ...] | None
         return False
     if tx.execute(_HAS_A_WORD, (parsed.to_expression(full_text.FACTS), last)).fetchone() is not None:
         return True
-    if not hidden or not (shown.counted or search.has_turns(tx, numbers)):
+    if not hidden or not (shown.counted or collecting.has_turns(tx, numbers)):
         return False
     return (
         tx.execute(_ONE_HAS_A_WORD, (parsed.to_expression(full_text.FACTS), json.dumps(hidden))).fetchone() is not None

@@ -8,7 +8,9 @@ import math
 import re
 from collections.abc import Collection, Mapping
 from functools import cache, partial
-from typing import Any, NamedTuple
+from typing import Any
+
+from msgspec import Struct
 
 from cortex.db.connect import Tx
 from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_role
@@ -46,21 +48,22 @@ _MENTION_CHARS = 4_000
 _LABEL = f"substr(content, 1, {_LABEL_CHARS}), coalesce(json_extract(meta, '$.role'), json_extract(meta, '$.speaker'))"
 
 
-class Turn(NamedTuple):
+class Turn(Struct, frozen=True):
     """The properties of a turn other than its words."""
 
     speaker: str
     chars: int
     asks: bool
     has_window: bool
-    # The project's id and the thread's name.
-    thread: tuple[int, str]
+    # The names of the project and the thread.
+    thread: tuple[str, str]
     role: Role | None = None
 
 
 def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
     rows: Any = tx.execute(
-        f"SELECT r.id, project_id, thread, {_LABEL}, {SPEAKER}, length(content),"
+        "SELECT r.id, project_id, (SELECT name FROM project WHERE id = project_id),"
+        f" thread, {_LABEL}, {SPEAKER}, length(content),"
         " substr(rtrim(content, char(10, 13, 32)), -1) IN ('?', '？'),"
         " EXISTS (SELECT 1 FROM turn_window AS w WHERE w.id = r.id)"
         f" FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value WHERE {IS_TURN}",
@@ -69,9 +72,14 @@ def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
     infer_role = cache(partial(_infer_role, tx))
     return {
         row_id: Turn(
-            speaker, chars, asks, has_window, (project, thread), read_role(start, stated) or infer_role(project, thread)
+            speaker,
+            chars,
+            bool(asks),
+            bool(has_window),
+            (name, thread),
+            read_role(start, stated) or infer_role(project, thread),
         )
-        for row_id, project, thread, start, stated, speaker, chars, asks, has_window in rows
+        for row_id, project, name, thread, start, stated, speaker, chars, asks, has_window in rows
     }
 
 
@@ -95,8 +103,10 @@ def compute_window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
     }
 
 
-def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: Speakers) -> list[Fused]:
-    """Apply the priors and sort the results again. No score falls below 0."""
+def add_priors(
+    fused: list[Fused], turns: Mapping[int, Turn], speakers: Speakers, mentions: Collection[int]
+) -> list[Fused]:
+    """Apply the priors and sort the results again. No score falls below 0. `mentions` name a speaker of the query."""
     people = find_named_people(speakers)
     factors = {row_id: ROLE_FACTORS[speakers.asked_role][turn.role] for row_id, turn in turns.items() if turn.role}
     priors = {
@@ -104,8 +114,7 @@ def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: 
         for row_id, turn in turns.items()
         if turn.role or turn.speaker in speakers.known
     }
-    others = [one.id for one in fused if one.id not in priors]
-    priors |= dict.fromkeys(_find_mentions(tx, others, people), MENTIONS_SPEAKER)
+    priors = dict.fromkeys(mentions, MENTIONS_SPEAKER) | priors
     scores = {one.id: one.score * factors.get(one.id, 1.0) + priors.get(one.id, 0.0) for one in fused}
     ordered = sorted((-round(score, 9), row_id) for row_id, score in scores.items())
     return [Fused(row_id, max(0.0, -score)) for score, row_id in ordered]
@@ -121,7 +130,11 @@ def _score_form(turn: Turn) -> float:
     return ENDS_IN_QUESTION * turn.asks + LENGTH * length
 
 
-def _find_mentions(tx: Tx, row_ids: list[int], names: frozenset[str]) -> list[int]:
+def find_mentions(tx: Tx, results: Collection[int], turns: Mapping[int, Turn], speakers: Speakers) -> list[int]:
+    """Return the results that are no speaker's turn, but name a person whom the query asks about."""
+    names = find_named_people(speakers)
+    spoken = {row_id for row_id, turn in turns.items() if turn.role or turn.speaker in speakers.known}
+    row_ids = [row_id for row_id in results if row_id not in spoken]
     if not row_ids or not names:
         return []
     pattern = re.compile("|".join(map(build_name_pattern, sorted(names))))

@@ -47,7 +47,7 @@ class Evidence:
 
 def reorder_turns(fused: list[Fused], turns: Mapping[int, Turn], evidence: Evidence, speakers: Speakers) -> list[Fused]:
     factors, people = ROLE_FACTORS[speakers.asked_role], find_named_people(speakers)
-    threads: defaultdict[tuple[int, str], list[int]] = defaultdict(list)
+    threads: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
     scores: dict[int, float] = {}
     for one in fused:
         if (turn := turns.get(one.id)) and turn.role:

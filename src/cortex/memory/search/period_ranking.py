@@ -7,7 +7,8 @@ score boost therefore depends on its relevance: its BM25 and cosine as fractions
 
 import json
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Any
@@ -18,10 +19,12 @@ from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.memory import lookup
 from cortex.memory.model import Fact
-from cortex.memory.search import session_languages
-from cortex.memory.search.ranked_lists import rank_by_text
+from cortex.memory.search import session_languages, snippets
+from cortex.memory.search.candidates import WHOLE_QUERY, Candidates, CandidateTraits, Lists, list_rows
+from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.relevance import Relevance
 from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
+from cortex.memory.sources import FactSource
 from cortex.memory.time_view import Period, TimeView
 from cortex.retrieval.index import full_text, spellings
 from cortex.retrieval.index.fuse import BM25_MIN, Fused, Fusion, ListName, Ranked, fuse
@@ -56,20 +59,15 @@ _FRAMING = _DECIDING | frozenset(
 )
 _OPENING = _FRAMING | full_text.STOP_WORDS | {"what's", "any", "all", "please", "us", "again"}
 
-Lists = dict[ListName, Ranked]
-
 
 @dataclass(frozen=True)
 class PeriodSearch:
-    """A search with a time phrase. `read_lists` ranks the facts that pass a filter, optionally among given rows."""
+    """A search of one database with a time phrase."""
 
-    tx: Tx
+    reader: ListReader
     query: str
     phrase: TimePhrase
     narrow: VectorFilter
-    depth: int
-    weights: Mapping[ListName, float]
-    read_lists: Callable[[VectorFilter, list[int] | None], Lists]
 
 
 def find_subject(phrase: TimePhrase) -> list[str]:
@@ -89,23 +87,42 @@ def choose_words(query: str, phrase: TimePhrase | None) -> str:
     return phrase.rest if _FRAMING.isdisjoint(opening) else " ".join(words[len(opening) :]).rstrip("?")
 
 
-def choose_reading(tx: Tx, phrase: TimePhrase | None, filters: lookup.Filters, view: TimeView) -> TimePhrase | None:
-    """Resolve an ambiguous period such as "in October". Pick the latest with a relevant fact, or else with any fact."""
+def choose_reading(
+    sources: Sequence[FactSource], phrase: TimePhrase | None, view: TimeView, remote: Sequence[Fact]
+) -> TimePhrase | None:
+    """Resolve an ambiguous period such as "in October". Pick the latest with a relevant fact, or else with any fact.
+
+    `remote` holds a server's results.
+    """
     if phrase is None or not phrase.others:
         return phrase
     readings = [(phrase.since, phrase.until), *phrase.others]
-    narrow, params = structs.replace(filters, sessions="with").to_sql()
+    dates = [_find_latest_date(source, phrase, readings, view) for source in sources]
+    subject = full_text.parse(" ".join(find_subject(phrase)), None)
+    for fact in remote:
+        if any(since <= fact.valid_from < until for since, until in readings):
+            highlights = subject and snippets.Matcher(sources[0].tx, subject).make_snippet(fact.content)[1]
+            dates.append((bool(highlights), fact.valid_from))
+    _, latest = max(dates)
+    since, until = next((one for one in readings if one[0] <= latest < one[1]), readings[0])
+    return phrase._replace(since=since, until=until, others=())
+
+
+def _find_latest_date(
+    source: FactSource, phrase: TimePhrase, readings: Sequence[tuple[str, str]], view: TimeView
+) -> tuple[bool, str]:
+    """Return whether a relevant fact is dated in any of the periods, and the latest date of one, or of any fact."""
+    narrow, params = structs.replace(source.filters, sessions="with").to_sql()
     visible, bindings = view.to_sql()
     inside = " OR ".join(f"(r.valid_from >= '{since}' AND r.valid_from < '{until}')" for since, until in readings)
     sql = f"SELECT max(r.valid_from) {lookup.FROM} WHERE ({inside}) AND {narrow} AND {visible}"
     subject = full_text.parse(" ".join(find_subject(phrase)), None)
-    latest = None
     if subject is not None:
         matching = f"{sql} AND r.id IN (SELECT rowid FROM revision_fts WHERE revision_fts MATCH :match)"
-        latest = query_value(tx, matching, {**params, **bindings, "match": subject.to_expression(full_text.FACTS)})
-    latest = latest or query_value(tx, sql, {**params, **bindings})
-    since, until = next((one for one in readings if one[0] <= str(latest) < one[1]), readings[0])
-    return phrase._replace(since=since, until=until, others=())
+        match = subject.to_expression(full_text.FACTS)
+        if latest := query_value(source.tx, matching, {**params, **bindings, "match": match}):
+            return True, str(latest)
+    return False, str(query_value(source.tx, sql, {**params, **bindings}) or "")
 
 
 def describe_period(phrase: TimePhrase) -> Period:
@@ -118,20 +135,51 @@ def describe_period(phrase: TimePhrase) -> Period:
     return Period(phrase=phrase.text, since=phrase.since, until=last, label=label)
 
 
-def find_lifts(
-    search: PeriodSearch, lists: Lists, fusion: Fusion, nearness: Relevance
-) -> tuple[dict[int, float], Relevance]:
-    """Add the period's facts to `lists`. Return the score boosts and the updated relevance."""
-    named = _find_time_mentions(search)
+def collect_dated(
+    search: PeriodSearch, lists: Lists, traits: defaultdict[int, CandidateTraits]
+) -> tuple[list[Lists], Ranked]:
+    """Find the facts that date from the period or mention it, and add them to `traits`.
+
+    Return their ranked lists, and the full-text list for the query together with its time phrase.
+    """
+    reader = search.reader
+    whole_query, named = _find_time_mentions(search)
+    more = []
     if subject := find_subject(search.phrase):
-        targets = _choose_targets(search, lists, subject, named)
+        inside = _limit_to_period(search, with_later_turns=reader.has_windows)
+        more.append(reader.read(inside))
+        if named:
+            more.append(reader.read(_add_condition(search.narrow, _AMONG, rows=_encode_ids(named)), [*named]))
+        results = list_rows(lists, *more)
+        for word in dict.fromkeys(subject):
+            if parsed := spellings.parse_search(reader.tx, word, search.narrow.projects):
+                for row in _match_among(reader.tx, parsed.to_expression(full_text.FACTS), results):
+                    traits[row].subject_words += (word,)
+    else:
+        traits |= {row: CandidateTraits() for row in _list_period(search)}
+    for row in named:
+        traits[row].names_time = True
+    return more, whole_query
+
+
+def find_lifts(
+    phrase: TimePhrase, candidates: Candidates, fusion: Fusion, weights: Mapping[ListName, float], depth: int
+) -> tuple[dict[int, float], Relevance]:
+    """Return the score boosts and the updated relevance. The candidates' lists must include the period's facts."""
+    lists = candidates.lists
+    nearness = candidates.nearness
+    named = _score_time_mentions(candidates)
+    if find_subject(phrase):
+        targets = _choose_targets(phrase, candidates, weights, named)
         nearness = "far" if named and nearness == "none" else nearness
     else:
-        bonus = _choose_named_bonus(search.phrase)
+        bonus = _choose_named_bonus(phrase)
         targets = {row: (1 + bonus + share / 10, 1.0) for row, share in named.items()}
-        targets |= {row: max(target, targets.get(row, target)) for row, target in _list_period(search).items()}
+        for place, row in enumerate(_order_period(phrase, candidates)[:depth]):
+            target = (1 + DATED - place / (4 * depth), 1.0)
+            targets[row] = max(target, targets.get(row, target))
         nearness = "close" if targets else nearness
-    plain = fuse(lists, fusion, weights=search.weights)
+    plain = fuse(lists, fusion, weights=weights)
     # A single list keeps its own scores, which are not limited to 1.
     scale = max(plain[0].score, BM25_MIN) if plain and len(lists) == 1 else 1.0
     scores = {one.id: one.score for one in plain}
@@ -139,27 +187,52 @@ def find_lifts(
     return {row: lift for row, lift in lifts.items() if lift > 0}, nearness
 
 
+def _score_time_mentions(candidates: Candidates) -> dict[int, float]:
+    """Score each fact that mentions the time by its BM25 for the entire query, relative to the best."""
+    best = max((score for _, score in candidates.whole_query), default=0.0)
+    named = ((row, score) for row, score in candidates.whole_query if candidates.traits[row].names_time)
+    return {row: score / best if best > 0 else 1.0 for row, score in named}
+
+
+def _select_dated(phrase: TimePhrase, candidates: Candidates) -> dict[int, CandidateTraits]:
+    """Return the period's candidates. For a query with a subject, these include the turns just after it."""
+    has_subject = bool(find_subject(phrase))
+    turns_until = times.add_seconds(phrase.until, seconds=TURN_DAYS_AFTER * 86_400)
+    return {
+        row: traits
+        for row, traits in candidates.traits.items()
+        if phrase.covers(traits.valid_from)
+        or (has_subject and traits.turn and phrase.since <= traits.valid_from < turns_until)
+    }
+
+
+def _order_period(phrase: TimePhrase, candidates: Candidates) -> list[int]:
+    """Order the period's facts like `_list_period`."""
+    decisions = _asks_for_decisions(phrase)
+    keys = {
+        row: (decisions and traits.is_decision, traits.valid_from, traits.rev)
+        for row, traits in _select_dated(phrase, candidates).items()
+    }
+    return sorted(keys, key=keys.__getitem__, reverse=True)
+
+
+def _asks_for_decisions(phrase: TimePhrase) -> bool:
+    return not _DECIDING.isdisjoint(re.findall(r"\w+", phrase.rest.lower()))
+
+
 def _choose_targets(
-    search: PeriodSearch, lists: Lists, subject: list[str], named: Mapping[int, float]
+    phrase: TimePhrase, candidates: Candidates, weights: Mapping[ListName, float], named: Mapping[int, float]
 ) -> dict[int, tuple[float, float]]:
     """Map each fact to a target score (1 is the best result) and to how far its score moves towards that target."""
-    phrase, bonus = search.phrase, _choose_named_bonus(search.phrase)
-    inside = _limit_to_period(search, with_later_turns="text-window" in lists or "vector-window" in lists)
-    _extend(lists, search.read_lists(inside, None), search.depth)
-    if named:
-        _extend(
-            lists,
-            search.read_lists(_add_condition(search.narrow, _AMONG, rows=_encode_ids(named)), [*named]),
-            search.depth,
-        )
-    dates = _read_dates(search.tx, inside, {row for ranked in lists.values() for row, _ in ranked})
-    relevance = _measure_relevance(search, lists, subject, dates.keys() | named.keys())
+    bonus = _choose_named_bonus(phrase)
+    dates = {row: traits.valid_from for row, traits in _select_dated(phrase, candidates).items()}
+    relevance = _measure_relevance(candidates, weights, dates.keys() | named.keys())
     dated = _choose_dated_bonus(phrase)
     targets = {
         row: (relevance[row] + dated, _ramp(relevance[row]) * (1.0 if phrase.covers(date) else TURN_AFTER_SHARE))
         for row, date in dates.items()
     }
-    words_weight = search.weights["text"] if "vector" in lists else 1.0
+    words_weight = weights["text"] if "vector" in candidates.lists else 1.0
     for row, share in named.items():
         # The fact gets at least its full-text score for the entire query.
         floor = (share * words_weight, 1.0)
@@ -176,8 +249,8 @@ def add_lifts(fused: list[Fused], lifts: Mapping[int, float]) -> list[Fused]:
     return sorted(lifted, key=lambda one: (-one.score, one.id))
 
 
-def weigh_across_files(phrase: TimePhrase, fact: Fact, fit: float) -> float:
-    """Add the period bonus to the score used for merging two databases' results. Each database did so for its own."""
+def weigh_unscored(phrase: TimePhrase, fact: Fact, fit: float) -> float:
+    """Add the period bonus to the score by which hits are merged with those of an older server."""
     bonus = _choose_dated_bonus(phrase) * phrase.covers(fact.valid_from)
     if mentions_time(phrase, fact.content):
         bonus = max(bonus, _choose_named_bonus(phrase))
@@ -226,34 +299,32 @@ def _limit_to_period(search: PeriodSearch, *, with_later_turns: bool) -> VectorF
     )
 
 
-def _list_period(search: PeriodSearch) -> dict[int, tuple[float, float]]:
-    """Score the period's facts for a query without a subject, latest first. Put decisions first if asked for."""
+def _list_period(search: PeriodSearch) -> list[int]:
+    """List the period's facts for a query without a subject, latest first. Put decisions first if asked for."""
     inside = _limit_to_period(search, with_later_turns=False)
-    asks_for_decisions = not _DECIDING.isdisjoint(re.findall(r"\w+", search.phrase.rest.lower()))
-    rows: list[Any] = search.tx.execute(
+    rows: list[Any] = search.reader.tx.execute(
         f"SELECT r.id {lookup.FROM} WHERE {inside.sql}"
         " ORDER BY :decisions AND r.type = 'decision' DESC, r.valid_from DESC, r.rev DESC LIMIT :limit",
-        {**inside.bindings, "decisions": asks_for_decisions, "limit": search.depth},
+        {**inside.bindings, "decisions": _asks_for_decisions(search.phrase), "limit": search.reader.depth},
     ).fetchall()
-    return {row: (1 + DATED - place / (4 * search.depth), 1.0) for place, (row,) in enumerate(rows)}
+    return [row for (row,) in rows]
 
 
-def _find_time_mentions(search: PeriodSearch) -> dict[int, float]:
-    """Return the facts that mention the time. Score each by its BM25 for the entire query, relative to the best."""
-    tx, narrow = search.tx, search.narrow
-    full_query = spellings.parse_search(tx, search.query, narrow.projects)
+def _find_time_mentions(search: PeriodSearch) -> tuple[Ranked, set[int]]:
+    """Rank the facts by the entire query, and return those among them that mention the time."""
+    tx = search.reader.tx
+    full_query = spellings.parse_search(tx, search.query, search.narrow.projects)
     quoted = ('"' + " ".join(re.findall(r"[^\W_]+", spelling)) + '"' for spelling in search.phrase.spellings)
     if full_query is None:
-        return {}
+        return (), set()
     naming = structs.replace(full_query, words=" OR ".join(quoted)).to_expression(full_text.FACTS)
-    if query_value(tx, "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1", (naming,)) is None:
-        return {}
-    ranked = dict(rank_by_text(tx, full_query, full_text.FACTS, narrow, search.depth))
+    is_named = query_value(tx, "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1", (naming,))
+    if not (is_named or search.reader.is_pooled):
+        return (), set()
+    ranked = search.reader.rank_by_text(WHOLE_QUERY, full_query, search.narrow)
     # The index ignores case, and lowercase "may" is usually a verb.
     is_may = " AND instr(content, 'May')" if "may" in search.phrase.spellings else ""
-    rows = _match_among(tx, naming, ranked, is_may)
-    best = max(ranked.values(), default=0.0)
-    return {row: ranked[row] / best if best > 0 else 1.0 for row in rows}
+    return ranked, _match_among(tx, naming, dict(ranked), is_may)
 
 
 def _match_among(tx: Tx, expression: str, rows: Collection[int], condition: str = "") -> set[int]:
@@ -263,46 +334,22 @@ def _match_among(tx: Tx, expression: str, rows: Collection[int], condition: str 
     return {row for (row,) in matches}
 
 
-def _extend(lists: Lists, more: Lists, depth: int) -> None:
-    """Add more results to the lists. They rank behind the results that are used for fusion."""
-    for name, ranked in lists.items():
-        existing = dict(ranked)
-        # BM25 computed within a filter is higher for a narrower filter, so cap it.
-        score_max = ranked[-1][1] if len(ranked) >= depth and name.startswith("text") else float("inf")
-        added = [(row, min(score, score_max)) for row, score in more[name] if row not in existing]
-        lists[name] = sorted([*ranked, *added], key=lambda one: -one[1])
-
-
-def _read_dates(tx: Tx, inside: VectorFilter, rows: Collection[int]) -> dict[int, str]:
-    sql = (
-        "SELECT r.id, r.valid_from FROM json_each(:rows) AS j CROSS JOIN revision AS r ON r.id = j.value"
-        f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {inside.sql}"
-    )
-    dates: Any = tx.execute(sql, {**inside.bindings, "rows": _encode_ids(rows)})
-    return dict(dates)
-
-
-def _measure_relevance(search: PeriodSearch, lists: Lists, subject: list[str], rows: set[int]) -> dict[int, float]:
+def _measure_relevance(candidates: Candidates, weights: Mapping[ListName, float], rows: set[int]) -> dict[int, float]:
     """Score each row against the query without its time phrase, from 0 to 1."""
+    lists = candidates.lists
     shares = {
         name: {row: max(0.0, score) / ranked[0][1] for row, score in ranked}
         for name, ranked in lists.items()
         if ranked and ranked[0][1] > 0
     }
     kinds: list[ListName] = [kind for kind in ("text", "vector") if kind in lists]
-    words = (spellings.parse_search(search.tx, word, search.narrow.projects) for word in subject)
-    results = {row for ranked in lists.values() for row, _ in ranked}
     # Ignore words that no result contains, since they cannot distinguish between results.
-    having = [
-        word_rows
-        for word in words
-        if word and (word_rows := _match_among(search.tx, word.to_expression(full_text.FACTS), results))
-    ]
+    words = {word for traits in candidates.traits.values() for word in traits.subject_words}
     relevance = {}
     for row in rows:
         best = {kind: max(shares.get(name, {}).get(row, 0.0) for name in lists if kind in name) for kind in kinds}
-        mixed = sum(search.weights[kind] * best[kind] for kind in kinds) / sum(search.weights[kind] for kind in kinds)
+        mixed = sum(weights[kind] * best[kind] for kind in kinds) / sum(weights[kind] for kind in kinds)
         mixed = max(mixed, MEANING_ALONE * best.get("vector", 0.0))
-        floor = ALL_WORDS * (sum(row in word_rows for word_rows in having) / max(1, len(having))) ** 2
+        floor = ALL_WORDS * (len(candidates.traits[row].subject_words) / max(1, len(words))) ** 2
         relevance[row] = floor + (1 - floor) * mixed
     return relevance

@@ -1,6 +1,6 @@
 """Reranking for the deep mode: a cross-encoder scores each top result together with the query."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from cortex.db.connect import Tx, query_value
@@ -19,21 +19,23 @@ FIRST_LINE_CHARS = 80
 ScoreTexts: TypeAlias = Callable[[str, Sequence[str]], list[float]]
 
 
-def reorder(tx: Tx, fused: list[Fused], texts: Mapping[int, str], question: str, score: ScoreTexts) -> list[Fused]:
+def reorder(fused: list[Fused], texts: Sequence[str], question: str, score: ScoreTexts) -> list[Fused]:
     """Reorder the top results of `fused` by the model's scores. `texts` holds the texts of those results."""
     best = fused[: len(texts)]
     if len(best) < 2:
         return fused
-    logits = score(
-        question,
-        [_read_turn_before(tx, one.id) + _add_first_line(tx, one.id, texts[one.id])[:TEXT_CHARS] for one in best],
-    )
+    logits = score(question, texts)
     # Measure from the lowest logit, so that no result drops below those that the model did not read.
     lowest = min(logits)
     scored = [
         Fused(one.id, one.score + LOGIT_WEIGHT * (logit - lowest)) for one, logit in zip(best, logits, strict=True)
     ]
     return [*sorted(scored, key=lambda one: (-one.score, one.id)), *fused[len(best) :]]
+
+
+def read_text(tx: Tx, row_id: int, passage: str) -> str:
+    """Return the text that the model reads for a result's matching passage."""
+    return _read_turn_before(tx, row_id) + _add_first_line(tx, row_id, passage)[:TEXT_CHARS]
 
 
 def _add_first_line(tx: Tx, row_id: int, passage: str) -> str:

@@ -4,19 +4,24 @@ SQLite's bm25 counts words over the entire index, so its scores would reveal wha
 word frequencies and average row lengths come only from the searched projects.
 
 This is also used for small databases with many saved sessions, because sessions make query words look too frequent.
+
+A search of several sources adds up their statistics and scores all matches again, as if they were in one index.
 """
 
 import json
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 from weakref import WeakSet
 
 import apsw
+from msgspec import Struct, structs
 
-from cortex.db.connect import Tx, query_integer
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import kept_sessions
 from cortex.memory.search.word_counts import UNITS, PhraseCounts, WordCounter
+from cortex.retrieval.index import full_text
 from cortex.retrieval.index.full_text import Index, Query
 from cortex.retrieval.index.fuse import Ranked
 from cortex.retrieval.index.vector_query import VectorFilter
@@ -33,20 +38,45 @@ _OR = " OR "
 _ready: WeakSet[Tx] = WeakSet()
 
 
-def rank_scoped(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool) -> Ranked:
-    """Return the row ids and scores of the best `depth` matches. `facts_alone` omits sessions from word counts."""
+class WordStatistics(Struct, frozen=True, kw_only=True):
+    """The inputs of BM25 for one query in one source.
+
+    Of `rows` texts, `having` counts those with each of the `phrases`. `matches` maps a candidate to its length,
+    followed by its weighted count of each phrase.
+    """
+
+    rows: int
+    mean_length: float
+    phrases: list[str]
+    having: list[int]
+    matches: dict[int, list[float]]
+
+
+def rank_scoped(
+    tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool
+) -> tuple[Ranked, WordStatistics]:
+    """Return the best `depth` matches and their statistics. `facts_alone` omits sessions from word counts."""
     assert narrow.projects, "a caller with limited access searches specific projects"
     counter = WordCounter(tx, index, narrow.projects)
-    counts = counter.count_phrases(parsed.words.split(_OR))
+    phrases = parsed.words.split(_OR)
+    counts = counter.count_phrases(phrases)
     if facts_alone and counter.rows <= SMALL_FILE_ROWS and (sessions := _find_sessions(tx, narrow.projects)):
         counts = [_leave_out(phrase, sessions) for phrase in counts]
     matches = sorted(set().union(*(phrase.by_row for phrase in counts)))
-    if not matches:
-        return []
-    scores = _score_rows(counts, counter.read_lengths(matches), counter.rows, UNITS)
+    lengths = counter.read_lengths(matches) if matches else {}
+    mean_length = sum(lengths.values()) / max(1, len(lengths))
+    scores = _score_rows(counts, lengths, counter.rows, mean_length, UNITS)
     # The sort is stable, so equal scores stay in the order of their rows.
     matches.sort(key=scores.__getitem__, reverse=True)
-    return [(row, scores[row]) for row in _take_passing(tx, matches, narrow, depth)]
+    best = _take_passing(tx, matches, narrow, depth)
+    statistics = WordStatistics(
+        rows=counter.rows,
+        mean_length=mean_length,
+        phrases=phrases,
+        having=[phrase.rows for phrase in counts],
+        matches={row: [lengths[row], *[phrase.by_row.get(row, 0) / UNITS for phrase in counts]] for row in best},
+    )
+    return [(row, scores[row]) for row in best], statistics
 
 
 def _find_sessions(tx: Tx, projects: tuple[int, ...]) -> set[int]:
@@ -79,18 +109,75 @@ def _take_passing(tx: Tx, rows: list[int], narrow: VectorFilter, depth: int) -> 
     return passing[:depth]
 
 
-def rank_among(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, rows: int) -> Ranked:
-    """Rank all matches that pass `narrow`, as if the index had `rows` rows and no other matches."""
+def rank_among(
+    tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, rows: int, depth: int
+) -> tuple[Ranked, WordStatistics]:
+    """Rank the matches that pass `narrow`, as if the index had `rows` rows and no other matches."""
+    _register_functions(tx)
+    matches = _read_match_counts(tx, parsed, index, narrow)
+    phrases = parsed.words.split(_OR)
+    statistics = WordStatistics(
+        rows=rows,
+        mean_length=sum(counts[0] for counts in matches.values()) / max(1, len(matches)),
+        phrases=phrases,
+        having=[sum(counts[place] > 0 for counts in matches.values()) for place, _ in enumerate(phrases, 1)],
+        matches=matches,
+    )
+    best = sorted(score_pooled([statistics]).items(), key=lambda one: (-one[1], one[0]))[:depth]
+    return best, structs.replace(statistics, matches={row: matches[row] for row, _ in best})
+
+
+def read_statistics(tx: Tx, parsed: Query, index: Index, rows: Sequence[int]) -> WordStatistics:
+    """Read the statistics from which SQLite's bm25 computed the scores of these rows."""
+    _register_functions(tx)
+    table = index.table
+    phrases = parsed.words.split(_OR)
+    matching = f"FROM {table} WHERE {table} MATCH ?"
+    # The unary plus stops FTS5 from running the query once for each row.
+    counted: Any = tx.execute(
+        f"SELECT rowid, counted({table}, 0, {len(phrases)}, {index.weights}) {matching}"
+        " AND +rowid IN (SELECT value FROM json_each(?))",
+        (full_text.match_phrases(phrases, None, index), json.dumps(rows)),
+    )
+    matches = {row: json.loads(counts) for row, counts in counted}
+    totals = query_value(tx, f"SELECT measured({table}) FROM {table} LIMIT 1")
+    size, words = json.loads(str(totals or "[0, 0]"))
+    having = [
+        query_integer(tx, f"SELECT count(*) {matching}", (full_text.match_phrases([phrase], None, index),))
+        for phrase in phrases
+    ]
+    return WordStatistics(rows=size, mean_length=words / max(1, size), phrases=phrases, having=having, matches=matches)
+
+
+def score_pooled(sources: Sequence[WordStatistics]) -> dict[int, float]:
+    """Compute BM25 for the matches of all sources from the sum of their statistics. Their row ids must differ."""
+    having: Counter[str] = Counter()
+    # Each source adds the spellings that occur in it, and may list an exact name twice.
+    phrases: Counter[str] = Counter()
+    by_phrase: dict[str, dict[int, float]] = {}
+    for source in sources:
+        having.update(dict(zip(source.phrases, source.having, strict=True)))
+        phrases |= Counter(source.phrases)
+        for place, phrase in enumerate(source.phrases, 1):
+            own = {row: counts[place] for row, counts in source.matches.items() if counts[place]}
+            by_phrase.setdefault(phrase, {}).update(own)
+    measured = [source for source in sources if source.mean_length]
+    mean_length = sum(one.mean_length * one.rows for one in measured) / max(1, sum(one.rows for one in measured))
+    lengths = {row: counts[0] for source in sources for row, counts in source.matches.items()}
+    pooled = [(by_phrase[phrase], having[phrase]) for phrase in phrases.elements()]
+    return _score_rows(pooled, lengths, sum(source.rows for source in sources), mean_length)
+
+
+def _register_functions(tx: Tx) -> None:
     if tx not in _ready:
         tx.register_fts5_function("counted", _count_in_row)
+        tx.register_fts5_function("measured", _measure_index)
         _ready.add(tx)
-    matches = _read_match_counts(tx, parsed, index, narrow)
-    if not matches:
-        return []
-    lengths, *columns = (dict(zip(matches, column, strict=True)) for column in zip(*matches.values(), strict=True))
-    having = ({row: count for row, count in column.items() if count} for column in columns)
-    counts = [(by_row, len(by_row)) for by_row in having]
-    return sorted(_score_rows(counts, lengths, rows).items(), key=lambda one: (-one[1], one[0]))
+
+
+def _measure_index(api: apsw.FTS5ExtensionApi, *_: Any) -> str:
+    """Return the number of rows and of words in the index, as JSON."""
+    return json.dumps([api.row_count, api.column_total_size(-1)])
 
 
 def count_facts_among_sessions(tx: Tx) -> int | None:
@@ -135,11 +222,14 @@ def _read_match_counts(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter
 
 
 def _score_rows(
-    counts: Sequence[tuple[Mapping[int, float], int]], lengths: Mapping[int, float], rows: int, units: int = 1
+    counts: Sequence[tuple[Mapping[int, float], int]],
+    lengths: Mapping[int, float],
+    rows: int,
+    mean_length: float,
+    units: int = 1,
 ) -> dict[int, float]:
     """Compute BM25 for the rows in `lengths`, of `rows` in total. `counts` are PhraseCounts scaled by `units`."""
-    mean_length = sum(lengths.values()) / len(lengths) or 1
-    fixed, per_token = units * _SATURATION * (1 - _BY_LENGTH), units * _SATURATION * _BY_LENGTH / mean_length
+    fixed, per_token = units * _SATURATION * (1 - _BY_LENGTH), units * _SATURATION * _BY_LENGTH / (mean_length or 1)
     scores = dict.fromkeys(lengths, 0.0)
     for by_row, row_count in counts:
         weight = (_SATURATION + 1) * max(

@@ -65,14 +65,17 @@ def has_any_turns(tx: Tx) -> bool:
     return tx.execute(f"SELECT 1 {_TURNS} LIMIT 1").fetchone() is not None
 
 
-def find_speakers(tx: Tx, numbers: tuple[int, ...] | None, question: str) -> Speakers:
+def list_speakers(tx: Tx, numbers: tuple[int, ...] | None) -> frozenset[str]:
     """Find the speakers of these projects (None: all). A speaker is a name that starts at least two turns."""
     rows: Any
     if numbers is None:
         rows = tx.execute(_SPEAKERS.format(projects="SELECT id AS value FROM project"))
     else:
         rows = tx.execute(_SPEAKERS.format(projects="SELECT value FROM json_each(?)"), (json.dumps(numbers),))
-    known = frozenset(name for (name,) in rows if _is_name(name))
+    return frozenset(name for (name,) in rows if _is_name(name))
+
+
+def find_speakers(known: frozenset[str], question: str) -> Speakers:
     named, subject = _take_names(question, known)
     return Speakers(known, named, subject if named and _has_subject(subject) else question, find_asked_role(question))
 

@@ -1,59 +1,76 @@
 """Query cache helpers for search and recall."""
 
-from typing import TypeVar
+from collections.abc import Sequence
+from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import times
-from cortex.memory import lookup
-from cortex.memory.runtime.answer_cache import Renew
-from cortex.memory.search.time_phrases import TimePhrase, find_expiry
+from cortex.memory import change_versions
+from cortex.memory.runtime.answer_cache import CachedResult, Renew, compute_expiry
+from cortex.memory.search.time_phrases import find_expiry
+from cortex.memory.sources import FactSource, has_private_user_project
 from cortex.ops.context import Context
 from cortex.ops.operation import encode_custom
+from cortex.ops.search.fact_query import OpenQuery
+from cortex.ops.search.search_plan import SearchPlan, speakers_changed
 
 R = TypeVar("R", bound=Struct)
 
 
-async def find_cached(
-    ctx: Context, cache_key: bytes, filters: lookup.Filters, kind: type[R], renew: Renew[R]
-) -> R | None:
-    cached: R | None = ctx.answers.get(cache_key, filters.projects, ctx.now())
-    cached = cached or await ctx.answers.revalidate(cache_key, filters.projects, ctx.now, renew)
-    return cached or await ctx.answers.get_shared(cache_key, filters.projects, ctx.now(), kind)
+class CacheSlot:
+    """The place of one request's result in the query cache.
+
+    A result from both databases goes into the private database's cache, which never uses Redis. The versions of the
+    shared database are then part of its key. A result with a server's facts is not cached.
+    """
+
+    def __init__(self, ctx: Context, query: OpenQuery, request: Struct, embedder_problem: str | None) -> None:
+        self._ctx = ctx
+        self._request = structs.replace(request, consistency="local")
+        self._projects = query.filters.projects
+        *others, owner = query.sources.contexts
+        self._answers = owner.answers
+        versions = [other.answers.read_versions(self._projects) for other in others]
+        keeps_user = owner.database.try_read_now(has_private_user_project) if others else False
+        self._is_usable = ctx.server is None and None not in versions and keeps_user is not None
+        # The key has everything that a result depends on, other than the cache's own database and the time.
+        asked = (type(request).__name__, structs.replace(self._request, project=None), query.phrase)
+        visible = (self._projects, query.filters.without_tag if others else None, ctx.reach.patterns, keeps_user)
+        environment = (ctx.semantic_index.embedder.name, embedder_problem, ctx.settings.search_fusion)
+        self._key = msgspec.msgpack.encode((asked, visible, versions, environment), enc_hook=encode_custom)
+
+    async def find(self, kind: type[R], renew: Renew[R]) -> R | None:
+        if not self._is_usable:
+            return None
+        cached: R | None = self._answers.get(self._key, self._projects, self._ctx.now())
+        cached = cached or await self._answers.revalidate(self._key, self._projects, self._ctx.now, renew)
+        return cached or await self._answers.get_shared(self._key, self._projects, self._ctx.now(), kind)
+
+    def put(self, result: CachedResult[Any]) -> None:
+        if self._is_usable:
+            self._answers.put(self._key, result, self._make_warmup_request())
+
+    def _make_warmup_request(self) -> Struct | None:
+        """Return the request in a form that a server can run to warm its cache, or None if the caller is restricted."""
+        if self._ctx.reach.limited:
+            return None
+        return self._request if self._projects is None else structs.replace(self._request, project=self._projects[0])
 
 
-def make_cache_key(
-    ctx: Context,
-    request: Struct,
-    filters: lookup.Filters,
-    embedder_problem: str | None,
-    phrase: TimePhrase | None = None,
-) -> bytes:
-    """Build the cache key from everything that a result depends on, other than the database and the time."""
-    normalized = structs.replace(request, project=None, consistency="local")
-    environment = (
-        ctx.reach.patterns,
-        ctx.semantic_index.embedder.name,
-        embedder_problem,
-        ctx.settings.search_fusion,
-        phrase,
-    )
-    return msgspec.msgpack.encode(
-        (type(request).__name__, normalized, filters.projects, filters.without_tag, environment), enc_hook=encode_custom
-    )
-
-
-def find_calendar_expiry(phrase: TimePhrase | None, now: str, *dates: str | None) -> str:
-    """Return when the request's dates may change their meaning. Any of `dates` may have been typed as "today"."""
-    if phrase is not None:
-        return find_expiry(phrase, now)
-    return times.find_next_midnight(now) if any(dates) else times.LAST
-
-
-def make_warmup_request(ctx: Context, request: Struct, filters: lookup.Filters) -> Struct | None:
-    """Return the request in a form that a server can run to warm its cache, or None if the caller is restricted."""
-    if ctx.reach.limited:
-        return None
-    request = structs.replace(request, consistency="local")
-    return request if filters.projects is None else structs.replace(request, project=filters.projects[0])
+def stamp_result(
+    answer: R, files: Sequence[FactSource], query: OpenQuery, plan: SearchPlan, now: str
+) -> CachedResult[R]:
+    """Add the versions of the snapshot that a result was read from, and the time at which it may change by itself."""
+    request = query.request
+    projects = query.filters.projects
+    wall = min(now, query.sources.contexts[0].now())
+    ends = [compute_expiry(file.tx, projects, now, wall) for file in files]
+    if speakers_changed(files, plan):
+        ends.append(wall)
+    if plan.phrase is not None:
+        ends.append(find_expiry(plan.phrase, wall))
+    elif request.as_of or request.known_at or request.since or request.until:
+        ends.append(times.find_next_midnight(wall))  # The date may have been typed as "today".
+    return CachedResult(answer, change_versions.read_versions(files[-1].tx, projects), wall, min(ends))

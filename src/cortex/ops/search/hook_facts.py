@@ -14,7 +14,8 @@ from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
-from cortex.ops.search.search_plan import embed_query
+from cortex.ops.search.search_plan import prepare_searches
+from cortex.ops.sources import Sources
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.index.vector_query import VectorSearch
 from cortex.settings.known_folders import FORMER_NAMES_MAX
@@ -111,6 +112,6 @@ async def _embed_prompt(ctx: Context, prompt: str) -> tuple[VectorSearch, Vector
         return None
     if _has_english_model(ctx) and not terms.is_english(request):
         return None  # The English model rates all texts in other languages as similar.
-    plan = await embed_query(ctx, request, "semantic")
+    near = await prepare_searches(Sources((ctx,)), request, alike=False)
     index.on_pending_work()  # Another process may have stored facts without embedding them.
-    return plan.near, await index.prepare_search(meaning_match.NEUTRAL_PROMPT, alike=False)
+    return near[0], await index.prepare_search(meaning_match.NEUTRAL_PROMPT, alike=False)

@@ -2,6 +2,7 @@
 
 import math
 from dataclasses import replace
+from itertools import chain
 from typing import Annotated
 
 from msgspec import Meta, Struct, structs
@@ -10,40 +11,38 @@ from cortex.base import limits, times
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.memory import change_versions, lookup
+from cortex.memory import lookup
 from cortex.memory.anchors import stored
 from cortex.memory.background import backlog
-from cortex.memory.runtime.answer_cache import CachedResult, compute_expiry, read_last_row
+from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
+from cortex.memory.search.query import ServerMatches
+from cortex.memory.search.ranking import find_recency_expiry
+from cortex.memory.sources import FactSource
 from cortex.memory.time_view import Period, TimeView, compute_effective_now
-from cortex.memory.updates.reading import Source
 from cortex.ops import fields, spelling
 from cortex.ops.anchors.reading import check_facts
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Cli, Tool, operation
 from cortex.ops.search import later_facts
-from cortex.ops.search.cached_answers import find_cached, find_calendar_expiry, make_cache_key, make_warmup_request
+from cortex.ops.search.cached_answers import (
+    CacheSlot,
+    stamp_result,
+)
+from cortex.ops.search.candidates import fetch_candidates
+from cortex.ops.search.fact_query import FactQuery, OpenQuery, open_query
 from cortex.ops.search.search_plan import (
     SearchPlan,
     check_embedder,
-    embed_query,
-    read_phrase,
+    plan_search,
     resolve_period,
-    speakers_changed,
 )
 
 PENDING_COUNT_CACHE_SECONDS = 1
-
-
-SearchWords = Annotated[str, Meta(description="What to look for, in plain words.", min_length=1)]
-
-
-Mode = Annotated[
-    search.Mode,
-    Meta(description="hybrid: full-text and semantic; text or semantic: only that; deep: hybrid, reranked, slower."),
-]
+# A client asks for this many more hits than it needs, because its private facts change their order slightly.
+SERVER_SPARE_HITS = 10
 
 
 class SearchResult(Struct, frozen=True, kw_only=True):
@@ -68,19 +67,9 @@ class SearchResult(Struct, frozen=True, kw_only=True):
         return f"not embedded yet, so found only by full-text search: {format_count(self.pending, 'fact')}{more}"
 
 
-class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
+class SearchFacts(FactQuery[SearchResult], frozen=True, kw_only=True):
     """Search facts."""
 
-    query: SearchWords
-    project: fields.Project | None = None
-    all_projects: fields.AllProjects = False
-    types: fields.Types = []
-    tags: fields.HasTags = []
-    as_of: fields.AsOf | None = None
-    known_at: fields.KnownAt | None = None
-    since: fields.Since | None = None
-    until: fields.Until | None = None
-    mode: Mode = "hybrid"
     top_k: Annotated[int, Meta(description="Maximum number of hits.", ge=1, le=limits.TOP_K_MAX)] = limits.TOP_K_DEFAULT
     min_score: Annotated[float, Meta(description="Leave out hits with a lower score.")] | None = None
     boost: Annotated[
@@ -95,8 +84,7 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
 
     def check(self) -> None:
         """Raise TooLarge for an overlong query, and Invalid for an empty time range or a non-finite score."""
-        fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
-        fields.check_range(self.since, self.until)
+        super().check()
         if self.min_score is not None and not math.isfinite(self.min_score):
             raise Invalid(f"invalid min_score {self.min_score}", "pass a finite number")
 
@@ -114,6 +102,7 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
         "GET /v1/search",
     ),
     confined=True,
+    reads_sources=True,
     example={"query": "when do invoices go out", "top_k": 5},
 )
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:
@@ -122,38 +111,47 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
     Use plain words; there are no query operators. A time such as "last week" favours facts from then. Search before
     making a decision, in case one exists.
     """
-    await ctx.semantic_index.link_before_read(embeds=request.mode != "text")
-    result = await _search_cached(ctx, request)
+    query = await open_query(ctx, request)
+    await query.sources.link_new_facts(embeds=request.mode != "text")
+    result = await (_search_with_server if ctx.server else _search_cached)(ctx, request, query)
     if not (result.close or request.all_projects) and (split := await spelling.describe_split(ctx, request.project)):
         result = structs.replace(result, notes=[*result.notes, split])
-    if states := await check_facts(ctx, [hit.fact for hit in result.hits if hit.fact.meta]):
-        hits = [structs.replace(hit, fact=stored.attach_states(hit.fact, states)) for hit in result.hits]
+    if states := await check_facts(ctx, [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]):
+        hits = [
+            hit if hit.fact.anchors else structs.replace(hit, fact=stored.attach_states(hit.fact, states))
+            for hit in result.hits
+        ]
         return structs.replace(result, hits=hits)
     return result
 
 
-async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
-    filters = fields.filters(
-        ctx, fields.search_projects(ctx, request.project, every=request.all_projects), request.types, request.tags
-    ).without_false(request.known_at)
-    filters = session_questions.exclude_sessions(filters).with_dates(request.since, request.until)
+async def _search_with_server(ctx: Context, request: SearchFacts, query: OpenQuery) -> SearchResult:
+    assert ctx.server is not None, "the caller is a server's client"
+    top_k = min(request.top_k + SERVER_SPARE_HITS, limits.TOP_K_MAX)
+    remote: SearchResult = await ctx.server(structs.replace(request, top_k=top_k, explain=True))
+    hidden = await query.sources.find_hidden_project()
+    hits = [
+        structs.replace(hit, later=[fact for fact in hit.later if fact.project != hidden])
+        for hit in remote.hits
+        if hit.fact.project != hidden
+    ]
+    server = ServerMatches(hits, remote.close and bool(hits), await fetch_candidates(ctx, query, request.top_k))
+    result = (await _search_sources(ctx, request, query, server)).answer
+    notes = dict.fromkeys([*(note for note in remote.notes if note != relevance.FAR_NOTE), *result.notes])
+    return structs.replace(result, mode=remote.mode, notes=list(notes), pending=remote.pending + result.pending)
+
+
+async def _search_cached(ctx: Context, request: SearchFacts, query: OpenQuery) -> SearchResult:
     embedder_problem = ctx.semantic_index.embedder.explain_unavailable()
-    phrase = read_phrase(request.query, request.as_of, request.known_at, ctx.now())
-    cache_key = make_cache_key(ctx, request, filters, embedder_problem, phrase)
+    slot = CacheSlot(ctx, query, request, embedder_problem)
 
     def renew(tx: Tx, before: CachedResult[SearchResult]) -> CachedResult[SearchResult] | None:
-        return _revalidate(tx, ctx, request, filters, before)
+        return _revalidate(tx, ctx, request, query.filters, before)
 
-    cached = await find_cached(ctx, cache_key, filters, SearchResult, renew) if request.use_cache else None
-    if cached is not None:
+    if request.use_cache and (cached := await slot.find(SearchResult, renew)):
         return cached
-    dialogues = None if request.as_of or request.known_at else filters
-    plan = await embed_query(ctx, request.query, request.mode, dialogues=dialogues, phrase=phrase)
-
-    entry = await ctx.database.read(lambda tx: _run_search(tx, ctx, request, filters, plan))
+    entry = await _search_sources(ctx, request, query, None)
     result = entry.answer
-    if result.pending:
-        ctx.semantic_index.on_pending_work()  # Another process may have stored facts without embedding them.
     # Do not cache a fallback result, because the failure may be temporary. The exception is an embedder that was
     # already known to be unavailable.
     if request.use_cache and (
@@ -162,28 +160,39 @@ async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
         # The note about a missing model is shown only once, so do not cache it.
         notes = [] if ctx.semantic_index.embedder.absent else result.notes
         cacheable = replace(entry, answer=structs.replace(result, notes=notes))
-        ctx.answers.put(cache_key, cacheable, make_warmup_request(ctx, request, filters))
+        slot.put(cacheable)
     return result
 
 
+async def _search_sources(
+    ctx: Context, request: SearchFacts, query: OpenQuery, server: ServerMatches | None
+) -> CachedResult[SearchResult]:
+    plan = await plan_search(ctx, query, server, tell=True)
+    entry = await query.sources.read(
+        query.filters, lambda files, now: _run_search(files, ctx, request, query, plan, now)
+    )
+    if entry.answer.pending:
+        for each in query.sources.contexts:
+            each.semantic_index.on_pending_work()  # Another process may have stored facts without embedding them.
+    return entry
+
+
 def _run_search(
-    tx: Tx, ctx: Context, request: SearchFacts, filters: lookup.Filters, plan: SearchPlan
+    files: list[FactSource], ctx: Context, request: SearchFacts, query: OpenQuery, plan: SearchPlan, now: str
 ) -> CachedResult[SearchResult]:
     """Search this snapshot. Also return the data that tells the cache how long the result stays valid."""
-    wall = ctx.now()
-    now = compute_effective_now(tx, wall)
-    view = fields.view(request.as_of, request.known_at, now)
-    result, ranking = _rank_hits(tx, ctx, request, filters, view, plan, now)
-    outdated = speakers_changed(tx, plan, filters, request.query)
-    until = wall if outdated else compute_expiry(tx, filters.projects, now, wall)
-    dates = request.as_of, request.known_at, request.since, request.until
-    until = min(until, find_calendar_expiry(plan.phrase, wall, *dates))
-    exact = not result.pending or backlog.count_pending_in(tx, filters.projects, ctx.reach)[1]
+    result, ranking = _rank_hits(files, ctx, request, query.make_view(now), plan, now)
+    entry = stamp_result(result, files, query, plan, now)
+    until = entry.until
+    exact = not result.pending or all(is_exact for _, is_exact in _count_pending(files))
     if not exact:
         # An estimated pending count changes with writes to any project, so cache it only briefly.
-        until = min(until, times.add_seconds(wall, seconds=PENDING_COUNT_CACHE_SECONDS))
+        until = min(until, times.add_seconds(entry.since, seconds=PENDING_COUNT_CACHE_SECONDS))
     if "recency" in request.boost:
-        until = min(until, search.find_recency_expiry(now))
+        until = min(until, find_recency_expiry(now))
+    if not query.sources.is_single:
+        return replace(entry, until=until)
+    tx, filters = files[0]
     lists = cache_rerank.keep_rankings(tx, ranking, filters.projects, pending=bool(result.pending)) if exact else None
     # Every new fact shifts the scores slightly, so a result that depends on exact scores cannot be revalidated.
     steady = (
@@ -194,9 +203,11 @@ def _run_search(
         if steady and plan.phrase is None and ranking.close and (lists or result.mode == "text")
         else None
     )
-    return CachedResult(
-        result, change_versions.read_versions(tx, filters.projects), wall, until, last, lists and (plan, lists)
-    )
+    return replace(entry, until=until, last=last, basis=lists and (plan, lists))
+
+
+def _count_pending(files: list[FactSource]) -> list[tuple[int, bool]]:
+    return [backlog.count_pending_in(tx, filters.projects, filters.reach) for tx, filters in files]
 
 
 def _summarize_for_cache(request: SearchFacts, answer: SearchResult) -> CachedAnswer:
@@ -220,7 +231,7 @@ def _revalidate(
     if added is None or before.basis is None:
         return None if added is None else before
     plan, lists = before.basis
-    if check_embedder(tx, ctx, plan) is not plan:
+    if check_embedder([FactSource(tx, filters)], ctx, plan) is not plan:
         return None
     now = compute_effective_now(tx, ctx.now())
     view = fields.view(request.as_of, request.known_at, now)
@@ -232,25 +243,25 @@ def _revalidate(
 
 
 def _rank_hits(
-    tx: Tx,
+    files: list[FactSource],
     ctx: Context,
     request: SearchFacts,
-    filters: lookup.Filters,
     view: TimeView,
     initial_plan: SearchPlan,
     now: str,
 ) -> tuple[SearchResult, search.Ranking]:
-    plan, period = resolve_period(tx, check_embedder(tx, ctx, initial_plan), filters, view)
-    hits, parsed, ranking = session_questions.search_with_sessions(tx, _build_query(request, plan, now), filters, view)
-    similar = near_duplicates.find_similar(tx, [hit.fact for hit in hits], view)
-    later = later_facts.find_later([Source(tx, filters)], view, [hit.fact for hit in hits])
+    plan, period = resolve_period(files, check_embedder(files, ctx, initial_plan), view)
+    hits, parsed, ranking = session_questions.search_with_sessions(files, _build_query(request, plan, now), view)
+    by_file = [near_duplicates.find_similar(file.tx, [hit.fact for hit in hits], view) for file in files]
+    similar = [list(chain(*ids)) for ids in zip(*by_file, strict=True)]
+    later = later_facts.find_later(files, view, [hit.fact for hit in hits])
     hits = [structs.replace(hit, later=later[hit.fact.id]) if hit.fact.id in later else hit for hit in hits]
     result = SearchResult(
-        hits=[_complete_hit(tx, hit, near, view, request) for hit, near in zip(hits, similar, strict=True)],
+        hits=[_complete_hit(files, hit, near, view, request) for hit, near in zip(hits, similar, strict=True)],
         terms=list(parsed.terms) if parsed else [],
         ignored=list(parsed.ignored[: limits.QUERY_TERMS_MAX]) if parsed else [],
         mode=plan.mode,
-        pending=backlog.count_pending_in(tx, filters.projects, ctx.reach)[0] if plan.near is not None else 0,
+        pending=sum(count for count, _ in _count_pending(files)) if plan.near else 0,
         notes=[*plan.notes, relevance.FAR_NOTE] if hits and not ranking.close else plan.notes,
         close=bool(hits) and ranking.close,
         period=period,
@@ -268,10 +279,17 @@ def _build_query(request: SearchFacts, plan: SearchPlan, now: str) -> search.Sea
     )
 
 
-def _complete_hit(tx: Tx, hit: search.Hit, similar: list[str], view: TimeView, request: SearchFacts) -> search.Hit:
+def _complete_hit(
+    files: list[FactSource], hit: search.Hit, similar: list[str], view: TimeView, request: SearchFacts
+) -> search.Hit:
+    """Add near duplicates and neighbouring turns. A server's hit already has those on the server."""
+    turns = list(hit.context)
+    for tx, filters in files:
+        if filters.projects is None or hit.fact.project in filters.projects:
+            turns += lookup.find_neighbours(tx, hit.fact, view, request.context)
     return structs.replace(
         hit,
-        similar_to=similar,
-        context=lookup.find_neighbours(tx, hit.fact, view, request.context),
+        similar_to=[*hit.similar_to, *similar],
+        context=sorted(turns, key=lambda turn: turn.seq or 0),
         explain=hit.explain if request.explain else [],
     )

@@ -1,0 +1,168 @@
+"""Collection of one database's candidates for a query. Filters are applied inside each list."""
+
+import json
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from msgspec import Struct, structs
+
+from cortex.db.connect import Tx
+from cortex.memory import change_order, kept_sessions, lookup, projects
+from cortex.memory.search import (
+    dialogue_scores,
+    period_ranking,
+    relevance,
+)
+from cortex.memory.search.candidates import (
+    VECTOR_LISTS,
+    Candidates,
+    CandidateTraits,
+    Lists,
+    list_rows,
+)
+from cortex.memory.search.query import SearchQuery, choose_depth
+from cortex.memory.search.ranked_lists import ListReader
+from cortex.memory.search.vector_filter import build_vector_filter
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+from cortex.retrieval.index import full_text, spellings
+from cortex.retrieval.index.fuse import (
+    ListName,
+    Ranked,
+)
+from cortex.retrieval.index.vector_query import VectorHit, VectorSearch
+from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
+from cortex.votes import tally
+
+_EARLIEST = "1971-01-01T00:00:00.000000Z"
+# SQL for when revision `r` was first recorded. An imported fact keeps the time from its source database, so a restored
+# database ranks like the original. Since callers control `meta`, that time may only make a fact older.
+FIRST_RECORDED = (
+    f"min(r.recorded_at, ifnull(max('{_EARLIEST}',"
+    " strftime('%Y-%m-%dT%H:%M:%fZ', r.meta ->> '$.imported.recorded_at')), r.recorded_at))"
+)
+
+
+_IS_EPISODE = f"(r.type = '{kept_sessions.TYPE}' AND r.thread IS NULL)"
+_AMONG = "FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
+
+
+class Collected(Struct, frozen=True):
+    """A database's candidates, the query as parsed for it, and the nearest passage of each revision."""
+
+    candidates: Candidates
+    parsed: full_text.Query | None
+    depth: int
+    parts: dict[int, VectorHit] = {}
+    # Up to LIST_SPARE extra results, ranked just after the end of the vector list.
+    spare: Ranked = ()
+
+
+def collect_candidates(
+    source: FactSource, near: VectorSearch | None, wanted: SearchQuery, view: TimeView, *, is_pooled: bool
+) -> Collected:
+    """Read a database's candidates. With `is_pooled`, add the data needed to rank them with those of other sources."""
+    tx, filters = source
+    has_words = wanted.mode != "semantic"
+    numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+    windows = wanted.windows and has_turns(tx, numbers)
+    depth = choose_depth(wanted, is_reordered=windows or is_pooled)
+    if numbers == ():
+        return Collected(Candidates(), full_text.parse(wanted.words, None) if has_words else None, depth)
+    parsed = spellings.parse_search(tx, wanted.words, numbers) if has_words else None
+    narrow = build_vector_filter(filters, view, numbers)
+    reader = ListReader(tx, parsed, near, depth, windows, has_words, filters.sessions == "without", is_pooled)
+    lists = reader.read(narrow)
+    spare = reader.spare
+    traits: defaultdict[int, CandidateTraits] = defaultdict(CandidateTraits)
+    more: list[Lists] = []
+    whole_query: Ranked = ()
+    if wanted.phrase is not None:
+        dated = period_ranking.PeriodSearch(reader, wanted.query, wanted.phrase, narrow)
+        more, whole_query = period_ranking.collect_dated(dated, lists, traits)
+    if filters.sessions == "without" and not filters.types:
+        episodes = _find_episodes(tx, list_rows(lists, *more))
+        for row in episodes:
+            traits[row].is_episode = True
+        if 2 * len(episodes) >= depth:  # they may have crowded the facts out of the lists
+            more.append(reader.read(replace(narrow, sql=f"NOT {_IS_EPISODE} AND {narrow.sql}")))
+    candidates = Candidates(
+        lists=lists,
+        more={name: [one for each in more for one in each[name]] for name in lists},
+        whole_query=whole_query,
+        words=reader.words,
+        traits=traits,
+        nearness=relevance.judge_relevance(tx, lists, parsed, wanted.floor, understood=wanted.understood),
+        speakers=wanted.speakers,
+        understood=wanted.understood,
+    )
+    return Collected(add_traits(tx, wanted, candidates, is_pooled=is_pooled), parsed, depth, reader.parts, spare)
+
+
+def add_traits(tx: Tx, wanted: SearchQuery, candidates: Candidates, *, is_pooled: bool) -> Candidates:
+    """Read the traits that the ranking of this query needs."""
+    traits = defaultdict(CandidateTraits, candidates.traits)
+    lists = {name: [*ranked, *candidates.more.get(name, ())] for name, ranked in candidates.lists.items()}
+    rows = list_rows(candidates.lists, candidates.more)
+    for row, names in _find_unembedded(tx, lists).items():
+        traits[row].unembedded = tuple(sorted(names))
+    has_windows = "text-window" in lists or "vector-window" in lists
+    turns = dialogue_scores.read_turns(tx, rows) if has_windows else {}
+    for row, turn in turns.items():
+        traits[row].turn = turn
+    if wanted.speakers is not None:
+        for row in dialogue_scores.find_mentions(tx, rows, turns, wanted.speakers):
+            traits[row].names_speaker = True
+    if is_pooled or wanted.boosts or wanted.phrase is not None or change_order.is_merged(tx):
+        _read_revisions(tx, sorted({*rows, *traits, *dict(candidates.whole_query)}), traits)
+    return structs.replace(candidates, traits=dict(traits))
+
+
+def has_turns(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
+    if numbers is None:
+        return tx.execute("SELECT 1 FROM turn_window LIMIT 1").fetchone() is not None
+    sql = "SELECT 1 FROM revision WHERE project_id = ? AND thread IS NOT NULL AND retired_at IS NULL LIMIT 1"
+    return any(tx.execute(sql, (number,)).fetchone() is not None for number in numbers)
+
+
+def _find_episodes(tx: Tx, rows: list[int]) -> list[int]:
+    episodes: Any = tx.execute(f"SELECT r.id {_AMONG} WHERE {_IS_EPISODE}", (json.dumps(rows),))
+    return [row for (row,) in episodes]
+
+
+def _read_revisions(tx: Tx, rows: list[int], traits: defaultdict[int, CandidateTraits]) -> None:
+    revisions: Any = tx.execute(
+        f"SELECT r.id, r.fact_id, r.rev, r.type, r.valid_from, {FIRST_RECORDED}, {lookup.STANDING} {_AMONG}",
+        (json.dumps(rows),),
+    )
+    for row, fact_id, rev, kind, valid_from, recorded_at, standing in revisions:
+        own = traits[row]
+        own.fact_id = fact_id
+        own.rev = rev
+        own.is_decision = kind == "decision"
+        own.valid_from = valid_from
+        own.known_since = min(valid_from, recorded_at)
+        if standing is not None:
+            own.consensus = min(2.0, max(0.0, tally.parse_tally(standing)[2]))
+
+
+def _find_unembedded(tx: Tx, lists: Mapping[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
+    """Map each result that has no embedding yet to the vector lists that it is missing from."""
+    if "vector" not in lists or "text" not in lists:
+        return {}
+    row_ids = {row_id for ranked in lists.values() for row_id, _ in ranked}
+    rows: list[Any] = tx.execute(
+        "SELECT p.revision_id, p.task FROM json_each(?) AS j CROSS JOIN pending AS p ON p.revision_id = j.value"
+        " AND p.task IN (?, ?)",
+        (json.dumps(list(row_ids)), PASSAGE, WINDOW),
+    ).fetchall()
+    placed = {name: {row_id for row_id, _ in lists.get(name, ())} for name in VECTOR_LISTS}
+    unjudged: dict[int, frozenset[ListName]] = {}
+    for row_id, task in rows:
+        # A fact without a window is represented in the window list by its passages.
+        names = {name for name in VECTOR_LISTS if name in lists and (task == PASSAGE or name == "vector-window")}
+        missing = {name for name in names if row_id not in placed[name]}
+        unjudged[row_id] = unjudged.get(row_id, frozenset()) | missing
+    return unjudged

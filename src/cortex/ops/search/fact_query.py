@@ -1,0 +1,83 @@
+"""The query that search and recall have in common. Its filters are built once, for all sources."""
+
+from dataclasses import dataclass
+from typing import Annotated, Any, TypeVar
+
+from msgspec import Meta, Struct, structs
+
+from cortex.base import limits
+from cortex.memory import captured, lookup
+from cortex.memory.search import search, session_questions
+from cortex.memory.search.time_phrases import TimePhrase, find_time_phrase
+from cortex.memory.time_view import TimeView
+from cortex.ops import fields, spelling
+from cortex.ops.context import Context
+from cortex.ops.operation import Request
+from cortex.ops.sources import Sources, open_sources
+
+R = TypeVar("R", bound=Struct)
+
+SearchWords = Annotated[str, Meta(description="What to look for, in plain words.", min_length=1)]
+
+
+Mode = Annotated[
+    search.Mode,
+    Meta(description="hybrid: full-text and semantic; text or semantic: only that; deep: hybrid, reranked, slower."),
+]
+
+
+class FactQuery(Request[R], frozen=True, kw_only=True):
+    """The words and filters of a read. A new filter needs a field here and a line in `open_query`, and nothing else."""
+
+    query: SearchWords
+    project: fields.Project | None = None
+    all_projects: fields.AllProjects = False
+    types: fields.Types = []
+    tags: fields.HasTags = []
+    as_of: fields.AsOf | None = None
+    known_at: fields.KnownAt | None = None
+    since: fields.Since | None = None
+    until: fields.Until | None = None
+    mode: Mode = "hybrid"
+
+    def check(self) -> None:
+        """Raise TooLarge for an overlong query, and Invalid for an empty time range."""
+        fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
+        fields.check_range(self.since, self.until)
+
+
+@dataclass(frozen=True)
+class OpenQuery:
+    """A query, the sources that the caller may read, and the filters and time phrase that apply to all of them."""
+
+    request: FactQuery[Any]
+    sources: Sources
+    filters: lookup.Filters
+    phrase: TimePhrase | None
+
+    def make_view(self, now: str) -> TimeView:
+        return fields.view(self.request.as_of, self.request.known_at, now)
+
+
+def get_query_fields(request: Struct) -> dict[str, Any]:
+    """Return the fields of a request that a FactQuery has too."""
+    return {name: getattr(request, name) for name in FactQuery.__struct_fields__ if hasattr(request, name)}
+
+
+async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: bool = False) -> OpenQuery:
+    sources = await open_sources(ctx)
+    types = request.types
+    if types and sources.contexts[-1].settings.is_private_file:
+        # The private database's spellings stay out of the request, which may go to a server.
+        types = (await spelling.respell_filters(sources.contexts[-1], request)).types
+    names = fields.search_projects(ctx, request.project, every=request.all_projects)
+    filters = fields.filters(ctx, names, types, request.tags).without_false(request.known_at)
+    filters = filters.with_dates(request.since, request.until)
+    if not for_briefing:
+        filters = session_questions.exclude_sessions(filters)
+    elif ctx.caller.face == "mcp" and (own_tag := captured.find_own_tag(ctx.caller.actor)) not in request.tags:
+        filters = structs.replace(filters, without_tag=own_tag)  # The caller's client loads these notes itself.
+    now = ctx.now()
+    # "Yesterday" is relative to the request's `as_of` or `known_at`.
+    phrase = find_time_phrase(request.query, request.as_of or min(request.known_at or now, now))
+    return OpenQuery(request, sources, filters, phrase)
