@@ -14,7 +14,7 @@ from tests.repositories import Repository
 import cortex
 from cortex.client.client import Client
 from cortex.integrations.hooks import background, command
-from cortex.repository import steps
+from cortex.repository import branch, steps
 
 DEPLOY = "Deploy with scripts/deploy.sh after the tests"
 MARK = "gone from the repository: scripts/deploy.sh"
@@ -80,6 +80,7 @@ def test_every_read_marks_until_the_path_returns(shop, memory, private):
     assert [MARK] == memory.show(fact.id).caveats
     assert [fact.id] == [one.id for one in memory.list_facts(stale=True)]
     assert MARK in list_stale(memory)[0].why
+    assert MARK in str(memory.audit())
 
     commit(shop, SCRIPT, 2023)
 
@@ -97,7 +98,7 @@ def test_command_line_names_what_is_gone(shop, memory):
 
 def test_only_names_that_existed_and_are_gone_count(shop, memory):
     paths = ["lib/old/a.py", "src/cart.py", "src/pay.py", "a/util.py", "Dockerfile", "app/[id]/page.tsx", "My Notes.md"]
-    paths += ["local.env", "dist/app.js"]
+    paths += ["local.env", "dist/app.js", "ui/PriceTag.tsx", "ui/NavBar.jsx"]
     before = {
         "Makefile": "lint clean:\n\ttrue\ntest-db:\ndocs:\n",
         "justfile": "seed n='1':\n  true\n",
@@ -113,6 +114,7 @@ def test_only_names_that_existed_and_are_gone_count(shop, memory):
         "package.json": package(),
         "web/package.json": package("dev"),
         "core/cart.py": "",
+        "ui/NavBar/index.tsx": "",
         ".gitignore": "*.env\ndist/\n",
     }
     expected = {
@@ -126,6 +128,9 @@ def test_only_names_that_existed_and_are_gone_count(shop, memory):
         "The Dockerfile pins Python": "Dockerfile",
         "Orders render in app/[id]/page.tsx": '"app/[id]/page.tsx"',
         "Read `My Notes.md` first": '"My Notes.md"',
+        "Prices use `PriceTag`": "PriceTag",
+        "Import @/ui/PriceTag": "@/ui/PriceTag",
+        "`NavBar` comes from ui/NavBar": None,
         "Run make lint first": '"make lint"',
         "Fill it with `just seed 3`": '"just seed"',
         "CI calls npm run e2e:ci.": '"npm run e2e:ci"',
@@ -191,6 +196,32 @@ def test_local_and_remote_default_branch_both_count(shop, monkeypatch, state):
         assert [MARK] == search_marks(memory)
 
 
+def test_partial_clone_is_checked_without_fetching(shop, monkeypatch):
+    shop.git("config", "uploadpack.allowFilter", "true")
+    commit(shop, {"Makefile": "old:\n"})
+    commit(shop, {**DELETION, "Makefile": "new:\n"})
+    mine = clone(shop, monkeypatch, "--filter=blob:none")
+    objects = mine.git("count-objects", "-v")
+    with cortex.open() as memory:
+        store(memory)
+
+        assert [MARK] == search_marks(memory)
+    assert objects == mine.git("count-objects", "-v")
+
+
+def test_git_dates_team_facts(shop, memory, monkeypatch):
+    shop.run_cli("share", store(memory).id)
+    commit(shop, {}, 2021)
+    commit(shop, DELETION)
+    clone(shop, monkeypatch).run_cli("share", "--follow")
+    with cortex.open() as teammate:
+        assert [MARK] == search_marks(teammate)
+
+        assert teammate.review_decide([list_stale(teammate)[0].id], "confirm").ok
+
+        assert [] == search_marks(teammate)
+
+
 def test_a_deletion_counts_from_the_pull(shop, monkeypatch):
     mine = clone(shop, monkeypatch)
     commit(shop, DELETION)
@@ -234,6 +265,15 @@ def test_review_keeps_corrects_and_retracts(shop, request, remote, private):
             assert [] == list_stale(memory)
             assert MARK not in memory.recall().text
             memory.review_undo(decisions=[outcome.undo])
+
+
+def test_lines_older_than_the_examined_commits_count(shop, memory, monkeypatch):
+    monkeypatch.setattr(branch, "COMMITS_MAX", 2)
+    for files in ({"AGENTS.md": NOTES}, {}, DELETION):
+        commit(shop, files)
+    memory.import_files(["AGENTS.md"])
+
+    assert [MARK] == search_marks(memory)
 
 
 def test_private_names_never_reach_the_server(shop, shared_node):
@@ -285,8 +325,7 @@ def test_hooks_leave_git_to_a_background_process(shop, memory, event):
         assert 1 == start.call_count
 
 
-def test_damaged_cache_is_rebuilt(shop, memory, monkeypatch):
-    monkeypatch.setattr(steps, "LOCATE_SECONDS", -1)
+def test_damaged_cache_is_rebuilt(shop, memory):
     store(memory)
     commit(shop, DELETION)
     search_marks(memory)
@@ -294,7 +333,7 @@ def test_damaged_cache_is_rebuilt(shop, memory, monkeypatch):
         assert b"after the tests" not in path.read_bytes()
         path.write_bytes(path.read_bytes()[:-9])
 
-    assert [MARK] == search_marks(memory)
+    assert MARK in shop.run_cli("search", "deploy").stdout
 
 
 def test_read_says_when_git_fails(shop, memory):

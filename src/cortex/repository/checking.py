@@ -13,6 +13,8 @@ from cortex.repository.removals import NameHistory, Removals
 from cortex.settings import Settings, known_folders
 from cortex.settings.project_detection import USER, Checkout
 
+_REMEMBERED_MAX = 50_000
+
 
 class Clone:
     """A project's repository on this machine, with its cached removals."""
@@ -22,32 +24,50 @@ class Clone:
         self.git_dir = git_dir
         self.cache = removals.locate_cache(settings, git_dir)
         self.removals = removals.read_removals(self.cache)
+        # The gone names by `_hash_fact`, for a process that shows the same facts again.
+        self._results: dict[int, list[str]] = {}
+
+    def has_checked(self, fact: Fact) -> bool:
+        return _hash_fact(self.removals, fact) in self._results
 
     def check_facts(self, facts: Iterable[Fact]) -> tuple[dict[str, list[str]], set[str]]:
         """Return the gone names by fact id, and the documents that git must date before the result is complete."""
         table = self.removals
-        names: dict[str, list[str]] = {}
-        undated: set[str] = set()
+        by_fact = {}
+        undated = set()
+        if len(self._results) > _REMEMBERED_MAX:
+            self._results.clear()
         for fact in facts:
-            document = find_document(fact)
-            key = removals.hash_document(document)
-            text = fact.content.replace(f"{self.root.as_posix()}/", "./")
-            for mention, matches in find_removed(table, text, document):
-                is_evident = _was_written_during(fact, matches)
-                if is_evident or mention.name in table.documents.get(key, ()):
-                    names.setdefault(fact.id, []).append(mention.text)
-                if document and not is_evident and key not in table.dated:
-                    undated.add(document)
-            if unconfirmed := gone.drop_kept(fact, names.pop(fact.id, [])):
-                names[fact.id] = unconfirmed
-        return names, undated
+            key = _hash_fact(table, fact)
+            if (names := self._results.get(key)) is None:
+                names, is_final = self._check_fact(table, fact)
+                if is_final:
+                    self._results[key] = names
+                else:
+                    undated.add(find_document(fact))
+            if names and (unconfirmed := gone.drop_kept(fact, names)):
+                by_fact[fact.id] = unconfirmed
+        return by_fact, undated
+
+    def _check_fact(self, table: Removals, fact: Fact) -> tuple[list[str], bool]:
+        """Return a fact's gone names, and False if they depend on a document that is not dated yet."""
+        document = find_document(fact)
+        key = removals.hash_document(document)
+        removed = list(find_removed(table, fact.content.replace(f"{self.root.as_posix()}/", "./"), document))
+        periods = _list_writing_times(fact, is_tracked=key in table.documents)
+        names = []
+        for mention, matches in removed:
+            has_existed = any(match.existed_during(*period) for match in matches for period in periods)
+            if has_existed or mention.name in table.documents.get(key, ()):
+                names.append(mention.text)
+        return names, not (removed and document) or key in table.dated
 
 
 def find_removed(table: Removals, text: str, document: str) -> Iterator[tuple[Mention, list[NameHistory]]]:
     """Yield the mentions in a text of which every possible meaning is gone, with those meanings."""
     if not table.table:
         return
-    for mention in find_mentions(text):
+    for mention in find_mentions(text, table.clues):
         matches = table.list_matches(mention, posixpath.dirname(document), text)
         if matches and all(match.is_gone for match in matches) and not reports_removal(mention):
             yield mention, matches
@@ -66,13 +86,9 @@ def is_checkable(fact: Fact) -> bool:
 def find_document(fact: Fact) -> str:
     """Return the path in the repository of the file that a fact was read from, or ""."""
     source = fact.source or ""
-    path = source.rpartition("#")[0]
-    if source.startswith(".cortex/team/"):
-        path = source.replace("%23", "#")
-    elif not (fact.key or "").startswith(f"{path}#"):
-        return ""
+    path = source.rpartition("#")[0] or source.rstrip("0123456789").removesuffix(":")
     is_inside = {"", "..", "~"}.isdisjoint(path.split("/")) and ":" not in path and "\\" not in path
-    return path if is_inside and path.isprintable() else ""
+    return path if is_inside and "." in path and path.isprintable() else ""
 
 
 def find_clone(settings: Settings, project: str, folder: Path | None, own_project: str) -> Clone | None:
@@ -94,8 +110,16 @@ def _list_checkouts(settings: Settings, project: str, folder: Path | None, own_p
         yield here
 
 
-def _was_written_during(fact: Fact, matches: list[NameHistory]) -> bool:
-    first, last = sorted(times.to_micros(time) / 1e6 for time in (fact.valid_from, fact.recorded_at))
-    # A revised fact may have got its text at any time in between.
-    periods = [(first, last)] if fact.revision > 1 else [(first, first), (last, last)]
-    return any(match.existed_during(*period) for match in matches for period in periods)
+def _hash_fact(table: Removals, fact: Fact) -> int:
+    return hash((table.table, *table.tips, fact.id, fact.recorded_at, fact.content))
+
+
+def _list_writing_times(fact: Fact, *, is_tracked: bool) -> list[tuple[float, float]]:
+    """Return the periods in which a fact may have got its text. For a tracked document, git knows the earlier ones."""
+    valid = times.to_micros(fact.valid_from) / 1e6
+    recorded = times.to_micros(fact.recorded_at) / 1e6
+    if fact.revision == 1:
+        return [(valid, valid), (recorded, recorded)]
+    if is_tracked and "#" in (fact.key or ""):
+        return [(recorded, recorded)]
+    return [(min(valid, recorded), recorded)]

@@ -1,33 +1,37 @@
 """Dates the lines of a tracked document by its history, because the time of its import says nothing about them."""
 
+import os
 import posixpath
 from collections.abc import Iterator
 
+from cortex.repository import branch
 from cortex.repository.history import HistoryReader
 from cortex.repository.mentions import find_mentions
 from cortex.repository.removals import Removals
 
-DOCUMENT_COMMITS_MAX = 1_000
 # An edited line keeps its date if it has this share of its words in common with the line that it replaces.
 _SAME_LINE_SHARE = 0.5
 _LOG_OPTIONS = (
     "--first-parent", "-m", "--follow", "--root", "--patch", "--unified=0", "--format=%x00%H %ct", "--no-color",
-    "--no-ext-diff", "--no-textconv", "--no-show-signature", f"-{DOCUMENT_COMMITS_MAX}",
+    "--no-ext-diff", "--no-textconv", "--no-show-signature",
 )  # fmt: skip
 
 
-def list_outlived(reader: HistoryReader, removals: Removals, path: str) -> list[str]:
-    """Return the removed names that a document mentioned while they existed, as `Mention.name`.
+def list_outlived(reader: HistoryReader, removals: Removals, path: str) -> list[str] | None:
+    """Return the removed names that a document mentioned while they existed, or None if git does not track it.
 
     If the document has dropped a name since, its last version with the name counts. A fact may be from that version.
     """
+    edits = list(_list_edits(reader, removals.tips[-1], path))
+    if not edits:
+        return None
     folder = posixpath.dirname(path)
     # For each name, the lines that mention it, and whether it existed when they were written.
     lines: dict[str, dict[str, bool]] = {}
     outlived: dict[str, bool] = {}
-    for seconds, removed, added in _list_edits(reader, removals.tips[-1], path):
+    for seconds, removed, added in edits:
         for line in added:
-            for mention in find_mentions(line):
+            for mention in find_mentions(line, removals.clues):
                 matches = [match for match in removals.list_matches(mention, folder, line) if match.is_gone]
                 if not matches:
                     continue
@@ -44,6 +48,12 @@ def list_outlived(reader: HistoryReader, removals: Removals, path: str) -> list[
 
 def _list_edits(reader: HistoryReader, tip: str, path: str) -> Iterator[tuple[float, set[str], set[str]]]:
     """Yield the time and the removed and added lines of each commit that changed a file, oldest first."""
+    if len(reader.arrivals) >= branch.COMMITS_MAX:  # Older lines get the date of the oldest commit that is examined.
+        oldest = next(iter(reader.arrivals))
+        tip = f"{oldest}..{tip}"
+        if entry := reader.git.run("--literal-pathspecs", "ls-tree", oldest, "--", path):
+            text = os.fsdecode(reader.read_blob(entry.split()[2]) or b"")
+            yield reader.arrivals[oldest], set(), set(text.split("\n"))
     log = reader.git.run("--literal-pathspecs", "log", *_LOG_OPTIONS, tip, "--", path)
     for entry in reversed(f"\n{log}".split("\n\0")[1:]):
         lines = entry.partition("\n@@")[2].split("\n")

@@ -7,19 +7,22 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from fnmatch import fnmatchcase
+from functools import cached_property
 from pathlib import Path
 
 from msgspec import Struct
 
 from cortex.code.trees.git import Git
+from cortex.code.trees.git_layout import is_partial_clone
 from cortex.errors import TimedOut, TooLarge
 from cortex.memory.team import TEAM_FOLDER
 from cortex.repository import branch, scripts
-from cortex.repository.removals import NEVER, Lifetime, NameHistory
+from cortex.repository.removals import ANY_EXTENSION, NEVER, Lifetime, NameHistory
 
 # The table keeps this many removed names. If there are more, the deepest paths are left out.
 REMOVED_MAX = 20_000
 _BATCH_COMMITS = 200
+_MODULE_EXTENSIONS = (".js", ".jsx", ".ts", ".tsx", ".vue", ".svelte")
 
 
 class CommitChanges(Struct, array_like=True):
@@ -62,13 +65,9 @@ class HistoryReader:
         gone = {name for name, periods in lifetimes.items() if periods[-1][1] != NEVER}
         rules = tree | self._list_tree(tips[1]) if unpushed else tree
         for name in _select_covered(gone, present) | self._select_ignored(gone, folders, rules):
-            for kept in (name, *_list_parents(name)) if name in folders else (name,):
-                _keep_alive(lifetimes[kept])
-                gone.discard(kept)
-        listed = set(sorted(gone, key=lambda name: (name.count("/"), name))[:REMOVED_MAX])
-        endings = {name.rpartition("/")[2] for name in listed}
-        listed.update(name for name in lifetimes.keys() - gone if name.rpartition("/")[2] in endings)
-        return [NameHistory(name, lifetimes[name]) for name in sorted(listed)]
+            _keep_alive(lifetimes[name])
+        _add_modules(lifetimes)
+        return _select_listed(lifetimes)
 
     def check_deadline(self) -> None:
         if time.monotonic() > self._deadline:
@@ -110,14 +109,24 @@ class HistoryReader:
         if scripts.find_kind(path) is None:
             return set()
         if (path, blob) not in self._scripts:
-            self._scripts[path, blob] = scripts.list_scripts(path, self._read_blob(blob))
+            self._scripts[path, blob] = scripts.list_scripts(path, self.read_blob(blob))
         return self._scripts[path, blob]
 
-    def _read_blob(self, blob: str) -> bytes | None:
+    def read_blob(self, blob: str) -> bytes | None:
         """Return None for a blob that is too large, or that a partial clone has not downloaded."""
-        with suppress(TooLarge):
-            return self.git.read_blob(blob)
+        if self._downloaded is None or blob in self._downloaded:
+            with suppress(TooLarge):
+                return self.git.read_blob(blob)
         return None
+
+    @cached_property
+    def _downloaded(self) -> set[str] | None:
+        """The objects of a partial clone. Asking for any other would end git's process each time."""
+        if not is_partial_clone(self.git.folders.common):
+            return None
+        return set(
+            self.git.run("cat-file", "--batch-all-objects", "--unordered", "--batch-check=%(objectname)").split()
+        )
 
     def _select_ignored(self, names: set[str], folders: set[str], tree: Mapping[str, str]) -> set[str]:
         """Return the paths that the branch ignores. They are generated or local now, and probably still exist.
@@ -132,7 +141,7 @@ class HistoryReader:
                 if path.rpartition("/")[2] == ".gitignore":
                     with suppress(OSError):  # this file system may not allow the name
                         Path(scratch, path).parent.mkdir(parents=True, exist_ok=True)
-                        Path(scratch, path).write_bytes(self._read_blob(blob) or b"")
+                        Path(scratch, path).write_bytes(self.read_blob(blob) or b"")
             place = ("-C", scratch, f"--git-dir={self.git.folders.common}", "--work-tree=.")
             output = self.git.run(*place, "check-ignore", "--no-index", "--stdin", "-z", stdin=os.fsencode(paths))
         return names & {path.removeprefix("./").rstrip("/") for path in output.split("\0")}
@@ -173,6 +182,24 @@ def _add_folders(lifetimes: dict[str, list[Lifetime]]) -> set[str]:
             folders[folder] = min(start, periods[0][0]), max(end, periods[-1][1])
     lifetimes.update((folder, [period]) for folder, period in folders.items())
     return set(folders)
+
+
+def _add_modules(lifetimes: dict[str, list[Lifetime]]) -> None:
+    for name in [name for name in lifetimes if name.endswith(_MODULE_EXTENSIONS)]:
+        periods = lifetimes.setdefault(name.rpartition(".")[0] + ANY_EXTENSION, [])
+        periods += lifetimes[name]
+        periods.sort(key=lambda period: period[1])
+
+
+def _select_listed(lifetimes: dict[str, list[Lifetime]]) -> list[NameHistory]:
+    def cut_ending(name: str) -> str:
+        return name.rpartition("/")[2].removesuffix(ANY_EXTENSION)
+
+    gone = {name for name, periods in lifetimes.items() if periods[-1][1] != NEVER}
+    listed = set(sorted(gone, key=lambda name: (name.count("/"), name))[:REMOVED_MAX])
+    endings = set(map(cut_ending, listed))
+    listed.update(name for name in lifetimes.keys() - gone if cut_ending(name) in endings)
+    return [NameHistory(name, lifetimes[name]) for name in sorted(listed)]
 
 
 def _list_parents(name: str) -> Iterator[str]:

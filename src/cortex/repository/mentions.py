@@ -20,8 +20,9 @@ _OPTIONS_WITH_VALUE = frozenset(
 _BUILT_IN = frozenset(("add", "audit", "dlx", "exec", "init", "install", "link", "pack", "publish", "update"))
 _NPM_SHORTCUTS = ("test", "start", "stop", "restart")
 
+_SEPARATORS = bytes(byte if bytes([byte]).isalnum() or byte in b"._-" else 32 for byte in range(256))
 _COMMAND = compile_lazily(r"(?<![\w./-])(make|just|p?npm|yarn|bun)(?=((?: [\w@:./=*'\"-]+){1,8}))", re.ASCII)
-_WORD = compile_lazily(r"\w++://\S+|(?:[\w@~$+./\\*-]|(?<=/)[(\[]+[\w.-]+[)\]]+)+")
+_WORD = compile_lazily(r"\w++://\S+|(?:[\w@~$+./\\*-]|(?<=/)[(\[]+[\w.-]+[)\]]+|\[\w+\](?=/))+")
 _SPAN_WITH_SPACE = compile_lazily(r"[`\"]([\w./-]+(?: [\w./-]+){1,4}\.\w+)[`\"]")
 # Languages such as Japanese and Korean put no space between a name and the next word.
 _ASCII_WORD = compile_lazily(r"[!-~]+")
@@ -54,12 +55,20 @@ def name_script(kind: str, script: str) -> str:
     return f"{kind}:{script.replace('/', ':')}"
 
 
-def find_mentions(text: str) -> Iterator[Mention]:
-    if not may_have_mentions(text):
-        return
+def make_clue(name: str) -> bytes:
+    """Return the last ASCII word of a name, or nothing if it has none. Every mention of the name contains it."""
+    return b"".join(_split_ascii(name.rpartition("/")[2])[-1:])
+
+
+def find_mentions(text: str, clues: frozenset[bytes]) -> Iterator[Mention]:
+    """Yield the mentions on the lines that have one of the `clues`. Most texts then need no regular expression."""
     for line in text[:SEARCHED_CHARS_MAX].splitlines():
-        yield from _find_paths(line)
-        if any(f"{program} " in line for program in _RUNNERS):
+        if not may_have_mentions(line):
+            continue
+        words = [word for word in line.split() if "file" in word or not word.rstrip(".,:").isalpha()]
+        if not clues.isdisjoint(_split_ascii(" ".join(words))) or (b"" in clues and not line.isascii()):
+            yield from _find_paths(line)
+        if any(map(line.__contains__, _RUNNERS)) and not clues.isdisjoint(_split_ascii(line)):
             yield from _find_scripts(line)
 
 
@@ -70,16 +79,23 @@ def reports_removal(mention: Mention) -> bool:
     return bool(_REMOVED_BEFORE().search(before) or _REMOVED_AFTER().match(mention.line[end : end + _CONTEXT_CHARS]))
 
 
+def _split_ascii(text: str) -> list[bytes]:
+    return f"{text} ".encode(errors="replace").translate(_SEPARATORS).replace(b". ", b" ").split()
+
+
 def _find_paths(line: str) -> Iterator[Mention]:
     for word, start in _list_words(line):
         text = word.rstrip(".*").lstrip("*")
-        name = text.replace("\\", "/").removeprefix("@").replace("*", "\0")
+        name = text.replace("\\", "/").removeprefix("@/").removeprefix("@").replace("*", "\0")
         if "\0" in name or word.endswith("-*"):  # A pattern names the folder before its first wildcard.
             name = name[: name.partition("\0")[0].rfind("/") + 1]
             text = text[: len(name)]
         is_path = "/" in name or "." in name or (name.endswith("file") and name != "file")
         is_code = line[start - 1 : start] == "`" == line[start + len(word) : start + len(word) + 1]
-        if (is_path or (is_code and "-" in name)) and name.strip("./") and len(text) <= NAME_CHARS_MAX:
+        is_compound = "-" in name or (name[:1].isupper() and not name.istitle() and not name.isupper())
+        if line.endswith("](", 0, start) and "/" not in name:  # a link's target is exact
+            name = f"./{name}"
+        if (is_path or (is_code and is_compound)) and name.strip("./") and len(text) <= NAME_CHARS_MAX:
             yield Mention(text, name, line, start + word.find(text))
 
 
@@ -88,7 +104,7 @@ def _list_words(line: str) -> Iterator[tuple[str, int]]:
         yield from ((span[1], span.start(1)) for span in _SPAN_WITH_SPACE().finditer(line))
     for match in _WORD().finditer(line):
         word = match[0]
-        if "://" in word or (word.isalnum() and not word.endswith("file")):
+        if "://" in word or (word.isalnum() and word.islower() and not word.endswith("file")):
             continue
         yield word, match.start()
         if not word.isascii():

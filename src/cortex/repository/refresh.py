@@ -37,8 +37,7 @@ def refresh_removals(known: Removals, git_dir: Path, cache: Path, paths: Iterabl
             for path in paths:
                 if result.table and removals.hash_document(path) not in result.dated:
                     reader.check_deadline()
-                    result.documents[removals.hash_document(path)] = _date_document(reader, result, path)
-                    result.dated.add(removals.hash_document(path))
+                    _date_document(reader, result, path)
         except CortexError as error:
             result.problem = error.message
         except OSError as error:
@@ -55,18 +54,23 @@ def _read_table(reader: HistoryReader, commits_cache: Path) -> Removals:
     if data := removals.read_cache(commits_cache):
         reader.changes = msgspec.msgpack.decode(data, type=dict[str, CommitChanges])
     try:
-        return Removals(stamps=stamps, tips=tips, table=removals.encode_table(reader.list_names(tips, refs)))
+        return msgspec.structs.replace(removals.build_removals(reader.list_names(tips, refs)), stamps=stamps, tips=tips)
     finally:
         _write_cache(commits_cache, reader.changes)
 
 
-def _date_document(reader: HistoryReader, table: Removals, path: str) -> list[str]:
+def _date_document(reader: HistoryReader, table: Removals, path: str) -> None:
     try:
-        return documents.list_outlived(reader, table, path)
+        outlived = documents.list_outlived(reader, table, path)
     except Unavailable:
-        if is_partial_clone(reader.git.folders.common):  # It lacks earlier versions, so the import's time counts.
-            return []
-        raise
+        if not is_partial_clone(reader.git.folders.common):
+            raise
+        outlived = None  # The clone lacks the earlier versions, so the time of the import counts.
+    key = removals.hash_document(path)
+    table.dated.add(key)
+    table.documents.pop(key, None)
+    if outlived is not None:
+        table.documents[key] = outlived
 
 
 def _write_cache(path: Path, value: object) -> None:

@@ -12,15 +12,17 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base.system import files
-from cortex.repository.mentions import Mention
+from cortex.repository.mentions import Mention, make_clue
 from cortex.settings import Settings
 
-FORMAT = 1
+FORMAT = 2
 CACHE_BYTES_MAX = 64 << 20
 # A fact about a new file is usually stored before that file is committed and merged.
 UNMERGED_SECONDS = 3 * 86_400
 # The end of the lifetime of a name that still exists.
 NEVER = 1e12
+# A module is also listed with this in place of its extension.
+ANY_EXTENSION = ".*"
 
 Lifetime: TypeAlias = tuple[float, float]
 
@@ -40,7 +42,7 @@ class NameHistory(NamedTuple):
 
 
 class Removals(Struct, kw_only=True):
-    """The removed names of one repository. All of it is derived from git, and none of it from a fact."""
+    """The removed names of one repository. They come from git, never from a fact's text."""
 
     # Maps git's files that determine the default branch to their `stamp_path`.
     stamps: dict[bytes, str] = {}
@@ -48,6 +50,8 @@ class Removals(Struct, kw_only=True):
     # One line for each removed name, and for each existing name with the same last part. Searching these bytes is much
     # faster than decoding a dict.
     table: bytes = b""
+    # The `make_clue` of each removed name.
+    clues: frozenset[bytes] = frozenset()
     # By `hash_document`, the removed names that a document mentioned while they existed.
     documents: dict[int, list[str]] = {}
     # The documents whose entries are from the current `tips`.
@@ -65,7 +69,11 @@ class Removals(Struct, kw_only=True):
         """
         if mention.is_script:
             return _narrow_scripts(list(self._find(mention.name)), folder, (mention.line, text))
-        return self._resolve_path(mention.name, folder)
+        matches = self._resolve_path(mention.name, folder)
+        # An import path or the name of a component leaves out the file's extension.
+        if "/" in mention.name.strip("/") or (mention.name.isalnum() and not mention.name.islower()):
+            matches += self._resolve_path(mention.name + ANY_EXTENSION, folder)
+        return matches
 
     def _resolve_path(self, name: str, folder: str) -> list[NameHistory]:
         relative = posixpath.normpath(posixpath.join(folder, name)).lstrip("/")
@@ -106,8 +114,9 @@ def _narrow_scripts(matches: list[NameHistory], folder: str, texts: Iterable[str
     return matches
 
 
-def encode_table(names: Iterable[NameHistory]) -> bytes:
-    return b"".join(b"/%b\t%b\n" % (name.path.encode(), msgspec.json.encode(name.lifetimes)) for name in names)
+def build_removals(names: list[NameHistory]) -> Removals:
+    table = b"".join(b"/%b\t%b\n" % (name.path.encode(), msgspec.json.encode(name.lifetimes)) for name in names)
+    return Removals(table=table, clues=frozenset(make_clue(name.path) for name in names if name.is_gone))
 
 
 def hash_document(path: str) -> int:

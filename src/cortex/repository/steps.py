@@ -59,7 +59,10 @@ class CheckedCall:
             by_project[fact.project].append(fact)
         result: dict[str, list[str]] = {}
         for project, own in by_project.items():
-            if clone := await self.open_clone(project):
+            clone = await self.open_clone(project)
+            if clone and all(map(clone.has_checked, own)):
+                result |= clone.check_facts(own)[0]
+            elif clone:
                 names, undated = await asyncio.to_thread(clone.check_facts, own)
                 if undated:
                     await self._refresh(clone, undated)
@@ -87,7 +90,9 @@ class CheckedCall:
         key = self.settings.db, self.settings.url, project, folder, self.caller.project
         expiry, clone = _clones.get(key, (0, None))
         if expiry < time.monotonic():
-            clone = checking.find_clone(self.settings, project, folder, self.caller.project)
+            found = checking.find_clone(self.settings, project, folder, self.caller.project)
+            if not (clone and found and clone.git_dir == found.git_dir and clone.removals.is_current()):
+                clone = found
             if len(_clones) >= _CLONES_MAX:
                 _clones.clear()
             _clones[key] = time.monotonic() + LOCATE_SECONDS, clone

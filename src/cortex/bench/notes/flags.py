@@ -35,7 +35,7 @@ def flag_notes(clone: Path, notes: Sequence[Note]) -> Iterator[tuple[Note, list[
     with closing(_open_git(clone)) as git:
         reader = HistoryReader(git, {})
         for revision, last_seen in by_revision.items():
-            table = removals.Removals(table=removals.encode_table(reader.list_names([revision], [])))
+            table = removals.build_removals(reader.list_names([revision], []))
             for note in last_seen:
                 if names := _list_gone(table, note, reader.arrivals.get(note.commit, note.time)):
                     yield note, names

@@ -11,10 +11,11 @@ from cortex.integrations.hooks import save_queue
 from cortex.memory.anchors import gone
 from cortex.memory.prompts.selection import HookFacts
 from cortex.repository import checking, removals
-from cortex.settings import Settings
+from cortex.settings import Settings, get_default_project
 
 # An update may take this long. If it fails, hooks start no other until then.
 UPDATE_SECONDS = 300
+_PREPARING_SECONDS = 5
 _DOCUMENTS_MAX = 50
 
 
@@ -42,6 +43,16 @@ def _start_update(clone: checking.Clone, documents: list[str]) -> None:
     marker.touch(0o600)
     paths = str(clone.git_dir), str(clone.cache.absolute()), *(f"./{document}" for document in documents)
     background.start_command(marker.parent, "hook", "--waiting", save_queue.REPOSITORY, *paths)
+
+
+def prepare_next_session(config: Settings, folder: Path) -> None:
+    """Update a cache that is in use, so that the next briefing knows what this session's commits removed."""
+    from cortex.repository.refresh import refresh_removals  # only the process that saves sessions calls this
+
+    project = get_default_project(config, folder)
+    clone = checking.find_clone(config, project, folder, project)
+    if clone and clone.removals.stamps and not clone.removals.is_current():
+        refresh_removals(clone.removals, clone.git_dir, clone.cache, (), _PREPARING_SECONDS)
 
 
 def update_cache(git_dir: str, cache_path: str, *documents: str) -> None:

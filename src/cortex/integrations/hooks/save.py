@@ -17,6 +17,7 @@ from cortex.integrations import clients
 from cortex.integrations.hooks import (
     activity,
     error_log,
+    gone_names,
     hub_sync,
     save_private,
     save_queue,
@@ -109,6 +110,7 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
         await save_private.save_folders(config, entry)
     else:
         await _save_session(home, config, entry)
+        await asyncio.to_thread(gone_names.prepare_next_session, config, folder)
     return config
 
 
