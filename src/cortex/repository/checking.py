@@ -8,7 +8,7 @@ from cortex.base import times
 from cortex.memory.anchors import gone
 from cortex.memory.model import Fact
 from cortex.repository import may_have_mentions, removals
-from cortex.repository.mentions import Mention, find_mentions, reports_removal
+from cortex.repository.mentions import NameMention, find_mentions, reports_removal
 from cortex.repository.removals import NameHistory, Removals
 from cortex.settings import Settings, known_folders
 from cortex.settings.project_detection import USER, Checkout
@@ -63,7 +63,7 @@ class Clone:
         return names, not (removed and document) or key in table.dated
 
 
-def find_removed(table: Removals, text: str, document: str) -> Iterator[tuple[Mention, list[NameHistory]]]:
+def find_removed(table: Removals, text: str, document: str) -> Iterator[tuple[NameMention, list[NameHistory]]]:
     """Yield the mentions in a text of which every possible meaning is gone, with those meanings."""
     if not table.table:
         return

@@ -37,7 +37,7 @@ _REMOVED_AFTER = compile_lazily(
 )
 
 
-class Mention(NamedTuple):
+class NameMention(NamedTuple):
     """A possible path or script, with its `text` as written and the `line` that contains it.
 
     For a script, `name` is the result of `name_script`.
@@ -60,7 +60,7 @@ def make_clue(name: str) -> bytes:
     return b"".join(_split_ascii(name.rpartition("/")[2])[-1:])
 
 
-def find_mentions(text: str, clues: frozenset[bytes]) -> Iterator[Mention]:
+def find_mentions(text: str, clues: frozenset[bytes]) -> Iterator[NameMention]:
     """Yield the mentions on the lines that have one of the `clues`. Most texts then need no regular expression."""
     for line in text[:SEARCHED_CHARS_MAX].splitlines():
         if not may_have_mentions(line):
@@ -72,7 +72,7 @@ def find_mentions(text: str, clues: frozenset[bytes]) -> Iterator[Mention]:
             yield from _find_scripts(line)
 
 
-def reports_removal(mention: Mention) -> bool:
+def reports_removal(mention: NameMention) -> bool:
     """Check whether the words next to a name say that it is gone. Such a note is often stored before the commit."""
     end = mention.start + len(mention.text)
     before = mention.line[max(0, mention.start - _CONTEXT_CHARS) : mention.start]
@@ -83,7 +83,7 @@ def _split_ascii(text: str) -> list[bytes]:
     return f"{text} ".encode(errors="replace").translate(_SEPARATORS).replace(b". ", b" ").split()
 
 
-def _find_paths(line: str) -> Iterator[Mention]:
+def _find_paths(line: str) -> Iterator[NameMention]:
     for word, start in _list_words(line):
         text = word.rstrip(".*").lstrip("*")
         name = text.replace("\\", "/").removeprefix("@/").removeprefix("@").replace("*", "\0")
@@ -96,7 +96,7 @@ def _find_paths(line: str) -> Iterator[Mention]:
         if line.endswith("](", 0, start) and "/" not in name:  # a link's target is exact
             name = f"./{name}"
         if (is_path or (is_code and is_compound)) and name.strip("./") and len(text) <= NAME_CHARS_MAX:
-            yield Mention(text, name, line, start + word.find(text))
+            yield NameMention(text, name, line, start + word.find(text))
 
 
 def _list_words(line: str) -> Iterator[tuple[str, int]]:
@@ -111,7 +111,7 @@ def _list_words(line: str) -> Iterator[tuple[str, int]]:
             yield from ((part[0], match.start() + part.start()) for part in _ASCII_WORD().finditer(word))
 
 
-def _find_scripts(line: str) -> Iterator[Mention]:
+def _find_scripts(line: str) -> Iterator[NameMention]:
     for match in _COMMAND().finditer(line):
         program = match[1]
         before = line[: match.start()]
@@ -122,7 +122,7 @@ def _find_scripts(line: str) -> Iterator[Mention]:
             text = " ".join((program, *words[:position], script))
             is_prose = program in ("make", "just") and script.isalpha() and not is_code
             if (not is_prose or _is_introduced(before)) and len(text) <= NAME_CHARS_MAX:
-                yield Mention(text, name_script(_RUNNERS[program], script), line, match.start(), is_script=True)
+                yield NameMention(text, name_script(_RUNNERS[program], script), line, match.start(), is_script=True)
 
 
 def _is_introduced(before: str) -> bool:

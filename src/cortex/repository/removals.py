@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base.system import files
-from cortex.repository.mentions import Mention, make_clue
+from cortex.repository.mentions import NameMention, make_clue
 from cortex.settings import Settings
 
 FORMAT = 2
@@ -62,7 +62,7 @@ class Removals(Struct, kw_only=True):
     def is_current(self) -> bool:
         return bool(self.stamps) and all(stamp_path(path) == stamp for path, stamp in self.stamps.items())
 
-    def list_matches(self, mention: Mention, folder: str, text: str) -> list[NameHistory]:
+    def list_matches(self, mention: NameMention, folder: str, text: str) -> list[NameHistory]:
         """Return what a mention may refer to. The result is complete if any of it is gone.
 
         `text` contains the mention, and `folder` is the folder of its document.
