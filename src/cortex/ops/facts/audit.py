@@ -17,6 +17,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.sensitive import credentials
 from cortex.errors import Invalid, NotFound
 from cortex.importers import readers
+from cortex.memory.anchors import gone
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
 from cortex.memory.lookup import Filters
@@ -264,7 +265,7 @@ async def _audit_sample(request: AuditFacts, sample: AuditSample, reported: Coll
 
 def _list_findings(sample: AuditSample) -> list[AuditFinding]:
     """Run the rules. A finding about a fact's code replaces one about its age."""
-    outdated = sample.outdated
+    outdated = {fact_id: gone.describe_names(names) for fact_id, names in gone.FOUND.get().items()} | sample.outdated
     findings = [
         AuditFinding(kind="stale", why=outdated[each.id], about=(each,), may_go=(each,), all_go=False, by_code=True)
         for each in sample.statements
