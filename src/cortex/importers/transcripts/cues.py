@@ -13,7 +13,7 @@ _RULE_CUES = (
 _HINT_CUES = (
     "always|never|next time|prefer|time you|told you|asked you|you are not|you're not|re still|re supposed|you forgot"
     "|you keep|you should|why are|why d|we do|we only|we use|i use|i only|not right|not what|wrong|don't |dont |do not "
-    "|convention is|policy is|rule is|standard is|stop |no, |no. |no! |nope|actually"
+    "|convention is|policy is|rule is|standard is|stop |no, |no. |no! |nope|actually|agents.md|claude.md|gemini.md"
 )
 _LESSON_CUES = "cause|lesson|gotcha|caveat|takeaway|next time|turns out|turned out|problem was|bug was|issue was"
 

@@ -5,6 +5,9 @@ from typing import Any, NamedTuple
 
 # Claude Code records a prompt that starts with this text when the user interrupts it.
 INTERRUPTED = "[Request interrupted"
+# Claude Code names this model in answers that it writes itself. Its hook events have only the text of such an answer.
+_NO_MODEL = "<synthetic>"
+NO_RESPONSE = "No response requested."
 # If the user rejects a tool call and explains why, Claude Code puts the explanation into the tool's result.
 _REJECTED = "The user doesn't want to proceed with this tool use."
 _FEEDBACK = "To tell you how to proceed, the user said:"
@@ -43,6 +46,7 @@ def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
         if kind not in _SPEAKER_KINDS:
             return None
         aside = any(map(line.get, ("isSidechain", "isMeta", "isCompactSummary", "isApiErrorMessage")))
+        aside = aside or message.get("model") == _NO_MODEL
         return TranscriptMessage("user" if kind == "user" else "assistant", message.get("content"), aside=aside)
     if kind in _SPEAKER_KINDS:
         # Gemini CLI sets `displayContent` if it expanded file contents into the prompt.

@@ -20,9 +20,14 @@ _TAGS = (
     "system-reminder|task-notification|user-prompt-submit-hook|command-(?:name|message|args|contents)"
     "|local-command-(?:caveat|stdout|stderr)|bash-(?:input|stdout|stderr)|ide_(?:opened_file|selection|diagnostics)"
     "|environment_context|(?:user|skills|plugins|apps)_instructions|recommended_plugins|collaboration_mode|turn_aborted"
-    "|session_context|hook_context"
+    "|session_context|hook_context|system[_-]instruction"
 )
 _ADDED = compile_lazily(rf"<({_TAGS})>(?:(?!<\1>).)*?</\1>", re.DOTALL)
+# Clients that are not listed above also put their text in elements with compound names, on lines of their own.
+_WRAPPER = compile_lazily(
+    r"^<([a-z]{1,20}[_-][\w-]{1,40})(?: [^<>]{0,500})?>(?:(?!<\1).)*?</\1>", re.DOTALL | re.MULTILINE
+)
+_SLASH_COMMAND = compile_lazily(r"\A[/$][a-z][\w:-]*(?: +--?[\w-]+)*(?:\s+|\Z)")
 
 # Matches the tag with or without attributes, even if its closing `>` is missing. It does not match other elements or
 # placeholders that begin with the word, such as <private-key>, <private@example.org> or <private/config.h>.
@@ -53,6 +58,14 @@ def strip_client_text(prompt: str) -> str:
         command = _COMMAND().search(prompt)
         return f"{f'/{command[1]} ' if command else ''}{arguments[1].strip()}\n{typed}".strip()
     return typed
+
+
+def strip_wrappers(prompt: str) -> str:
+    """Return the part of a prompt that has its subject: no slash command, and nothing that a client may have added."""
+    typed = strip_client_text(prompt)
+    if "</" in typed:
+        typed = _WRAPPER().sub("", typed).strip()
+    return _SLASH_COMMAND().sub("", typed)
 
 
 def _list_tags(text: str) -> list[re.Match[str]]:

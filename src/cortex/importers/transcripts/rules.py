@@ -14,6 +14,8 @@ CANDIDATE_WORDS = range(3, 51)
 GAP = "\0"
 # A sentence in a reply repeats a rule if it contains this share of the rule's words.
 _ECHO_SHARE = 0.6
+# After this many lines that do not end like a sentence, a prompt may be pasted output.
+_OUTPUT_FRAGMENTS = 2
 
 # Matches the start of a clause, including filler words before an instruction.
 _FILLER = r"(?:(?:ok|okay|also|please|pls|just|now|no|yes|oh|btw|always|and|but|so),? )*"
@@ -130,6 +132,15 @@ _HINT = compile_lazily(
     rf"|{_CLAUSE}(?:use \S+(?: \S+)?,? (?:not|instead of|rather than) \S|(?:don'?t|do not) (?:run|commit|push|edit)\b)"
     r"|^(?:nope|wrong|actually)[,.!] .*\b(?:use|uses|using|should|instead)\b"
 )
+# Matches text that is meant for a client's instruction file: "add this to AGENTS.md", "update CLAUDE.md: …".
+_INSTRUCTION_FILE = r"[@`./]{0,3}(?:agents|claude|gemini)\.md`?"
+_FOR_INSTRUCTION_FILE = compile_lazily(
+    rf"(?i)\b(?:add|put|write|note|save|record|document|mention|update)\b"
+    rf".*\b(?:to|in|into) (?:\w+ )?{_INSTRUCTION_FILE}"
+    rf"|{_INSTRUCTION_FILE}(?::| that\b| to say\b| with\b| so\b)"
+)
+# Programs print advice in this form: "To skip this check in future sessions, run …".
+_PURPOSE = compile_lazily(r"(?i)(?:^\W*|: )to [^,:]*$|\bto (?:\w+ ){1,2}(?:this|these|it)\b[^,:]*$")
 
 
 def find_rules(prompt: str) -> list[str]:
@@ -137,6 +148,12 @@ def find_rules(prompt: str) -> list[str]:
 
     Each list item under a line such as "From now on:" is a separate rule, prefixed with that line.
     """
+    rules = _list_rules(prompt)
+    typed = _list_rules(_cut_before_output(prompt)) if rules else []
+    return [rule for rule in rules if rule in typed]
+
+
+def _list_rules(prompt: str) -> list[str]:
     if not may_state_rule(prompt):
         return []
     return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_rule(own)))
@@ -149,7 +166,10 @@ def find_candidates(prompt: str) -> list[str]:
 
 def hints_at_rule(prompt: str) -> bool:
     """Check whether the prompt hints at a rule or correction. False positives are common, so a model must confirm."""
-    return any(_HINT().search(own) or _EXPLICIT().search(own) for _, own in _split_typed(prompt))
+    return any(
+        _HINT().search(own) or _EXPLICIT().search(own) or _FOR_INSTRUCTION_FILE().search(sentence)
+        for sentence, own in _split_typed(prompt)
+    )
 
 
 def is_instruction(rule: str) -> bool:
@@ -175,7 +195,7 @@ class StatedRules:
 
     def __init__(self, prompts: Iterable[str], notes: Iterable[str] = ()) -> None:
         readings = [text for prompt in prompts for text in _list_prompt_variants(prompt)]
-        self._rules = [rule for text in readings for rule in find_rules(text)]
+        self._rules = [rule for text in readings for rule in _list_rules(text)]
         self._candidates = [one for text in readings if may_hint_at_rule(text) for one in find_candidates(text)]
         self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
         self._words = [words for one in self._statements if (words := list_words(_EXPLICIT().sub(" ", one)))]
@@ -215,6 +235,24 @@ def _flatten(text: str) -> str:
     return " ".join(text.casefold().split())
 
 
+def _cut_before_output(prompt: str) -> str:
+    """Return a prompt up to where pasted output may begin.
+
+    Output that is not in a fence has no visible end, so only a model can tell whether the user wrote what follows.
+    """
+    lines = _remove_blocks(prompt.replace("\r\n", "\n")).split("\n")
+    fragments = 0
+    for place, line in enumerate(lines):
+        text = line.strip(" \t*")
+        if not text or GAP in text or text.startswith((">", "#")) or _LIST_MARK().match(line):
+            continue
+        if fragments >= _OUTPUT_FRAGMENTS or _PASTED_LINE().search(line):
+            return "\n".join(lines[:place])
+        if not (_EXPLICIT().search(text) or text.endswith((".", "!", "?", ","))):
+            fragments += 1
+    return prompt
+
+
 def _is_rule(sentence: str) -> bool:
     cue = _EXPLICIT().search(sentence)
     if cue is None or len(sentence.split()) not in RULE_WORDS:
@@ -222,7 +260,7 @@ def _is_rule(sentence: str) -> bool:
     statement = strip_opener(sentence)
     if len(_EXPLICIT().sub(" ", sentence).strip(" ,.!").split()) < 2 or _REPORTED().search(sentence[: cue.start()]):
         return False
-    if _QUESTION().search(sentence) or _ONE_OFF().search(sentence):
+    if _QUESTION().search(sentence) or _ONE_OFF().search(sentence) or _PURPOSE().search(sentence[: cue.start()]):
         return False
     if _FROM_NOW_ON().search(sentence) and _CHANGE_REQUEST().search(statement):
         return False

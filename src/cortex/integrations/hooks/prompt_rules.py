@@ -142,6 +142,8 @@ def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[
             )
         )
     save_queue.enqueue_rules(settings.home(), queued)
+    with sessions.open_session_state(settings.home(), event.session) as state:
+        state.stated = [*state.stated, *(rule.id for rule in queued)]
     activity.record_capture(config, event.host, event.session, resolved_flags["project"], [rule.id for rule in queued])
     return queued
 

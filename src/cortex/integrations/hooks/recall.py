@@ -1,6 +1,5 @@
 """Hook replies for the model: a briefing at the start of a session, and a few relevant facts with each prompt."""
 
-import os
 import zlib
 from collections.abc import Iterable
 from contextlib import closing
@@ -10,11 +9,12 @@ import msgspec
 from msgspec import structs
 
 from cortex import settings
-from cortex.base import ids, limits, times
+from cortex.base import limits, times
 from cortex.base.system import invocation
 from cortex.base.system.files import stat_or_none
 from cortex.errors import Corrupt, CortexError, Forbidden, Invalid
 from cortex.integrations.hooks import activity, error_log, save_queue, sessions
+from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookFiles, HookQuery
@@ -34,8 +34,6 @@ from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER
 
 PROMPT_FACTS_MAX = 3
-# Search this many bytes at the end of a transcript for facts that the model already got from tools.
-TRANSCRIPT_TAIL_BYTES = 1 << 20
 # The message omits the project's name, because the repository's author controls it.
 _NO_CONSENT = (
     "Cortex is off in this folder: its .cortex.toml names a project that belongs to another folder. Tell the user that"
@@ -79,6 +77,10 @@ def answer_start(
     activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     found = _select_with_unsaved(config, event, query, unsaved) if unsaved else _select(config, event, query)
+    if event.source == "resume":
+        with sessions.open_session_state(home, event.session) as state:
+            conversation = Conversation(event, state)
+        found = structs.replace(found, facts=[fact for fact in found.facts if not conversation.has_captured(fact)])
     anchored = read_anchored(config, event.folder)
     if outdated is not None:
         found = outdated.mark_facts(found)
@@ -117,9 +119,10 @@ def _begin_session(home: Path, event: Event) -> bool:
     with sessions.open_session_state(home, event.session) as state:
         if sessions.is_duplicate_event(state, f"start {event.source}"):
             return False
-        # Gemini CLI drops the hooks' output when it resumes a session.
-        if event.source != "resume" or event.host == "gemini":
+        if event.source in {"compact", "clear"} or event.name.lower() == "postcompaction":
             sessions.reset_context(state, event.transcript)
+        elif event.source != "resume" or event.host == "gemini":  # Gemini CLI drops the hooks' output when it resumes.
+            state.told = []
     sessions.forget_old(home)
     return True
 
@@ -150,21 +153,29 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     with sessions.open_session_state(settings.home(), event.session) as state:
         if sessions.is_duplicate_event(state, f"prompt {sum(checksums.values())}"):
             return []
-        shown = set(state.told)
-        # Gemini CLI's transcript does not show what is still in its model's context.
-        transcript = b"" if event.host == "gemini" else _read_tail(event.transcript, state.context_start)
-        unseen = [
-            fact
-            for fact in found.facts
-            if shown.isdisjoint((checksums[fact.id], _compute_checksum(fact)))
-            and not _is_in_transcript(fact, transcript)
-        ]
+        unseen = _list_unseen(found, Conversation(event, state), set(state.told))
         briefing = _brief_on_prompt(found, unseen, config.recall_prompt_tokens)
         sessions.mark_shown(state, [checksums[fact.id] for fact in briefing.facts])
     if not briefing.facts:
         return []
     activity.record_reply(config, event, project, "prompt", briefing.text, briefing.facts)
     return [briefing.text]
+
+
+def _list_unseen(found: HookFacts, conversation: Conversation, shown: set[int]) -> list[Fact]:
+    """Return the facts that the model does not have yet, with at most one turn of an earlier session."""
+    unseen = []
+    has_turn = False
+    for fact in found.facts:
+        if has_turn and ranks.is_episode(fact):
+            continue
+        passage = found.passages.get(fact.id)
+        if shown.isdisjoint((_compute_checksum(fact, passage), _compute_checksum(fact))):
+            if conversation.contains(fact, passage or fact.content):
+                continue
+            unseen.append(fact)
+        has_turn = has_turn or ranks.is_episode(fact)
+    return unseen
 
 
 def record_code_note(config: Settings, event: Event, kind: EventKind, text: str, facts: Iterable[Fact] = ()) -> None:
@@ -226,13 +237,13 @@ def _has_memory(config: Settings) -> bool:
 
 
 def _strip_markup(prompt: str) -> str:
-    """Remove client-added markup and private text from a prompt, since the prompt may be sent to a server."""
-    if "<" not in prompt:
+    """Remove client-added markup, a slash command and private text from a prompt, which may be sent to a server."""
+    if "<" not in prompt and not prompt.lstrip().startswith(("/", "$")):
         return prompt
     from cortex.importers.transcripts import private_text  # few prompts need its patterns
     from cortex.memory.prompts import terms
 
-    return private_text.strip_client_text(terms.shorten_prompt(private_text.split_private(prompt)[0]))
+    return private_text.strip_wrappers(terms.shorten_prompt(private_text.split_private(prompt)[0]))
 
 
 def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
@@ -334,23 +345,8 @@ def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -
 
 def _compute_checksum(fact: Fact, passage: str | None = None) -> int:
     """Return a checksum that changes whenever a fact is worth showing again."""
+    if passage not in {None, "…"} and ranks.is_episode(fact):
+        return zlib.crc32(msgspec.json.encode(passage))  # A turn stays the same while its episode grows.
     doubts = fact.verdict in {"disputed", "contested"}, fact.objection and fact.objection.reason
     outdated = [anchor.address for anchor in fact.anchors if anchor.is_outdated]
     return zlib.crc32(msgspec.json.encode((fact.id, fact.revision, doubts, passage, *outdated, *fact.caveats)))
-
-
-def _read_tail(transcript: str, start: int) -> bytes:
-    path = Path(transcript)
-    if not (os.access(path, os.R_OK) and path.is_file()):
-        return b""
-    with path.open("rb") as file:
-        file.seek(max(start, path.stat().st_size - TRANSCRIPT_TAIL_BYTES))
-        return file.read(TRANSCRIPT_TAIL_BYTES)
-
-
-def _is_in_transcript(fact: Fact, transcript: bytes) -> bool:
-    """Check whether the model stored a fact or got it from a tool. Revised or voted facts may have changed since."""
-    is_outdated = any(anchor.is_outdated for anchor in fact.anchors)
-    if is_outdated or fact.caveats or fact.revision > 1 or fact.verdict != "none" or fact.objection is not None:
-        return False
-    return ids.shorten_id(fact.id).encode() in transcript and msgspec.json.encode(fact.content)[1:-1] in transcript

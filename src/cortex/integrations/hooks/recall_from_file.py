@@ -118,7 +118,7 @@ class HookFiles:
             now = max(compute_effective_now(tx, times.now()) for tx in (shared, private))
             if query.anchored:
                 return selection.link_anchored(sources, now, found)
-            return selection.add_later(sources, now, found, query.prompt)
+            return selection.add_later(sources, now, found)
 
     @contextmanager
     def read_sources(self, query: HookQuery) -> Iterator[tuple[list[Source], str] | None]:

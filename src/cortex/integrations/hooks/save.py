@@ -29,7 +29,8 @@ from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders,
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
-from cortex.memory import kept_sessions, private_record
+from cortex.memory import kept_sessions, private_record, session_turns
+from cortex.memory.background import backlog
 from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
 from cortex.ops.episodes.messages import DrawPatterns
@@ -89,10 +90,13 @@ async def _finish(config: Settings) -> None:
     else:
         return
     with closing(app):
-        await catch_up(app.context, for_ms=CATCH_UP_MS)
-        indexes = [app.context.semantic_index]
+        contexts = [app.context]
         if config.url is None and has_private:
-            indexes.append((await app.context.private.open()).semantic_index)
+            contexts.append(await app.context.private.open())
+        for ctx in contexts:
+            await backlog.renew_session_vectors(ctx.database)
+        await catch_up(app.context, for_ms=CATCH_UP_MS)
+        indexes = [ctx.semantic_index for ctx in contexts]
     # An index keeps its error only in memory, so raise it to get it logged. A missing model is not an error.
     for index in indexes:
         if index.trouble and not (index.embedder.unwanted or index.embedder.absent):
@@ -147,7 +151,7 @@ async def _save_episode(
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
         if await _is_shared(config, memory):
-            summary = structs.replace(summary, asked=[])
+            summary = structs.replace(summary, asked=[], turn_prompts=[])
         try:
             fact_id = await _store_or_revise(memory, session, summary, episode, known_id)
         except (Invalid, TooLarge, Forbidden) as error:
@@ -202,6 +206,8 @@ async def _store_or_revise(
 ) -> str:
     """Store a session's fact, or revise it with the session's latest activity. Return its id."""
     meta: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
+    if any(summary.turn_prompts):
+        meta[session_turns.PROMPTS_KEY] = summary.turn_prompts
     meta |= {EPISODE: to_builtins(episode)} if episode else {}
     key = kept_sessions.make_session_key(session.session)
     if known_id is None:

@@ -1,6 +1,6 @@
 """The summary of an agent session as one fact: the files written, the commits, and the outcome.
 
-No model writes it, so it consists of shortened quotes. Prompts go in `meta`, which is not indexed, so that a search
+No model writes it, so it consists of shortened quotes. Prompts go in `meta`, so that a full-text search
 finds a session by what was done.
 """
 
@@ -12,11 +12,14 @@ from msgspec import Struct
 from cortex.base import token_count
 from cortex.base.sensitive import credentials, personal
 from cortex.base.sensitive.match import redact
+from cortex.base.sentences import split_sentences
 from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
-from cortex.importers.transcripts.private_text import PrivateWords
+from cortex.importers.transcripts.private_text import PrivateWords, strip_wrappers
 from cortex.importers.transcripts.rules import StatedRules
 from cortex.integrations.hooks.transcripts import SessionLog, SessionTurn
+from cortex.memory import session_turns
 from cortex.memory.kept_sessions import COMMITS, FILES, FOUND, OUTCOME, remove_sentences
+from cortex.memory.prompts import terms
 
 # Above this size an episode lists fewer files, because file names are the part that prompts match least often.
 EPISODE_TOKENS = 330
@@ -27,10 +30,13 @@ EPISODE_FILES_MIN = 3
 EPISODE_PATH_CHARS = 80
 EPISODE_COMMITS = 12
 EPISODE_COMMIT_CHARS = 80
-# The characters of prose shared among all turns. Each turn gets at least EPISODE_TURN_CHARS.
-EPISODE_ANSWER_CHARS = 800
-EPISODE_TURN_CHARS = 160
-EPISODE_TURNS = 12
+# The characters of prose shared among all turns, and the most that one turn gets.
+EPISODE_ANSWER_CHARS = 7_000
+EPISODE_TURN_CHARS = 500
+EPISODE_TURNS = 20
+# A long answer loses its sentences with fewer subject words, such as "All done." A lead-in or question needs more.
+SENTENCE_WORDS_MIN = 3
+LEAD_IN_WORDS_MIN = 5
 LESSON_CHARS = 300
 TURN_LESSONS_MAX = 3
 SESSION_LESSONS_MAX = 12
@@ -54,6 +60,7 @@ class SessionSummary(Struct, frozen=True):
     answer: str = ""
     lessons: list[str] = []
     at: str | None = None
+    turn_prompts: list[str] = []
 
 
 class Lesson(Struct, frozen=True):
@@ -95,6 +102,9 @@ class _Screen:
         prose = extract_prose(remove_sensitive(self.remove_secrets(answer)))
         return remove_sentences(self.rules.remove_echoes(self.private.remove_sentences(prose)), self._forgotten)
 
+    def read_prompt(self, prompt: str) -> str:
+        return remove_sentences(self.rules.remove_from(self.remove_secrets(prompt)), self._forgotten)
+
     def list_commits(self, log: SessionLog) -> list[str]:
         commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
         return [
@@ -128,7 +138,7 @@ def summarize(title: str, log: SessionLog, folder: Path, forgotten: Sequence[str
         if token_count.count(content) <= EPISODE_TOKENS:
             break
     answer = outcomes[-1].prose if outcomes else ""
-    prompts = (screen.rules.remove_from(screen.remove_secrets(prompt)) for prompt in log.prompts)
+    prompts = map(screen.read_prompt, log.prompts)
     return SessionSummary(
         content,
         _choose_prompts(list(filter(None, prompts))),
@@ -136,6 +146,7 @@ def summarize(title: str, log: SessionLog, folder: Path, forgotten: Sequence[str
         _shorten(answer, EPISODE_PROMPT_CHARS),
         [_shorten(lesson, LESSON_CHARS) for lesson in find_lessons(answer)[:TURN_LESSONS_MAX]],
         outcomes[-1].turn.at if outcomes else log.read_time(),
+        [_shorten(strip_wrappers(screen.read_prompt(one.turn.prompt)), session_turns.PROMPT_CHARS) for one in outcomes],
     )
 
 
@@ -159,6 +170,7 @@ def _choose_outcomes(log: SessionLog, screen: _Screen, *, has_changes: bool) -> 
     """Return the answers of the turns that committed, wrote or found something, in order."""
     answered = [turn for turn in log.turns if turn.answer]
     turns = [turn for turn in answered if (has_changes and (turn.committed or turn.wrote)) or _has_found(log, turn)]
+    turns = [turn for turn in turns if not _is_receipt(turn)]
     if has_changes and not turns:
         turns = answered[-1:]
     # If not all turns fit, prefer the last one, then those with commits, those that explain a cause, and the earliest.
@@ -173,6 +185,13 @@ def _choose_outcomes(log: SessionLog, screen: _Screen, *, has_changes: bool) -> 
     return [_Outcome(turn, prose) for prose, (_, turn) in sorted(by_prose.items(), key=lambda one: one[1][0])]
 
 
+def _is_receipt(turn: SessionTurn) -> bool:
+    """Check whether a turn only committed earlier work. The list of commits already says that."""
+    if not turn.committed or turn.wrote or turn.explanations:
+        return False
+    return "commit" in turn.prompt.lower() or not terms.extract_request(strip_wrappers(turn.prompt))
+
+
 def _has_found(log: SessionLog, turn: SessionTurn) -> bool:
     """Check whether a turn answers a question that the model investigated, in this turn or another."""
     looked = turn.looked or not log.known or (log.looked and ("?" in turn.prompt or bool(turn.explanations)))
@@ -184,11 +203,25 @@ def _has_found(log: SessionLog, turn: SessionTurn) -> bool:
 
 def _format_outcomes(outcomes: list[_Outcome], name: str) -> list[str]:
     """Format one line per turn. The turns share the space evenly, and short ones leave more for the others."""
-    texts, chars = {}, max(EPISODE_ANSWER_CHARS, EPISODE_TURN_CHARS * len(outcomes))
+    texts = {}
+    chars = EPISODE_ANSWER_CHARS
     for done, prose in enumerate(sorted((one.prose for one in outcomes), key=len)):
-        texts[prose] = _shorten(prose, chars // (len(outcomes) - done))
+        texts[prose] = _excerpt_answer(prose, min(EPISODE_TURN_CHARS, chars // (len(outcomes) - done)))
         chars -= len(texts[prose])
     return [f"{name}: “{texts[one.prose]}”" for one in outcomes]
+
+
+def _excerpt_answer(prose: str, max_chars: int) -> str:
+    """Return a short answer in full, and otherwise its first sentences that have a subject."""
+    excerpt = ""
+    if len(prose) > session_turns.EMBEDDED_ANSWER_CHARS:
+        for sentence in split_sentences(prose):
+            is_lead_in = sentence.endswith((":", "\uff1a")) or terms.is_question(sentence)
+            if terms.count_subject_words(sentence) >= (LEAD_IN_WORDS_MIN if is_lead_in else SENTENCE_WORDS_MIN):
+                excerpt += f" {sentence}"
+            if len(excerpt) > max_chars:
+                break
+    return _shorten(excerpt or prose, max_chars)
 
 
 def _choose_prompts(prompts: list[str]) -> list[str]:

@@ -32,6 +32,9 @@ class Session(Struct):
     source: str = ""
     told: list[int] = []
     context_start: int = 0
+    is_compacted: bool = False
+    # The ids of the rules that the user stated in the current context.
+    stated: list[str] = []
     saved: float = 0.0
     place: str = ""
     episode: str | None = None
@@ -90,7 +93,11 @@ def mark_shown(state: Session, checksums: list[int]) -> bool:
 
 
 def reset_context(state: Session, transcript: str) -> None:
-    state.told, state.context_start = [], 0
+    """Record that the model has lost the conversation so far."""
+    state.told = []
+    state.stated = []
+    state.context_start = 0
+    state.is_compacted = True
     if transcript:
         with suppress(OSError):  # a new session has no transcript yet
             state.context_start = Path(transcript).stat().st_size

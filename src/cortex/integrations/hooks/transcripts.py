@@ -15,7 +15,7 @@ import msgspec
 from cortex.base import times
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.errors import Invalid
-from cortex.importers.transcripts.messages import INTERRUPTED, find_message, list_objects
+from cortex.importers.transcripts.messages import INTERRUPTED, NO_RESPONSE, find_message, list_objects
 from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
 from cortex.importers.transcripts.private_text import split_private, strip_client_text
 from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
@@ -81,6 +81,8 @@ class SessionLog:
     commits: dict[str, str] = field(default_factory=dict)
     quiet_commits: dict[str, None] = field(default_factory=dict)
     turns: list[SessionTurn] = field(default_factory=lambda: [SessionTurn()])
+    # The last answer that the client wrote itself, such as an error. A hook event reports it as the model's.
+    client_answer: str = ""
     known: bool = False
     looked: bool = False
     # The result of the last test run, or None if a file was written since.
@@ -110,7 +112,7 @@ class SessionLog:
 
     def add_answer(self, text: str) -> None:
         turn, answer = self.turns[-1], text.strip()[:HOOK_TEXT_CHARS]
-        if answer and answer != turn.answer:
+        if answer not in ("", turn.answer, NO_RESPONSE, self.client_answer):
             turn.answer, turn.at = answer, self.read_time()
             if find_lessons(answer):
                 turn.explanations.append(answer)
@@ -230,6 +232,8 @@ def _parse_line(line: _Line, log: SessionLog) -> None:
     message = find_message(line)
     if message is not None and not (message.aside or message.raw):
         _parse_message(message.role, message.content, log)
+    elif message is not None and message.aside and message.role == "assistant" and not line.get("isSidechain"):
+        log.client_answer = "\n".join(get_first_text(part, "text") for part in list_objects(message.content)).strip()
     if isinstance(payload := line.get("payload"), Mapping):
         _parse_codex_payload(payload, log)
     elif line.get("type") == "gemini":

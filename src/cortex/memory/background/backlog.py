@@ -11,11 +11,13 @@ from collections.abc import Collection, Sequence
 from contextlib import closing
 from typing import Any
 
+import msgspec
+
 from cortex.base import limits
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.db.database import Database
 from cortex.errors import Conflict
-from cortex.memory import change_versions
+from cortex.memory import change_versions, kept_sessions, session_turns
 from cortex.memory.background.embed_batch import EmbedTask, TextSpan, Vectored
 from cortex.memory.changes import derived_data
 from cortex.memory.changes.derived_data import EMBED_PASSAGES, EMBED_WINDOW, EXTRACT
@@ -30,6 +32,19 @@ PENDING_LOOKED = 1_000
 EXTRACT_BATCH_BYTES = 64 << 10
 # A round stops adding texts for a task once it has this many characters.
 ROUND_CHARS = 1 << 20
+
+_TURN_PROMPTS = (
+    f"SELECT coalesce(r.meta -> '$.{session_turns.PROMPTS_KEY}', r.meta -> '$.asked', '[]') FROM revision AS r"
+    f" WHERE r.id = ? AND {kept_sessions.IS_SAVED_SESSION}"
+)
+# The saved sessions whose first vector reaches into a turn.
+_UNSPLIT_SESSIONS = (
+    f"SELECT {EMBED_PASSAGES}, r.id FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
+    f" CROSS JOIN vector AS v ON v.revision_id = r.id WHERE {kept_sessions.IS_SAVED_SESSION} AND r.retired_at IS NULL"
+    " AND v.part_start = 0 AND r.content GLOB 'Session in *'"
+    f" AND (instr(substr(r.content, 1, v.part_end), '\n{kept_sessions.OUTCOME}: “')"
+    f" OR instr(substr(r.content, 1, v.part_end), '\n{kept_sessions.FOUND}: “'))"
+)
 
 
 def count_pending(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
@@ -176,11 +191,36 @@ _RANDOM_START_RATE = 0.75
 
 def _make_task(tx: Tx, task: int, row_id: int, content: str, rev: str) -> EmbedTask:
     if task == EMBED_PASSAGES:
-        parts = [TextSpan(passages.format_passage(content, span), *span) for span in passages.split_passages(content)]
+        parts = _split_session(tx, row_id, content) if session_turns.has_turns(content) else _split_text(content)
         return EmbedTask(task, row_id, tuple(parts), rev)
     window_text = dialogue_windows.read_window_text(tx, row_id)
     window = () if window_text is None else (TextSpan(window_text, 0, len(content)),)
     return EmbedTask(task, row_id, window, _read_window_revs(tx, row_id))
+
+
+def _split_text(content: str) -> list[TextSpan]:
+    return [TextSpan(passages.format_passage(content, span), *span) for span in passages.split_passages(content)]
+
+
+def _split_session(tx: Tx, row_id: int, content: str) -> list[TextSpan]:
+    """Return one part for each turn of a saved session, and the usual passages for the text around them."""
+    prompts = query_value(tx, _TURN_PROMPTS, (row_id,))
+    if prompts is None:
+        return _split_text(content)
+    turns = session_turns.split_turns(content, msgspec.json.decode(str(prompts)))[: passages.PASSAGES_MAX]
+    parts = [TextSpan(session_turns.format_for_embedding(turn), turn.start, turn.end) for turn in turns]
+    gaps = zip([0, *(turn.end for turn in turns)], [*(turn.start for turn in turns), len(content)], strict=True)
+    for start, end in gaps:
+        if (text := content[start:end]).strip():
+            spans = passages.split_passages(text)
+            parts += [TextSpan(text[first:last], start + first, start + last) for first, last in spans]
+    return parts
+
+
+async def renew_session_vectors(database: Database) -> None:
+    """Queue the saved sessions that an earlier version did not embed turn by turn."""
+    if database.writable and await database.read(lambda tx: query_value(tx, f"{_UNSPLIT_SESSIONS} LIMIT 1")):
+        await database.write(lambda tx: tx.execute(f"INSERT OR IGNORE INTO pending {_UNSPLIT_SESSIONS}").fetchall())
 
 
 def _read_window_revs(tx: Tx, row_id: int) -> Any:

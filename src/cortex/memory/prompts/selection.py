@@ -9,13 +9,14 @@ from cortex.db.connect import Tx
 from cortex.memory import projects
 from cortex.memory.anchors import stored
 from cortex.memory.lookup import Filters
-from cortex.memory.recall import arranging, essentials, ranks
+from cortex.memory.recall import arranging, essentials
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import Source
 from cortex.settings import known_folders
 
 if TYPE_CHECKING:
+    from cortex.memory.prompts.turn_match import PromptVectors
     from cortex.memory.prompts.word_match import PromptMatch
 
 PROMPT_CANDIDATES_MAX = 10
@@ -60,29 +61,14 @@ def select_for_start(
     return add_later([Source(tx, filters)], now, selected) if links else selected
 
 
-def add_later(sources: Sequence[Source], now: str, selected: HookFacts, prompt: str | None = None) -> HookFacts:
+def add_later(sources: Sequence[Source], now: str, selected: HookFacts) -> HookFacts:
     """Collapse repeats and put later facts first. Given facts from both databases, also follow links between them."""
     sources = [Source(tx, filters.without_false()) for tx, filters in sources]
     arranged = arranging.arrange_facts(sources, TimeView(as_of=now), selected.facts, frozenset(selected.unvouched))
     later = {**selected.later, **arranged.later}
-    passages = dict(selected.passages)
-    if prompt is not None and later:
-        from cortex.memory.prompts import outcomes, terms  # imported lazily, since the start hook does not need them
-
-        by_id = {fact.id: fact for fact in arranged.facts}
-        for older in reversed(arranged.facts):
-            about = passages.get(older.id, older.content)
-            for fact in filter(None, map(by_id.get, later.get(older.id, ()))):
-                if ranks.is_episode(fact) and fact.id not in passages:
-                    reader = terms.TermReader(sources[0].tx, prompt)
-                    passages[fact.id] = outcomes.choose_later_passage(
-                        reader, fact, terms.extract_request(prompt), about
-                    )
     repeats = selected.repeats | arranged.repeats
     unread = arranging.count_unread(selected.unread, selected.facts, arranged)
-    return structs.replace(
-        selected, facts=arranged.facts, later=later, repeats=repeats, passages=passages, unread=unread
-    )
+    return structs.replace(selected, facts=arranged.facts, later=later, repeats=repeats, unread=unread)
 
 
 def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
@@ -114,6 +100,7 @@ def select_for_prompt(
     now: str,
     prompt: str,
     by_meaning: "Sequence[PromptMatch]" = (),
+    vectors: "PromptVectors | None" = None,
     *,
     loosely: bool = False,
     links: bool = True,
@@ -121,7 +108,7 @@ def select_for_prompt(
     """Select the facts that are relevant to a prompt. If `links` is false, the caller must call `add_later` itself."""
     from cortex.memory.prompts.relevant import find_relevant  # imported lazily, since the start hook does not need it
 
-    facts, passages = find_relevant(tx, narrow_for_prompt(filters), now, prompt, by_meaning, loosely=loosely)
+    facts, passages = find_relevant(tx, narrow_for_prompt(filters), now, prompt, by_meaning, vectors, loosely=loosely)
     best = facts[:PROMPT_CANDIDATES_MAX]
     selected = HookFacts(facts=best, passages={fact.id: passages[fact.id] for fact in best if fact.id in passages})
-    return add_later([Source(tx, filters)], now, selected, prompt) if links and best else selected
+    return add_later([Source(tx, filters)], now, selected) if links and best else selected

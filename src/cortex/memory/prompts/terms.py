@@ -1,17 +1,18 @@
 """Reduction of prompts and facts to terms that can be compared and looked up in the full-text index."""
 
+import functools
+import math
 import re
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain, islice
-from typing import Any
 
-import apsw
 from msgspec import Struct
 
-from cortex.db.connect import Tx
+from cortex.base.sentences import split_sentences
 from cortex.memory.prompts.languages import ENGLISH_GRAMMAR, EVERYDAY, OTHER_GRAMMAR
 from cortex.retrieval.index import languages, unspaced
+from cortex.retrieval.index.stemming import stem_word
 
 # Each term costs one query. Terms are taken from both ends of a prompt, since the middle is often pasted text.
 PROMPT_TERMS_MAX = 32
@@ -22,6 +23,12 @@ SENTENCE_TERMS_MAX = 24
 # Identifiers are taken from up to PROMPT_CHARS_MAX characters. A prompt up to REQUEST_CHARS is embedded in full.
 PROMPT_CHARS_MAX = 32_000
 REQUEST_CHARS = 400
+REQUEST_END_CHARS = 100
+# An order with fewer subject words, such as "commit", refers to the conversation and not to the memory.
+SUBJECT_WORDS_MIN = 2
+
+# In a language without spaces, each pair of characters counts as this much of a word.
+_PAIR_WORDS = 0.4
 
 # The middle of a long prompt was probably pasted, so it needs a closer match.
 _PASTED_RIVALS = 5
@@ -29,9 +36,7 @@ _PASTED_RIVALS = 5
 # The index stems English only. Words of other languages are compared by their first letters.
 _PREFIX_CHARS_MIN, _PREFIX_CHARS_MAX = 4, 6
 _ENDINGS = "aeiosаеийоуыьюя"
-_EVERYDAY_TEXT = " ".join(EVERYDAY)
 _WORD = re.compile(r"[^\W_]+")
-_SENTENCE_END = re.compile(r"(?<=[.!?])\s+|\n")
 # parse_order, parseOrder, KeyError, ECONNRESET
 _IDENTIFIER = re.compile(r"\b(?=\w{6,64}+\b)(?:[^\W_]++_[^\W_]|[A-Z]?[a-z]++[A-Z]|E[A-Z]{5})\w*", re.ASCII)
 
@@ -59,13 +64,12 @@ class TermGroup(Struct, frozen=True):
 class TermReader:
     """Splits texts into terms, using the rules for one prompt's language."""
 
-    def __init__(self, tx: Tx, prompt: str) -> None:
-        self._tokenizer = tx.fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])
+    def __init__(self, prompt: str) -> None:
         self._prompt = prompt
         self._sentences = _list_outer_sentences(prompt)
         self._english = all(map(is_english, self._sentences[:2]))
         self._grammar = ENGLISH_GRAMMAR if self._english else ENGLISH_GRAMMAR | OTHER_GRAMMAR
-        self._everyday = {self._cut_stem(stem) for stem in self._stem(_EVERYDAY_TEXT)}
+        self._everyday = _list_everyday_keys(english=self._english)
         self._terms: dict[str, list[MatchTerm]] = {}
 
     def read_prompt(self) -> list[TermGroup]:
@@ -99,7 +103,7 @@ class TermReader:
 
     def _split_word(self, word: str) -> Iterator[MatchTerm]:
         for part in unspaced.list_spaced_parts([word]):
-            if len(part) > 1 and part not in self._grammar and (key := self._make_key(part)):
+            if len(part) > 1 and part not in self._grammar and (key := _make_key(part, english=self._english)):
                 phrase = f'"{part}"' if self._english or len(key) < _PREFIX_CHARS_MIN else f'"{key}" *'
                 yield MatchTerm(key, phrase, everyday=key in self._everyday or (part.isdigit() and len(part) < 3))
         for pair in filter(
@@ -109,42 +113,58 @@ class TermReader:
             everyday = pair in EVERYDAY or any("\u3041" <= char <= "\u309f" for char in pair)
             yield MatchTerm(pair, f'"{pair}"', everyday=everyday, pair=True)
 
-    def _make_key(self, word: str) -> str:
-        return self._cut_stem("".join(self._stem(word)))
-
-    def _stem(self, text: str) -> list[str]:
-        stems: Any = self._tokenizer(
-            text.encode(), apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False
-        )
-        return list(stems)
-
-    def _cut_stem(self, stem: str) -> str:
-        if self._english:
-            return stem
-        return stem[: max(_PREFIX_CHARS_MIN, len(stem[:_PREFIX_CHARS_MAX].rstrip(_ENDINGS)))]
-
 
 def shorten_prompt(prompt: str, chars: int = PROMPT_CHARS_MAX) -> str:
     return prompt if len(prompt) <= chars else f"{prompt[: chars // 2 - 1]}\n{prompt[-(chars // 2) :]}"
 
 
 def extract_request(prompt: str) -> str:
-    """Return a short prompt in full, or the first and last sentence of a long one. Return "" if it has no subject."""
+    """Return a short prompt in full, or the beginning and end of a long one. Return "" if it has no subject."""
     if len(prompt) > REQUEST_CHARS:
-        return shorten_prompt("\n".join(_list_outer_sentences(prompt)[:2]), REQUEST_CHARS)
-    subject = set(_WORD.findall(prompt.lower())) - ENGLISH_GRAMMAR - EVERYDAY
-    return prompt if any(len(word) > 1 for word in subject) or _IDENTIFIER.search(prompt) else ""
+        return f"{prompt[: REQUEST_CHARS - REQUEST_END_CHARS]}\n{prompt[-REQUEST_END_CHARS:]}"
+    words_min = 1 if is_question(prompt) else SUBJECT_WORDS_MIN
+    return prompt if count_subject_words(prompt) >= words_min or _IDENTIFIER.search(prompt) else ""
+
+
+def count_subject_words(text: str) -> int:
+    """Count the distinct words that are neither grammar nor common in any request to a coding agent."""
+    subject = {term.key: term for term in TermReader(text).read_fact(text) if not term.everyday}
+    return math.ceil(count_words(subject.values()))
+
+
+def count_words(terms: Iterable[MatchTerm]) -> float:
+    return sum(_PAIR_WORDS if term.pair else 1 for term in terms)
+
+
+def is_question(text: str) -> bool:
+    return text.rstrip().endswith(("?", "\uff1f", "\u061f"))
+
+
+def list_identifiers(text: str) -> list[str]:
+    return list(dict.fromkeys(_IDENTIFIER.findall(text)))
+
+
+@functools.cache
+def _list_everyday_keys(*, english: bool) -> frozenset[str]:
+    return frozenset(_make_key(word, english=english) for word in EVERYDAY)
+
+
+def _make_key(word: str, *, english: bool) -> str:
+    stem = stem_word(word)
+    if english:
+        return stem
+    return stem[: max(_PREFIX_CHARS_MIN, len(stem[:_PREFIX_CHARS_MAX].rstrip(_ENDINGS)))]
 
 
 def _read_identifiers(text: str) -> Iterator[MatchTerm]:
     # The backticks keep the key distinct from that of an ordinary word with the same letters.
-    names = _alternate_ends(list(dict.fromkeys(_IDENTIFIER.findall(text))))
+    names = _alternate_ends(list_identifiers(text))
     return (MatchTerm(f"`{name}`", f'"{name}"', identifier=True) for name in names)
 
 
 def _list_outer_sentences(prompt: str) -> list[str]:
     prompt = shorten_prompt(prompt, 2 * PROMPT_END_CHARS)
-    return _alternate_ends([text for text in _SENTENCE_END.split(prompt.replace("。", "\n")) if _WORD.search(text)])
+    return _alternate_ends([text for text in split_sentences(prompt) if _WORD.search(text)])
 
 
 def _alternate_ends(texts: list[str]) -> list[str]:

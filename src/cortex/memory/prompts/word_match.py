@@ -19,9 +19,7 @@ from cortex.db.connect import Bindings, Tx, query_integer, query_value
 from cortex.memory import kept_sessions, lookup, pins, projects, replacements
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.prompts import outcomes
-from cortex.memory.prompts.outcomes import OutcomeTurn
-from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader
+from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader, count_words
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 
@@ -33,7 +31,6 @@ PROMPT_ROWS_MAX = 4_000
 RANKED_ROWS_MAX = 400
 CANDIDATES_MAX = 16
 PASSING_CANDIDATES_MAX = 4
-OUTCOME_CANDIDATES_MAX = 6
 CANDIDATE_CHARS_MAX = 20_000
 COUNTED_ROWS_MAX = 10_000
 # Up to this many revisions, term counts are exact. They exclude old revisions, repeats and status facts.
@@ -44,11 +41,6 @@ PASSAGE_CHARS = 400
 SCORE_MIN = -0.8
 # This corresponds to about one shared rare word.
 LOOSE_SCORE_MIN = -3.0
-# Tuned on two stories of the month benchmark. The lower threshold applies if sessions outnumber facts.
-OUTCOME_SCORE_MIN = -1.5
-SOLE_OUTCOME_SCORE_MIN = -3.25
-# The penalty for a turn that matches only in its prose, not in its commit subjects or its prompt.
-_OFF_TOPIC_PENALTY = 1.5
 # Smoothing, added to the number of facts. A word in one of three facts does not have a frequency of one third.
 _PRIOR_FACTS = 300
 # The assumed share of facts that contain an everyday word, or a word with more than TERM_ROWS_MAX rows.
@@ -88,48 +80,29 @@ class _Candidates(Struct, frozen=True):
 
 
 class WordMatcher:
-    """Matches one prompt against the filtered projects: first their facts, then their session outcomes."""
+    """Matches one prompt against the facts of the filtered projects, except episodes."""
 
     def __init__(self, tx: Tx, prompt: str, filters: Filters, view: TimeView) -> None:
         self._tx, self._filters, self._view = tx, filters, view
         visible, bindings = view.to_sql()
         self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
-        self._reader = TermReader(tx, prompt)
+        self._reader = TermReader(prompt)
         self._sentences = [each for each in self._reader.read_prompt() if not all(t.everyday for t in each.terms)]
         self._numbers = projects.find_numbers(tx, filters.projects, filters.reach) if self._sentences else ()
         self._size = sum(_count_rows(tx, number, exactly=filters.reach.limited) for number in self._numbers or ())
         self._rows = _read_index(tx, self._sentences, self._numbers) if self._numbers else {}
-        self._fact_count = 0
 
     def match_facts(self, score_min: float) -> list[PromptMatch]:
-        candidates = self._find_candidates(f"NOT {_EPISODE}")
+        candidates = self._find_candidates()
         matches = []
         for fact in candidates.facts:
             score, passage = max((self._score(text, candidates), text) for text in split_passages(fact.content))
             matches.append(PromptMatch(fact, passage, score))
-        self._fact_count = candidates.size
         best = sorted((match for match in matches if match.score >= score_min), key=lambda match: -match.score)
         current: dict[str, PromptMatch] = {}
         for match in filter(None, map(self._follow_replacement, best)):
             current.setdefault(match.fact.id, match)
         return list(current.values())
-
-    def match_outcomes(self, limit: int) -> list[PromptMatch]:
-        """Return the best episodes above the threshold, each with its matching turn. Call `match_facts` first."""
-        candidates = self._find_candidates(_EPISODE, OUTCOME_CANDIDATES_MAX)
-        prompt_keys = {term.key for sentence in self._sentences for term in sentence.terms if not term.everyday}
-
-        def score_turn(turn: OutcomeTurn) -> float:
-            is_on_topic = not prompt_keys.isdisjoint(outcomes.read_keys(self._reader, f"{turn.commits} {turn.asked}"))
-            return self._score(" ".join(turn), candidates) - (0 if is_on_topic else _OFF_TOPIC_PENALTY)
-
-        score_min = SOLE_OUTCOME_SCORE_MIN if candidates.size > self._fact_count else OUTCOME_SCORE_MIN
-        scored = [(*max((score_turn(turn), turn) for turn in outcomes.split_turns(f)), f) for f in candidates.facts]
-        best = heapq.nlargest(limit, (each for each in scored if each[0] >= score_min), key=lambda each: each[0])
-        return [
-            PromptMatch(fact, outcomes.format_turn(turn, self._reader, prompt_keys), score)
-            for score, turn, fact in best
-        ]
 
     def _follow_replacement(self, match: PromptMatch) -> PromptMatch | None:
         """If the matched fact was replaced, use its successor. The successor may not contain the matching words."""
@@ -146,7 +119,8 @@ class WordMatcher:
         chances = math.log(candidates.size + _PRIOR_FACTS)
         return _score_passage(self._sentences, self._reader.read_fact(text), candidates.weights) - chances
 
-    def _find_candidates(self, kind: str, limit: int = CANDIDATES_MAX) -> _Candidates:
+    def _find_candidates(self) -> _Candidates:
+        kind = f"NOT {_EPISODE}"
         rows, size = self._rows, self._size
         if not any(rows.values()):
             return _Candidates([], {}, 0)
@@ -160,7 +134,7 @@ class WordMatcher:
         ranked = _rank_rows(self._sentences, rows, weights)
         facts = []
         room = CANDIDATE_CHARS_MAX
-        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._matchable, kind, limit)):
+        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._matchable, kind)):
             if len(fact.content) <= max(room, PASSAGE_CHARS):
                 facts.append(fact)
                 room -= len(fact.content)
@@ -242,9 +216,9 @@ def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: 
 
 
 def _choose_rows(
-    tx: Tx, rows: list[int], filters: Filters, condition: tuple[str, dict[str, Any]], kind: str, limit: int
+    tx: Tx, rows: list[int], filters: Filters, condition: tuple[str, dict[str, Any]], kind: str
 ) -> list[int]:
-    """Return the first `limit` distinct lasting facts among these rows that pass the filters, and a few others."""
+    """Return the first distinct lasting facts among these rows that pass the filters, and a few others."""
     narrow, params = filters.to_sql()
     visible, bindings = condition
     cursor: Any = tx.execute(
@@ -259,7 +233,7 @@ def _choose_rows(
         for row, statement, is_lasting in cursor:
             if not is_lasting:
                 passing.append(row)
-            elif lasting.setdefault(statement, row) and len(lasting) == limit:
+            elif lasting.setdefault(statement, row) and len(lasting) == CANDIDATES_MAX:
                 break
     return [*lasting.values(), *heapq.nlargest(PASSING_CANDIDATES_MAX, passing)]
 
@@ -267,7 +241,7 @@ def _choose_rows(
 def read_facts(tx: Tx, rows: list[int], filters: Filters | None = None, view: TimeView | None = None) -> list[Fact]:
     """Read the facts of these rows, truncated. With `filters` and `view`, read the first CANDIDATES_MAX that match."""
     if filters is not None and view is not None:
-        rows = _choose_rows(tx, rows, filters, view.to_sql(), "1", CANDIDATES_MAX)[:CANDIDATES_MAX]
+        rows = _choose_rows(tx, rows, filters, view.to_sql(), "1")[:CANDIDATES_MAX]
     cursor: Any = tx.execute(
         f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id",
@@ -312,4 +286,4 @@ def _score_sentence(
 
 
 def _count_words(terms: Iterable[MatchTerm]) -> int:
-    return math.ceil(sum(0.4 if term.pair else 1 for term in terms))
+    return math.ceil(count_words(terms))

@@ -18,7 +18,7 @@ async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
     def read(sources: list[Source], now: str) -> HookFacts:
         if request.anchored:
             return selection.link_anchored(sources, now, merged)
-        return selection.add_later(sources, now, merged, request.prompt)
+        return selection.add_later(sources, now, merged)
 
     filters = fields.filters(both.ctx, fields.search_projects(both.ctx, request.project, every=False), [], [])
     return (await later_facts.read_both_files(both.ctx, filters, read) if merged.facts else None) or merged

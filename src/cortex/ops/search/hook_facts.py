@@ -10,6 +10,7 @@ from cortex.errors import CortexError
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.prompts import meaning_match, selection, terms
 from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.turn_match import PromptVectors
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -90,12 +91,17 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         if prompt is None:
             return selection.select_for_start(tx, filters, now, request.max_tokens, request.former_projects)
         near = []
+        vectors = None
         if searches is not None and ctx.semantic_index.find_foreign_embedder(tx) is None:
             score_min = meaning_match.ENGLISH_SCORE_MIN if _has_english_model(ctx) else meaning_match.SCORE_MIN
             prompt_filters = selection.narrow_for_prompt(filters)
-            near = meaning_match.match_meaning(tx, *searches, prompt_filters, TimeView(as_of=now), score_min)
+            # The English model rates all texts in other languages as similar.
+            is_foreign = _has_english_model(ctx) and not terms.is_english(terms.extract_request(prompt))
+            vectors = PromptVectors(searches[:1], is_foreign)
+            if not is_foreign:
+                near = meaning_match.match_meaning(tx, *searches, prompt_filters, TimeView(as_of=now), score_min)
         return structs.replace(
-            selection.select_for_prompt(tx, filters, now, prompt, near, loosely=request.loosely), notes=notes
+            selection.select_for_prompt(tx, filters, now, prompt, near, vectors, loosely=request.loosely), notes=notes
         )
 
     return await ctx.database.read(read)
@@ -106,12 +112,10 @@ def _has_english_model(ctx: Context) -> bool:
 
 
 async def _embed_prompt(ctx: Context, prompt: str) -> tuple[VectorSearch, VectorSearch] | None:
-    """Return semantic searches for the prompt and for a neutral baseline. None if disabled or unreliable here."""
+    """Return semantic searches for the prompt and for a neutral baseline. None without an embedder or a subject."""
     index, request = ctx.semantic_index, terms.extract_request(prompt)
     if index.embedder.unwanted or not request:
         return None
-    if _has_english_model(ctx) and not terms.is_english(request):
-        return None  # The English model rates all texts in other languages as similar.
     near = await prepare_searches(Sources((ctx,)), request, alike=False)
     index.on_pending_work()  # Another process may have stored facts without embedding them.
     return near[0], await index.prepare_search(meaning_match.NEUTRAL_PROMPT, alike=False)

@@ -1,0 +1,83 @@
+"""Detection of facts that the model already has, because they came from its own conversation."""
+
+import os
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+
+from cortex.base import ids
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.integrations import clients
+from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.sessions import Session
+from cortex.memory import captured, kept_sessions
+from cortex.memory.model import Fact
+from cortex.memory.recall import ranks
+
+# At most this much of the end of a transcript is searched. A context is smaller, unless it has many images.
+CONTEXT_BYTES_MAX = 16 << 20
+PHRASES_MAX = 4
+
+# Captured text has lost its markup and line breaks, and a transcript escapes punctuation. Words that only spaces
+# separate are the same in both. A capital letter may have begun a line.
+_PHRASE = compile_lazily(r"\w(?:\w| (?![A-Z\W])){0,39}")
+
+
+class Conversation:
+    """The part of an agent session since its last compaction, including what it inherited by a resume or fork."""
+
+    def __init__(self, event: Event, state: Session) -> None:
+        self._event = event
+        self._state = state
+
+    def has_captured(self, fact: Fact) -> bool:
+        """Check whether a fact was captured under this session's id, and no compaction can have dropped its text."""
+        if fact.id in self._state.stated and fact.revision == 1:
+            return True
+        if self._state.is_compacted or not self._event.session:
+            return False
+        origin = fact.key if ranks.is_episode(fact) else (fact.meta or {}).get(captured.SESSION_KEY)
+        return origin == kept_sessions.make_session_key(self._event.session)
+
+    def contains(self, fact: Fact, passage: str) -> bool:
+        """Check whether the passage was said in this conversation, stored from it, or returned to it by a tool."""
+        if fact.verdict != "none" or fact.objection is not None:
+            return False  # The votes may be news.
+        if self.has_captured(fact):
+            return True
+        if ranks.is_unconfirmed(fact) or (captured.RULE_TAG in fact.tags and fact.revision == 1):
+            return self._quotes(passage)
+        if fact.caveats or any(anchor.is_outdated for anchor in fact.anchors):
+            return False
+        # Gemini CLI's transcript does not show which tool results are still in its model's context.
+        if self._event.host == "gemini" and fact.actor != clients.get_agent_name("gemini"):
+            return False
+        if not self._has_text(ids.shorten_id(fact.id)):
+            return False
+        # A revision may have changed a single word.
+        return self._quotes(passage) if fact.revision == 1 else self._has_text(fact.content)
+
+    def _quotes(self, passage: str) -> bool:
+        """Check whether the transcript has at least half of a passage, judging by its longest phrases."""
+        phrases = sorted(_PHRASE().findall(passage), key=lambda phrase: -len(phrase.encode()))[:PHRASES_MAX]
+        quoted = "".join(filter(self._has_text, phrases))
+        return bool(quoted) and 2 * len(quoted) >= sum(map(len, phrases))
+
+    def _has_text(self, text: str) -> bool:
+        encoded = msgspec.json.encode(text)[1:-1]
+        if encoded in self._transcript:
+            return True
+        if text.isascii():
+            return False
+        escaped = "".join(char if char.isascii() else f"\\u{ord(char):04x}" for char in encoded.decode())
+        return escaped.encode() in self._transcript
+
+    @cached_property
+    def _transcript(self) -> bytes:
+        path = Path(self._event.transcript)
+        if not (os.access(path, os.R_OK) and path.is_file()):
+            return b""
+        with path.open("rb") as file:
+            file.seek(max(self._state.context_start, path.stat().st_size - CONTEXT_BYTES_MAX))
+            return file.read(CONTEXT_BYTES_MAX)

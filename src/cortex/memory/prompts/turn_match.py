@@ -1,0 +1,196 @@
+"""Matching of a prompt against the turns of earlier agent sessions.
+
+All sessions of a project resemble each other, so a high cosine alone is wrong more often than right. A turn must also
+stand out from the other sessions, and its answer must share rare words with the prompt. Without vectors, only a rare
+identifier counts. The weights were tuned on recorded sessions of four projects (docs/reference/benchmarks.md).
+"""
+
+import math
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from cortex.base import limits
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.db.connect import Tx, query_value
+from cortex.memory import kept_sessions, lookup, projects, session_turns
+from cortex.memory.model import Fact
+from cortex.memory.prompts import terms, word_match
+from cortex.memory.prompts.terms import MatchTerm, TermReader
+from cortex.memory.prompts.word_match import PromptMatch
+from cortex.memory.recall import ranks
+from cortex.memory.search.vector_filter import build_vector_filter
+from cortex.memory.session_turns import SavedTurn
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+from cortex.retrieval.index.vector_query import VectorHit, VectorSearch
+from cortex.retrieval.index.vector_store import PASSAGE
+
+# Only this many of the latest episodes are compared, which bounds the work. A search finds the older ones.
+EPISODES_MAX = 200
+# The nearest episodes are scored. The next one gives the cosine of the crowd, from which they must stand out.
+NEAREST_EPISODES = 4
+COSINE_MIN = 0.45
+SCORE_MIN = 1.05
+# An identifier is rare if at most this many episodes contain it.
+RARE_EPISODES_MAX = 2
+
+_USUAL_CROWD_COSINE = 0.3
+# The English model rates all texts in other languages as similar.
+_FOREIGN_PENALTY = 0.15
+_RARITY_WEIGHT = 0.035
+_IDENTIFIER_BONUS = 0.15
+# Smoothing, added to the number of episodes.
+_PRIOR_EPISODES = 10
+# Two prompts make the same request if they have this share of their subject words in common.
+_SAME_REQUEST_SHARE = 0.6
+
+# Files in the same folder would otherwise share several words.
+_FOLDERS = compile_lazily(r"(?a)(?<![\w.:@~/\[\]-])[\w.:@~/\[\]-]*/")
+# An answer that opens by reporting a commit, in English or with its hash.
+_RECEIPT = compile_lazily(
+    r"(?ai)^.{0,20}\bcommitted\b|^.{0,40}(?<![\w-])(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,9}(?![\w-])"
+)
+_LATEST = (
+    f"SELECT r.valid_from, r.id {lookup.FROM} WHERE r.project_id = :place AND r.type = '{kept_sessions.TYPE}'"
+    f" AND {ranks.IS_SECTION} = 0 AND r.thread IS NULL"
+)
+_TEXT = f"SELECT lower(substr(content, 1, {limits.RECALL_FACT_CHARS})) FROM revision WHERE id = ?"
+
+
+class PromptVectors(NamedTuple):
+    """The search for a prompt in each source. `is_foreign` if the model does not know the prompt's language."""
+
+    searches: Sequence[VectorSearch]
+    is_foreign: bool = False
+
+
+class _Episode(NamedTuple):
+    tx: Tx
+    row: int
+
+    def read_fact(self) -> Fact:
+        return word_match.read_facts(self.tx, [self.row])[0]
+
+
+def match_turns(
+    sources: Sequence[FactSource], view: TimeView, prompt: str, vectors: PromptVectors | None
+) -> list[PromptMatch]:
+    """Return the matching episodes, best first, each with one turn. A hook shows the first that its session lacks."""
+    request = terms.extract_request(prompt)
+    episodes = _list_latest_episodes(sources, view) if vectors or terms.list_identifiers(request) else []
+    if not episodes:
+        return []
+    matcher = _TurnMatcher(request, episodes)
+    if vectors is None:
+        matches = matcher.match_identifiers()
+    else:
+        hits = []
+        for (tx, filters), search in zip(sources, vectors.searches, strict=True):
+            if rows := [episode.row for episode in episodes if episode.tx is tx]:
+                nearest = search(
+                    tx, PASSAGE, NEAREST_EPISODES + 1, build_vector_filter(filters, view, None), among=rows
+                )
+                hits += [(hit, _Episode(tx, hit.revision_id)) for hit in nearest]
+        hits.sort(key=lambda pair: -pair[0].cosine)
+        matches = matcher.match_nearest(hits, SCORE_MIN + _FOREIGN_PENALTY * vectors.is_foreign)
+    best: dict[str, PromptMatch] = {}
+    for match in sorted(matches, key=lambda match: -match.score):
+        best.setdefault(match.fact.id, match)
+    return list(best.values())
+
+
+def _list_latest_episodes(sources: Sequence[FactSource], view: TimeView) -> list[_Episode]:
+    dated = []
+    for tx, filters in sources:
+        narrow = build_vector_filter(filters, view, None)
+        sql = f"{_LATEST} AND {narrow.sql} ORDER BY r.valid_from DESC LIMIT {EPISODES_MAX}"
+        for number in projects.find_numbers(tx, filters.projects, filters.reach) or ():
+            rows: Any = tx.execute(sql, narrow.bindings | {"place": number})
+            dated += [(valid_from, _Episode(tx, row)) for valid_from, row in rows]
+    dated.sort(key=lambda pair: pair[0], reverse=True)
+    return [episode for _, episode in dated[:EPISODES_MAX]]
+
+
+def _list_turns(fact: Fact) -> list[SavedTurn]:
+    """Return an episode's turns without commit receipts. If no hook wrote it, each passage counts as a turn."""
+    if not session_turns.has_turns(fact.content):
+        return [SavedTurn(0, len(fact.content), passage) for passage in word_match.split_passages(fact.content)]
+    meta = fact.meta or {}
+    turns = session_turns.split_turns(fact.content, meta.get(session_turns.PROMPTS_KEY, meta.get("asked")))
+    return [turn for turn in turns if not _RECEIPT().match(turn.answer)]
+
+
+class _TurnMatcher:
+    def __init__(self, request: str, episodes: list[_Episode]) -> None:
+        self._request = request
+        self._episodes = episodes
+        self._reader = TermReader(request)
+        self._terms = self._read_terms(request)
+
+    def match_nearest(self, hits: list[tuple[VectorHit, _Episode]], score_min: float) -> list[PromptMatch]:
+        crowd = hits[NEAREST_EPISODES][0].cosine if len(hits) > NEAREST_EPISODES else _USUAL_CROWD_COSINE
+        near = []
+        for hit, episode in hits[:NEAREST_EPISODES]:
+            if hit.cosine >= COSINE_MIN:
+                fact = episode.read_fact()
+                # A vector from an earlier version may cover several turns.
+                near += [
+                    (hit, fact, turn) for turn in _list_turns(fact) if turn.start < hit.end and hit.start < turn.end
+                ]
+        if self._is_routine([turn for _, _, turn in near]):
+            return []
+        matches = []
+        for hit, fact, turn in near:
+            lead = hit.cosine - crowd
+            score = hit.cosine + lead + self._weigh_shared_words(turn)
+            if score >= score_min:
+                matches.append(PromptMatch(fact, turn.answer, score))
+        return matches
+
+    def match_identifiers(self) -> list[PromptMatch]:
+        matches = []
+        for name in terms.list_identifiers(_FOLDERS().sub("", self._request)):
+            episodes = self._find_episodes(name)
+            if len(episodes) <= RARE_EPISODES_MAX:
+                matches += [
+                    PromptMatch(fact, turn.answer, self._weigh_shared_words(turn))
+                    for fact in map(_Episode.read_fact, episodes)
+                    for turn in _list_turns(fact)
+                    if name in terms.list_identifiers(turn.answer)
+                ]
+        return matches
+
+    def _is_routine(self, turns: list[SavedTurn]) -> bool:
+        """Check whether the user gave this order before, as with "check the new review comments".
+
+        Its last result says nothing about this time. A question that was asked only once still gets its answer.
+        """
+        own = self._read_subject(self._request)
+        earlier = (self._read_subject(turn.prompt) for turn in turns)
+        repeats = sum(len(own & other) >= _SAME_REQUEST_SHARE * len(own | other) for other in earlier if other)
+        return repeats > int(terms.is_question(self._request))
+
+    def _weigh_shared_words(self, turn: SavedTurn) -> float:
+        shared = [term for key, term in self._read_terms(turn.answer).items() if key in self._terms]
+        rarity = sum(self._compute_rarity(term) * terms.count_words([term]) for term in shared)
+        return _RARITY_WEIGHT * rarity + _IDENTIFIER_BONUS * any(term.identifier for term in shared)
+
+    def _compute_rarity(self, term: MatchTerm) -> float:
+        # A stem is the beginning of its word, except that the stemmer turns a final "y" into "i".
+        count = len(self._find_episodes(term.key.strip("`").removesuffix("i")))
+        return math.log((len(self._episodes) + _PRIOR_EPISODES) / max(1, count))
+
+    def _find_episodes(self, word: str) -> list[_Episode]:
+        word = word.lower()
+        return [episode for episode, text in zip(self._episodes, self._texts, strict=True) if word in text]
+
+    @cached_property
+    def _texts(self) -> list[str]:
+        return [str(query_value(tx, _TEXT, (row,))) for tx, row in self._episodes]
+
+    def _read_terms(self, text: str) -> dict[str, MatchTerm]:
+        return {term.key: term for term in self._reader.read_fact(_FOLDERS().sub("", text)) if not term.everyday}
+
+    def _read_subject(self, prompt: str) -> set[str]:
+        return {key for key in self._read_terms(prompt[: session_turns.PROMPT_CHARS]) if not key.isdigit()}

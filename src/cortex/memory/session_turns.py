@@ -1,0 +1,40 @@
+"""The turns in the text of an episode, which are embedded and shown one at a time."""
+
+from typing import NamedTuple
+
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.memory import kept_sessions
+
+# This `meta` key lists the beginning of each turn's prompt.
+PROMPTS_KEY = "turn_prompts"
+PROMPT_CHARS = 100
+EMBEDDED_ANSWER_CHARS = 350
+
+# Earlier versions saved only the last answer.
+_TURN = compile_lazily(rf"(?m)^(?:{kept_sessions.OUTCOME}|{kept_sessions.FOUND}|Last answer): “?(.+?)”?$")
+
+
+class SavedTurn(NamedTuple):
+    """An excerpt of an answer, and the range of its line. `prompt` may be empty. It is matched but never shown."""
+
+    start: int
+    end: int
+    answer: str
+    prompt: str = ""
+
+
+def has_turns(content: str) -> bool:
+    """Check whether an episode's text is in the hooks' format."""
+    return content.startswith("Session in ")
+
+
+def split_turns(content: str, prompts: object = None) -> list[SavedTurn]:
+    """Split a saved session into turns. `prompts` is ignored unless it lists one prompt for each turn."""
+    turns = [SavedTurn(*match.span(), match[1]) for match in _TURN().finditer(content)]
+    if not isinstance(prompts, list) or len(prompts) != len(turns):
+        return turns
+    return [turn._replace(prompt=str(prompt)[:PROMPT_CHARS]) for turn, prompt in zip(turns, prompts, strict=True)]
+
+
+def format_for_embedding(turn: SavedTurn) -> str:
+    return f"{turn.prompt}\n{turn.answer[:EMBEDDED_ANSWER_CHARS]}".lstrip()
