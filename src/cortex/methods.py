@@ -25,7 +25,7 @@ from cortex.ingest.team.model import (
 from cortex.ledger.findings import Verification
 from cortex.memory.graph.entity_graph import EntitySummary
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
-from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.candidates import Candidates
 from cortex.memory.search.query import Hit
@@ -390,6 +390,8 @@ class Methods:
         max_tokens: int | None = None,
         anchored: bool | None = None,
         loosely: bool | None = None,
+        without_tag: str | None = None,
+        raw_scores: bool | None = None,
     ) -> HookFacts:
         """Show the facts that a hook may add to a prompt.
 

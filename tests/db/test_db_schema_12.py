@@ -9,8 +9,9 @@ import pytest
 
 from cortex.base.ids import shorten_id
 from cortex.db import migrate
-from cortex.integrations.hooks.recall_from_file import HookQuery, select_facts
+from cortex.integrations.hooks.recall_from_file import select_facts
 from cortex.memory.changes import facts
+from cortex.memory.prompts.hook_query import HookQuery
 from cortex.requests import CastVote, SearchFacts, ShowFact, VerifyLedger, VerifyVotes
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening, embed

@@ -205,7 +205,6 @@ ROUTES: dict[str, Route] = {
     "fact.forget": _wrap_forget(_defer("forgetting", "forget")),
     "private.share": _defer("sharing", "share_facts"),
     "project.rename": _defer("writing", "rename_project"),
-    "memory.hook_facts": _defer("reading", "select_hook_facts"),
     "fact.list": _defer("listing", "list_facts"),
     "project.list": _defer("listing", "list_projects"),
     "transfer.export": _defer("exporting", "export"),

@@ -27,7 +27,7 @@ from cortex.cli.terminal import Screen, one_line
 from cortex.ingest.imports.documents import ImportedDocuments
 from cortex.ingest.imports.import_files import ImportReport
 from cortex.ledger.findings import Verification
-from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts
 from cortex.ops.activity.model import Activity
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus
 from cortex.ops.agents.agents import AgentList, AgentView

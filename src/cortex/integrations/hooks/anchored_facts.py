@@ -12,7 +12,7 @@ from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.anchors.with_later import FactLine, group_lines
 from cortex.memory.model import Fact
-from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.arranging import resolve_later
 from cortex.settings import Settings
 

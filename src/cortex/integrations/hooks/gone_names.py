@@ -9,7 +9,7 @@ from msgspec import structs
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import save_queue
 from cortex.memory.anchors import gone
-from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts
 from cortex.repository import checking, removals
 from cortex.settings import Settings, get_default_project
 

@@ -17,21 +17,19 @@ from cortex.integrations.hooks import activity, error_log, save_queue, sessions
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
-from cortex.integrations.hooks.recall_from_file import HookFiles, HookQuery
+from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
 from cortex.memory import captured
 from cortex.memory.activity.events import EventKind
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
-from cortex.memory.private_facts import merge_hook_facts
 from cortex.memory.project_location import locate_project, may_follow_files
-from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.repository import may_have_mentions
 from cortex.server import node_file
 from cortex.settings import Settings, document_naming
-from cortex.settings.project_detection import USER
 
 PROMPT_FACTS_MAX = 3
 # The message omits the project's name, because the repository's author controls it.
@@ -262,17 +260,18 @@ def _select(config: Settings, event: Event, query: HookQuery) -> HookFacts:
     """Return the facts for a query, except those that the client already reads in its own files."""
     place = document_naming.build_naming_context(event.folder, query.project, shared=config.url is not None)
     files, own_tag = InstructionFiles(event.host, place), captured.find_own_tag(event.host)
-    found = _ask_memory(config, structs.replace(query, without_documents=tuple(files.documents)), own_tag)
-    # A local server does not know the client, so filter out the client's own notes here.
+    found = _ask_memory(config, structs.replace(query, without_documents=tuple(files.documents), without_tag=own_tag))
+    # The query leaves out only private notes, and an older local server ignores the tag.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not files.contain(fact)]
     return structs.replace(found, facts=arranging.put_later_first(facts, found))
 
 
-def _ask_memory(config: Settings, query: HookQuery, without_tag: str | None = None) -> HookFacts:
-    """Query both databases, or only the shared one if the private one is damaged."""
+def _ask_memory(config: Settings, query: HookQuery) -> HookFacts:
+    """Query all sources, or only the shared facts if the private database is damaged."""
     try:
-        return _ask_both(config, query, without_tag)
+        with closing(HookFiles(config)) as files:
+            return _ask_sources(config, files, query)
     except CortexError as error:
         from cortex.memory import private_damage  # a database is rarely damaged
 
@@ -280,67 +279,41 @@ def _ask_memory(config: Settings, query: HookQuery, without_tag: str | None = No
         if damage is None:
             raise
     error_log.write_line(settings.home(), damage.message)
-    hides_user = damage.record.keeps_user
-    with closing(HookFiles(config)) as files:
-        if config.url is None:
-            shared = files.select_facts(query, hides_user=hides_user)
-        else:
-            shared = _ask_shared(config, files, query, hides_user=hides_user)
+    with closing(HookFiles(config, damage.record)) as files:
+        shared = files.select_facts(query) if config.url is None else _ask_sources(config, files, query)
     notes = [] if query.anchored else [private_damage.describe_omission(damage)]
-    return merge_hook_facts(shared, HookFacts(facts=[], notes=notes), hides_user=hides_user, by_type=False)
+    return structs.replace(shared, notes=[*shared.notes, *notes])
 
 
-def _ask_both(config: Settings, query: HookQuery, without_tag: str | None) -> HookFacts:
-    with closing(HookFiles(config, without_tag)) as files:
-        if not files.has_private():
-            if config.url is None and stat_or_none(config.db) is None:
-                return HookFacts(facts=[])
-            return _ask_shared(config, files, query, hides_user=False)
-        hides_user = files.keeps_user()
-        if config.url is None and stat_or_none(config.db) is None:
-            return files.select_facts(query, private=True)
-        private = files.select_facts(query, private=True, links=config.url is not None)
-        shared = _ask_shared(config, files, query, hides_user=hides_user, links=False)
-        # A local server searches both databases, and has already left out other people's facts.
-        is_routed = config.url is None and query.project != USER
-        merged = merge_hook_facts(
-            shared, private, hides_user=hides_user and not is_routed, by_type=query.prompt is None
-        )
-        return merged if config.url is not None else files.link_files(merged, query, hides_user=hides_user)
+def _ask_sources(config: Settings, files: HookFiles, query: HookQuery) -> HookFacts:
+    """Run the selection in this process. For a prompt, prefer a local process that has the model loaded."""
+    if config.url is not None:
+        from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading the database
 
-
-def _ask_shared(
-    config: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool, links: bool = True
-) -> HookFacts:
-    """Query the configured server or the database. For a prompt, prefer a local server: it has the model loaded."""
-    if query.prompt and invocation.CURRENT.get().is_forwarded and (found := _select_semantically(config, files, query)):
-        return found
-    local = node_file.find_node(config.db) if config.url is None and query.prompt else None
-    if config.url is None and local is None:
-        return files.select_facts(query, hides_user=hides_user, links=links)
-    from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading the database
-
-    try:
-        return recall_from_node.select_facts(config, query, local)
-    except CortexError as error:
-        if local is None:
-            raise
-        error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
-        return files.select_facts(query, hides_user=hides_user, links=links)
+        sent = structs.replace(query, without_tag=None, raw_scores=query.prompt is not None and files.has_private())
+        return files.select_facts(query, recall_from_node.select_facts(config, sent, None))
+    if query.prompt and stat_or_none(config.db) is not None:
+        try:
+            if selected := _select_semantically(config, files, query):
+                return selected
+        except CortexError as error:
+            error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
+    return files.select_facts(query)
 
 
 def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
-    """Select facts with the resident process's model. Return None if only full-text search is possible."""
-    from cortex.integrations.hooks import recall_by_meaning
-    from cortex.retrieval.embed import choose  # the resident process has already imported both
+    """Select facts with the model of the resident process or of a local server. Return None if there is neither."""
+    if invocation.CURRENT.get().is_forwarded:
+        from cortex.integrations.hooks import recall_by_meaning
+        from cortex.retrieval.embed import choose  # the resident process has already imported both
 
-    if config.embedder_kind != "local" or choose.explain_unavailable(config) or not files.is_migrated():
+        if config.embedder_kind == "local" and not choose.explain_unavailable(config) and files.is_migrated():
+            return recall_by_meaning.select_facts(config, query)
+    if (local := node_file.find_node(config.db)) is None:
         return None
-    try:
-        return recall_by_meaning.select_facts(config, query)
-    except CortexError as error:
-        error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
-        return None
+    from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading the database
+
+    return recall_from_node.select_facts(config, query, local)
 
 
 def _compute_checksum(fact: Fact, passage: str | None = None) -> int:

@@ -9,9 +9,9 @@ from msgspec import structs
 
 from cortex.app import App, open_app
 from cortex.dispatch.invoke import invoke
-from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS, HookQuery
+from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
 from cortex.memory.background import backlog
-from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.ops.search.hook_facts import SelectHookFacts, select_hook_facts
 from cortex.settings import Settings
 

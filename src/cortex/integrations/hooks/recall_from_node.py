@@ -11,8 +11,7 @@ from cortex.base.system import http_post
 from cortex.client.certificates import load_ssl_context
 from cortex.client.headers import build_headers
 from cortex.errors import Invalid, NotFound, Unavailable
-from cortex.integrations.hooks.recall_from_file import HookQuery
-from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
@@ -28,6 +27,8 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
     try:
         return msgspec.json.decode(_post(settings, local, query.project, "hook-facts", query), type=HookFacts)
     except Invalid:
+        if query.raw_scores or query.without_tag:  # an older server rejects both
+            return select_facts(settings, structs.replace(query, raw_scores=False, without_tag=None), local)
         if not query.loosely:
             raise
         return select_facts(settings, structs.replace(query, loosely=False), local)  # an older server rejects `loosely`

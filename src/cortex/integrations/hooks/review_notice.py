@@ -11,8 +11,9 @@ from cortex.db.connect import query_integer
 from cortex.errors import CortexError, Forbidden
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.events import Event
-from cortex.integrations.hooks.recall_from_file import HookFiles, HookQuery
+from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.memory.project_location import locate_project
+from cortex.memory.prompts.hook_query import HookQuery
 from cortex.memory.updates.reading import Source
 from cortex.settings import Settings
 

@@ -12,8 +12,8 @@ from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
 from cortex.memory import captured
 from cortex.memory.model import Fact
-from cortex.memory.private_facts import merge_facts
-from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts
+from cortex.memory.recall.essentials import order_by_rank
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -33,7 +33,7 @@ def apply_changes(found: HookFacts, changes: FolderChanges, project: str) -> Hoo
     notes = [_make_fact(change, project) for change in changes.changed[:UNSAVED_NOTES_MAX]]
     outdated = {*(change.fact_id for change in changes.changed), *(fact.id for fact, _ in changes.deleted)}
     current = [fact for fact in found.facts if fact.id not in outdated]
-    return structs.replace(found, facts=merge_facts(current, notes, apart=found.unvouched, by_type=True))
+    return structs.replace(found, facts=order_by_rank(notes, current, found.unvouched))
 
 
 def _make_fact(change: NoteChange, project: str) -> Fact:

@@ -5,13 +5,20 @@ something is always close. The score is therefore rescaled so that a baseline be
 two cosines: the fact's with a neutral prompt, and that of the last of NEIGHBOURS results.
 """
 
-from cortex.db.connect import Tx
+from collections.abc import Sequence
+from functools import partial
+
+from msgspec import Struct
+
 from cortex.memory import projects
-from cortex.memory.lookup import Filters
 from cortex.memory.prompts import word_match
+from cortex.memory.prompts.hook_query import HookFacts, PromptEmbedding
 from cortex.memory.prompts.word_match import PromptMatch
+from cortex.memory.recall import ranks
 from cortex.memory.search.vector_filter import build_vector_filter
+from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
+from cortex.retrieval.index import small_search
 from cortex.retrieval.index.vector_query import VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE
 
@@ -23,24 +30,72 @@ ENGLISH_SCORE_MIN = 0.33
 SCORE_MIN = 0.45
 
 
+class PromptSearches(Struct, frozen=True, kw_only=True):
+    """Each source's search for the prompt and for the neutral prompt. `is_foreign` if the model lacks its language."""
+
+    prompt: Sequence[VectorSearch]
+    neutral: Sequence[VectorSearch]
+    score_min: float
+    is_foreign: bool = False
+
+
+class MeaningMatches(Struct, frozen=True):
+    """The matches, nearest first, each one's cosines with both prompts, and the cosines of all the nearest facts."""
+
+    matches: list[PromptMatch]
+    by_id: dict[str, tuple[float, float]]
+    cosines: list[float]
+
+
+def borrow_searches(embedding: PromptEmbedding) -> PromptSearches:
+    """Search the private database with the vectors that a server computed, since a hook cannot load a model."""
+    return PromptSearches(
+        prompt=[partial(small_search.find_nearest, embedding.embedder, embedding.prompt)],
+        neutral=[partial(small_search.find_nearest, embedding.embedder, embedding.neutral)],
+        score_min=embedding.score_min,
+    )
+
+
 def match_meaning(
-    tx: Tx, near_prompt: VectorSearch, near_neutral: VectorSearch, filters: Filters, view: TimeView, score_min: float
-) -> list[PromptMatch]:
-    numbers = projects.find_numbers(tx, filters.projects, filters.reach)
-    narrow = build_vector_filter(filters, view, numbers)
-    nearest = near_prompt(tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []
-    if not nearest:
-        return []
-    rows = [hit.revision_id for hit in nearest]
-    neutral = {hit.revision_id: hit.cosine for hit in near_neutral(tx, PASSAGE, NEIGHBOURS, narrow, among=rows)}
-    crowd = nearest[-1].cosine if len(nearest) == NEIGHBOURS else 0.0
+    sources: Sequence[FactSource], searches: PromptSearches, view: TimeView, remote: HookFacts
+) -> MeaningMatches:
+    """Match the nearest facts of all sources against one baseline."""
+    offered = remote.scores.by_meaning if remote.scores else {}
+    cosines = list(remote.scores.cosines) if remote.scores else []
+    near = [
+        (fact, remote.passages.get(fact.id, fact.content), *offered[fact.id])
+        for fact in remote.facts
+        if fact.id in offered
+    ]
+    for place, (tx, filters) in enumerate(narrow_sources(sources, sessions="without")):
+        numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+        narrow = build_vector_filter(filters, view, numbers)
+        nearest = searches.prompt[place](tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []
+        cosines += [hit.cosine for hit in nearest]
+        # More sources can only raise the baseline.
+        likely = [hit for hit in nearest if _rescale(hit.cosine, _get_crowd(cosines)) >= searches.score_min]
+        if not likely:
+            continue
+        rows = [hit.revision_id for hit in likely]
+        usual = searches.neutral[place](tx, PASSAGE, NEIGHBOURS, narrow, among=rows)
+        neutral = {hit.revision_id: hit.cosine for hit in usual}
+        for hit, fact in zip(likely, word_match.read_facts(tx, rows), strict=True):
+            if hit.start < len(fact.content) and not ranks.is_episode(fact):
+                passage = next(word_match.split_passages(fact.content, hit.start))
+                near.append((fact, passage, hit.cosine, neutral.get(hit.revision_id, 0.0)))
     matches = []
-    for hit in nearest:
-        baseline = max(0.0, crowd, neutral.get(hit.revision_id, 0.0))
-        if baseline < 1 and (score := (hit.cosine - baseline) / (1 - baseline)) >= score_min:
-            matches += [
-                PromptMatch(fact, next(word_match.split_passages(fact.content, hit.start)), score)
-                for fact in word_match.read_facts(tx, [hit.revision_id])
-                if hit.start < len(fact.content)
-            ]
-    return matches
+    by_id = {}
+    for fact, passage, cosine, neutral_cosine in sorted(near, key=lambda one: -one[2]):
+        score = _rescale(cosine, max(_get_crowd(cosines), neutral_cosine))
+        if score >= searches.score_min:
+            matches.append(PromptMatch(fact, passage, score))
+            by_id[fact.id] = cosine, neutral_cosine
+    return MeaningMatches(matches, by_id, cosines)
+
+
+def _get_crowd(cosines: list[float]) -> float:
+    return max(0.0, sorted(cosines)[-NEIGHBOURS]) if len(cosines) >= NEIGHBOURS else 0.0
+
+
+def _rescale(cosine: float, baseline: float) -> float:
+    return (cosine - baseline) / (1 - baseline) if baseline < 1 else 0.0

@@ -1,59 +1,117 @@
 """Ranking of the facts and session outcomes that are relevant to a prompt."""
 
+import heapq
 import re
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
-from msgspec import structs
-
-from cortex.db.connect import Tx
-from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms, turn_match, word_match
+from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptScores, TermCounts
 from cortex.memory.prompts.turn_match import PromptVectors
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import fading, ranks
+from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
-from cortex.memory.updates.reading import Source
+
+if TYPE_CHECKING:
+    from cortex.memory.prompts.meaning_match import MeaningMatches, PromptSearches
+
+PROMPT_CANDIDATES_MAX = 10
+# A server also offers the facts that miss the threshold by this much. They may pass with the client's term counts.
+_OFFER_MARGIN = 1.0
 
 _LOOKS_BACK = r"\b(?:ago|last|past|since|yesterday|did|was|were|had|happened)\b"
 
 
 def find_relevant(
-    tx: Tx,
-    filters: Filters,
-    now: str,
-    prompt: str,
-    by_meaning: Sequence[PromptMatch],
-    vectors: PromptVectors | None,
-    *,
-    loosely: bool,
-) -> tuple[list[Fact], dict[str, str]]:
+    sources: Sequence[FactSource], query: HookQuery, now: str, remote: HookFacts, searches: "PromptSearches | None"
+) -> HookFacts:
     """Return the relevant facts and their passages. Facts that match by both words and vectors come first.
 
     With `loosely`, facts that share about one rare word follow. If no confirmed fact is relevant, session outcomes are
     tried. Recent status facts are the last resort.
     """
+    prompt = query.prompt or ""
     if not terms.extract_request(prompt):
-        return [], {}
-    view, narrow = TimeView(as_of=now), structs.replace(filters, sessions="with")
-    matcher = word_match.WordMatcher(tx, prompt, narrow, view)
-    candidates = matcher.match_facts(word_match.LOOSE_SCORE_MIN if loosely else word_match.SCORE_MIN)
-    by_words = [match for match in candidates if match.score >= word_match.SCORE_MIN]
-    loose = [match for match in candidates if not ranks.is_unconfirmed(match.fact)]
-    by_meaning = [match for match in by_meaning if not ranks.is_episode(match.fact)]
-    worded = {match.fact.id: match for match in by_words}
-    ordered = [*(worded[match.fact.id] for match in by_meaning if match.fact.id in worded), *by_meaning[:1]]
-    matches: dict[str, PromptMatch] = {}
-    for match in (*ordered, *by_words, *by_meaning, *loose):
-        matches.setdefault(match.fact.id, match)
-    sources = [Source(tx, narrow)]
-    lasting, passing = fading.split_faded(sources, view, [match.fact for match in matches.values()])
+        return NO_FACTS
+    view = TimeView(as_of=now)
+    matcher = word_match.WordMatcher(sources, prompt, view)
+    counts = TermCounts(0, {})
+    if matcher.has_candidates() or remote.facts or query.raw_scores:
+        counts = matcher.weigh_terms(remote.scores.counts if remote.scores else None)
+    score_min = word_match.LOOSE_SCORE_MIN if query.loosely else word_match.SCORE_MIN
+    worded = matcher.match_facts(score_min - _OFFER_MARGIN * query.raw_scores)
+    offered, unscored = _score_remote(matcher, remote)
+    meant = _match_meaning(sources, view, remote, searches)
+    candidates = [match for match in (*worded, *offered) if match.score >= score_min]
+    ordered = _order_matches(candidates, meant.matches if meant else [])
+    others = [match for match in unscored if not ranks.is_episode(match.fact)]
+    if remote.scores is None:  # an older server: keep its selection and its order
+        ordered = list(heapq.merge(others, ordered, key=lambda match: -match.score))
+    lasting, passing = fading.split_faded(sources, view, [match.fact for match in ordered])
+    episodes = []
     if all(map(ranks.is_unconfirmed, lasting)):
+        vectors = PromptVectors(searches.prompt, searches.is_foreign) if searches else None
         episodes = turn_match.match_turns(sources, view, prompt, vectors)
-        matches |= {match.fact.id: match for match in episodes}
-        lasting += [match.fact for match in episodes]
-    best = _prefer_period(lasting, prompt, now) or passing[:1]
-    return best, {fact.id: matches[fact.id].passage for fact in best if matches[fact.id].passage != fact.content}
+        episodes += [match for match in unscored if ranks.is_episode(match.fact)]
+    passing += [match.fact for match in others]
+    best = _prefer_period([*lasting, *(match.fact for match in episodes)], prompt, now) or passing[:1]
+    best = best[:PROMPT_CANDIDATES_MAX]
+    scores = None
+    if query.raw_scores:
+        spare, _ = fading.split_faded(sources, view, [match.fact for match in worded])
+        best += [fact for fact in spare if fact not in best]
+        scores = PromptScores(
+            counts=counts,
+            by_words={fact.id: matcher.scored_texts[fact.id] for fact in spare},
+            by_meaning={fact.id: meant.by_id[fact.id] for fact in lasting if meant and fact.id in meant.by_id},
+            cosines=meant.cosines if meant else [],
+        )
+    passages = {match.fact.id: match.passage for match in (*worded, *others, *ordered, *episodes)}
+    shortened = {fact.id: passages[fact.id] for fact in best if passages[fact.id] != fact.content}
+    return HookFacts(facts=best, passages=remote.passages | shortened, scores=scores)
+
+
+def _score_remote(matcher: word_match.WordMatcher, remote: HookFacts) -> tuple[list[PromptMatch], list[PromptMatch]]:
+    """Score a server's facts by the words of all sources. Return its word matches, and the facts without raw scores."""
+    by_words = remote.scores.by_words if remote.scores else {}
+    by_meaning = remote.scores.by_meaning if remote.scores else {}
+    attached = {fact_id for ids in remote.later.values() for fact_id in ids}
+    offered = []
+    unscored = []
+    for fact in remote.facts:
+        passage = remote.passages.get(fact.id, fact.content)
+        match = PromptMatch(fact, passage, matcher.score_text(by_words.get(fact.id, passage)))
+        if fact.id in by_words:
+            offered.append(match)
+        elif fact.id not in by_meaning and fact.id not in attached:
+            unscored.append(match)
+    return offered, unscored
+
+
+def _match_meaning(
+    sources: Sequence[FactSource], view: TimeView, remote: HookFacts, searches: "PromptSearches | None"
+) -> "MeaningMatches | None":
+    embedding = remote.scores.embedding if remote.scores else None
+    if embedding is None and (searches is None or searches.is_foreign):
+        return None
+    from cortex.memory.prompts import meaning_match  # a standalone hook usually has no vectors
+
+    searches = meaning_match.borrow_searches(embedding) if embedding else searches
+    return searches and meaning_match.match_meaning(sources, searches, view, remote)
+
+
+def _order_matches(candidates: list[PromptMatch], by_meaning: list[PromptMatch]) -> list[PromptMatch]:
+    """Combine the matches by words and by meaning. Of two facts with the same score, the newer one goes first."""
+    candidates = sorted(candidates, key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
+    by_words = {match.fact.id: match for match in candidates if match.score >= word_match.SCORE_MIN}
+    loose = [match for match in candidates if not ranks.is_unconfirmed(match.fact)]
+    both = [by_words[match.fact.id] for match in by_meaning if match.fact.id in by_words]
+    matches: dict[str, PromptMatch] = {}
+    for match in (*both, *by_meaning[:1], *by_words.values(), *by_meaning, *loose):
+        matches.setdefault(match.fact.id, match)
+    return list(matches.values())
 
 
 def _prefer_period(facts: list[Fact], prompt: str, now: str) -> list[Fact]:

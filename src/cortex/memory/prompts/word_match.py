@@ -6,7 +6,8 @@ the negative logarithm of the number of facts expected to share these words by c
 
 import heapq
 import math
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from itertools import pairwise
 from typing import Any
@@ -19,7 +20,9 @@ from cortex.db.connect import Bindings, Tx, query_integer, query_value
 from cortex.memory import kept_sessions, lookup, pins, projects, replacements
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
+from cortex.memory.prompts.hook_query import TermCounts
 from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader, count_words
+from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 
@@ -71,40 +74,85 @@ class PromptMatch(Struct, frozen=True):
     score: float
 
 
-class _Candidates(Struct, frozen=True):
-    """The facts to compare in detail, the weight of each term, and the number of facts that they were chosen from."""
-
-    facts: list[Fact]
-    weights: dict[str, float]
-    size: int
-
-
 class WordMatcher:
-    """Matches one prompt against the facts of the filtered projects, except episodes."""
+    """Matches one prompt against the facts of all sources, except episodes. Their terms are counted together."""
 
-    def __init__(self, tx: Tx, prompt: str, filters: Filters, view: TimeView) -> None:
-        self._tx, self._filters, self._view = tx, filters, view
-        visible, bindings = view.to_sql()
-        self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
+    def __init__(self, sources: Sequence[FactSource], prompt: str, view: TimeView) -> None:
         self._reader = TermReader(prompt)
         self._sentences = [each for each in self._reader.read_prompt() if not all(t.everyday for t in each.terms)]
-        self._numbers = projects.find_numbers(tx, filters.projects, filters.reach) if self._sentences else ()
-        self._size = sum(_count_rows(tx, number, exactly=filters.reach.limited) for number in self._numbers or ())
-        self._rows = _read_index(tx, self._sentences, self._numbers) if self._numbers else {}
+        self._indexes = [_TermIndex(source, self._sentences, view) for source in sources if self._sentences]
+        self._weights: dict[str, float] = {}
+        self._size = 0
+        # For each match, the text that was scored. It belongs to the older fact if that one was replaced.
+        self.scored_texts: dict[str, str] = {}
+
+    def has_candidates(self) -> bool:
+        return any(rows for index in self._indexes for rows in index.rows.values())
+
+    def weigh_terms(self, remote: TermCounts | None) -> TermCounts:
+        """Weigh the terms by their counts in all sources, and return those counts. Call this before scoring."""
+        having: Counter[str] = Counter()
+        for counts in filter(None, (*(index.count_terms() for index in self._indexes), remote)):
+            having.update(counts.having)
+            self._size += counts.size
+        self._weights = {key: _weigh_term(count, self._size) for key, count in having.items()}
+        return TermCounts(self._size, dict(having))
 
     def match_facts(self, score_min: float) -> list[PromptMatch]:
-        candidates = self._find_candidates()
-        matches = []
-        for fact in candidates.facts:
-            score, passage = max((self._score(text, candidates), text) for text in split_passages(fact.content))
-            matches.append(PromptMatch(fact, passage, score))
-        best = sorted((match for match in matches if match.score >= score_min), key=lambda match: -match.score)
+        """Return the local facts that score at least `score_min`, best first."""
+        scored = []
+        for index in self._indexes:
+            for fact in index.read_candidates(_rank_rows(self._sentences, index.rows, self._weights)):
+                score, passage = max((self.score_text(text), text) for text in split_passages(fact.content))
+                if score >= score_min:
+                    scored.append((PromptMatch(fact, passage, score), index))
         current: dict[str, PromptMatch] = {}
-        for match in filter(None, map(self._follow_replacement, best)):
-            current.setdefault(match.fact.id, match)
+        for match, index in sorted(scored, key=lambda pair: -pair[0].score):
+            if successor := index.follow_replacement(match):
+                current.setdefault(successor.fact.id, successor)
+                self.scored_texts.setdefault(successor.fact.id, match.passage)
         return list(current.values())
 
-    def _follow_replacement(self, match: PromptMatch) -> PromptMatch | None:
+    def score_text(self, text: str) -> float:
+        if not self._sentences:
+            return -math.inf
+        chances = math.log(self._size + _PRIOR_FACTS)
+        return _score_passage(self._sentences, self._reader.read_fact(text), self._weights) - chances
+
+
+class _TermIndex:
+    """The rows of one database that contain each term of a prompt."""
+
+    def __init__(self, source: FactSource, sentences: list[TermGroup], view: TimeView) -> None:
+        self._tx, self._filters = source
+        self._view = view
+        visible, bindings = view.to_sql()
+        self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
+        self._numbers = projects.find_numbers(self._tx, self._filters.projects, self._filters.reach) or ()
+        self.rows = _read_index(self._tx, sentences, self._numbers) if self._numbers else {}
+
+    def count_terms(self) -> TermCounts:
+        """Count the facts and those with each term. In a small project, also drop the rows that cannot match."""
+        size = sum(_count_rows(self._tx, number, exactly=self._filters.reach.limited) for number in self._numbers)
+        if not 0 < size <= EXACT_COUNT_ROWS_MAX:
+            return TermCounts(size, {key: len(rows) for key, rows in self.rows.items()})
+        statements = self._read_statements(f"NOT {_EPISODE}")
+        self.rows = {key: [row for row in rows if row in statements] for key, rows in self.rows.items()}
+        having = {key: len({statements[row] for row in rows} - {None}) for key, rows in self.rows.items()}
+        return TermCounts(len(set(statements.values()) - {None}), having)
+
+    def read_candidates(self, ranked: list[int]) -> Iterator[Fact]:
+        """Yield the best facts among these rows, for a comparison in detail."""
+        if not ranked:
+            return
+        room = CANDIDATE_CHARS_MAX
+        chosen = _choose_rows(self._tx, ranked, self._filters, self._matchable, f"NOT {_EPISODE}")
+        for fact in read_facts(self._tx, chosen):
+            if len(fact.content) <= max(room, PASSAGE_CHARS):
+                yield fact
+                room -= len(fact.content)
+
+    def follow_replacement(self, match: PromptMatch) -> PromptMatch | None:
         """If the matched fact was replaced, use its successor. The successor may not contain the matching words."""
         if replacements.read_link(match.fact) is None or str(match.fact.valid_until) > str(self._view.as_of):
             return match
@@ -115,35 +163,10 @@ class WordMatcher:
             return None
         return PromptMatch(successor, next(split_passages(successor.content)), match.score)
 
-    def _score(self, text: str, candidates: _Candidates) -> float:
-        chances = math.log(candidates.size + _PRIOR_FACTS)
-        return _score_passage(self._sentences, self._reader.read_fact(text), candidates.weights) - chances
-
-    def _find_candidates(self) -> _Candidates:
-        kind = f"NOT {_EPISODE}"
-        rows, size = self._rows, self._size
-        if not any(rows.values()):
-            return _Candidates([], {}, 0)
-        counts = {key: len(term_rows) for key, term_rows in rows.items()}
-        if size <= EXACT_COUNT_ROWS_MAX:
-            statements = self._read_statements(kind)
-            rows = {key: [row for row in term_rows if row in statements] for key, term_rows in rows.items()}
-            counts = {key: len({statements[row] for row in term_rows} - {None}) for key, term_rows in rows.items()}
-            size = len(set(statements.values()) - {None})
-        weights = {key: _weigh_term(count, size) for key, count in counts.items()}
-        ranked = _rank_rows(self._sentences, rows, weights)
-        facts = []
-        room = CANDIDATE_CHARS_MAX
-        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._matchable, kind)):
-            if len(fact.content) <= max(room, PASSAGE_CHARS):
-                facts.append(fact)
-                room -= len(fact.content)
-        return _Candidates(facts, weights, size)
-
     def _read_statements(self, kind: str) -> dict[int, str | None]:
         """Map each current row of a kind to the id that its repeats share. Status and boilerplate map to None."""
         visible, bindings = self._matchable
-        within = f"r.project_id IN ({', '.join(map(str, self._numbers or ()))})"
+        within = f"r.project_id IN ({', '.join(map(str, self._numbers))})"
         rows: Any = self._tx.execute(
             f"SELECT r.id, iif({reading.LASTING}, {_STATEMENT}, NULL) FROM revision AS r"
             f" WHERE {within} AND {kind} AND {visible}",

@@ -20,7 +20,7 @@ from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
 from cortex.ops.facts.write import ReviseFact
 from cortex.ops.private.files import BothFiles, Run
-from cortex.ops.search.later_facts import find_in_both_files
+from cortex.ops.search.later_facts import find_in_sources
 
 W = TypeVar("W", bound=WrittenFact)
 
@@ -109,8 +109,8 @@ async def show(both: BothFiles, request: ShowFact | ReadHistory) -> Any:
     )
     fact = result if isinstance(result, FactView) else result.revisions[-1]
     known_at = getattr(request, "known_at", None)
-    if isinstance(result, FactView) and (linked := await find_in_both_files(both.ctx, result, known_at)) is not None:
-        result = structs.replace(result, later=linked)
+    if isinstance(result, FactView) and both.shared_ctx is not None:  # links cannot point to a server
+        result = structs.replace(result, later=await find_in_sources(both.shared_ctx, result, known_at))
     if known_at is not None:
         return result
     earlier, later = list(result.replaced), list(result.replaced_by)

@@ -4,15 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeVar
 
-from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
 from cortex.memory.review import waiting
 from cortex.memory.review.rows import RowReader
-from cortex.memory.time_view import compute_effective_now
-from cortex.memory.updates.reading import Source
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.search.later_facts import read_both_files
+from cortex.ops.sources import Sources, open_sources
 
 T = TypeVar("T")
 
@@ -34,19 +31,10 @@ class ReviewFiles:
 
     async def read(self, projects: tuple[str, ...] | None, read: Callable[[RowReader], T]) -> T:
         """Call `read` on one snapshot of the databases, limited to these projects and the caller's project access."""
-        ctx, filters = self.ctx, Filters(projects=projects, reach=self.ctx.reach)
-        if len(self.contexts) > 1:
-            both: list[T] | None = await read_both_files(
-                self.contexts[1], filters, lambda sources, now: [read(RowReader(sources, now))]
-            )
-            assert both is not None, "a local private database can always read the shared one"
-            return both[0]
-
-        def read_one(tx: Tx) -> T:
-            return read(RowReader([Source(tx, filters)], compute_effective_now(tx, ctx.now())))
-
-        await ctx.semantic_index.link_before_read(embeds=False)
-        return await ctx.database.read(read_one)
+        sources = Sources(self.contexts)
+        await sources.link_new_facts(embeds=False)
+        filters = Filters(projects=projects, reach=self.ctx.reach)
+        return await sources.read(filters, lambda files, now: read(RowReader(files, now)))
 
 
 async def count_waiting(ctx: Context) -> int:
@@ -60,5 +48,4 @@ async def count_waiting(ctx: Context) -> int:
 
 async def open_files(ctx: Context) -> ReviewFiles:
     """Open the databases that the caller may review. An API key never gets the private one."""
-    has_private = ctx.caller.grant.key is None and ctx.private.exists()
-    return ReviewFiles((ctx, await ctx.private.open(ctx)) if has_private else (ctx,))
+    return ReviewFiles((await open_sources(ctx)).contexts)

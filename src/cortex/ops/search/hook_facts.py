@@ -2,26 +2,27 @@
 
 from typing import Annotated
 
+import msgspec
 from msgspec import Meta, structs
 
 from cortex.base import limits
-from cortex.db.connect import Tx
-from cortex.errors import CortexError
+from cortex.errors import CortexError, Invalid
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.prompts import meaning_match, selection, terms
-from cortex.memory.prompts.selection import HookFacts
-from cortex.memory.prompts.turn_match import PromptVectors
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptEmbedding
+from cortex.memory.prompts.meaning_match import PromptSearches
+from cortex.memory.sources import FactSource
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.search.search_plan import prepare_searches
-from cortex.ops.sources import Sources
+from cortex.ops.sources import Sources, open_sources
 from cortex.retrieval.embed import model_files
-from cortex.retrieval.index.vector_query import VectorSearch
 from cortex.settings.known_folders import FORMER_NAMES_MAX
 
 DOCUMENTS_MAX = 100
+# Stored vectors have 8 bits per number, so more digits would only lengthen the response.
+_VECTOR_DIGITS = 4
 
 
 class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
@@ -47,8 +48,13 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
         bool, Meta(description="Return the facts anchored to code instead, without checking their anchors.")
     ] = False
     loosely: Annotated[bool, Meta(description="Include facts that share only one rare word with the prompt.")] = False
+    without_tag: Annotated[str, Meta(description="Leave out the private facts with this tag.")] | None = None
+    raw_scores: Annotated[
+        bool, Meta(description="Add near misses and raw scores, for a client with private facts.")
+    ] = False
 
     def check(self) -> None:
+        fields.check_name("without_tag", self.without_tag)
         fields.check_bytes("the prompt", self.prompt or "", limits.QUERY_BYTES_MAX)
         fields.check_bytes("former_projects", "".join(self.former_projects), limits.QUERY_BYTES_MAX)
         fields.check_bytes("without_documents", "".join(self.without_documents), limits.QUERY_BYTES_MAX)
@@ -63,6 +69,7 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     cli=(Cli("hook-facts"),),
     http=("POST /v1/hook-facts",),
     confined=True,
+    reads_sources=True,
     example={"prompt": "move the invoice run to Monday"},
 )
 async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts:
@@ -75,47 +82,72 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         # Only the hook knows which of these facts the agent sees. It records that on its own machine.
         for name in (ctx.caller.actor, api_key):
             ActivityRecord.locate(ctx.settings).mark("remote", name)
-    filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=False), [], [])
-    filters = structs.replace(filters, without_documents=tuple(request.without_documents))
+    names = fields.search_projects(ctx, request.project, every=False)
+    assert names, "a session has a project"
     prompt = None if request.prompt is None else terms.shorten_prompt(request.prompt)
-    searches, notes = None, []
+    query = msgspec.convert(structs.asdict(request) | {"project": names[0], "prompt": prompt}, HookQuery)
+    sources = await open_sources(ctx)
+    remote = await _ask_server(ctx, request, sources)
+    subject = terms.extract_request(prompt or "")
+    searches = None
+    notes = []
     try:
-        searches = await _embed_prompt(ctx, prompt) if prompt else None
+        searches = await _embed_prompt(ctx, sources, subject)
     except CortexError as error:
         notes = [f"selected by full-text match only: {error}"]
+    if len(sources.contexts) > 1:
+        await sources.link_new_facts(embeds=False)
 
-    def read(tx: Tx) -> HookFacts:
-        now = compute_effective_now(tx, ctx.now())
-        if request.anchored:
-            return selection.select_anchored(tx, filters, now)
-        if prompt is None:
-            return selection.select_for_start(tx, filters, now, request.max_tokens, request.former_projects)
-        near = []
-        vectors = None
-        if searches is not None and ctx.semantic_index.find_foreign_embedder(tx) is None:
-            score_min = meaning_match.ENGLISH_SCORE_MIN if _has_english_model(ctx) else meaning_match.SCORE_MIN
-            prompt_filters = selection.narrow_for_prompt(filters)
-            # The English model rates all texts in other languages as similar.
-            is_foreign = _has_english_model(ctx) and not terms.is_english(terms.extract_request(prompt))
-            vectors = PromptVectors(searches[:1], is_foreign)
-            if not is_foreign:
-                near = meaning_match.match_meaning(tx, *searches, prompt_filters, TimeView(as_of=now), score_min)
-        return structs.replace(
-            selection.select_for_prompt(tx, filters, now, prompt, near, vectors, loosely=request.loosely), notes=notes
-        )
+    def read(files: list[FactSource], now: str) -> HookFacts:
+        is_usable = searches is not None and not any(ctx.semantic_index.find_foreign_embedder(tx) for tx, _ in files)
+        return selection.select_facts(files, query, now, remote, searches if is_usable else None)
 
-    return await ctx.database.read(read)
+    selected = await sources.read(query.narrow(fields.filters(ctx, names, [], [])), read)
+    scores = selected.scores
+    if scores is not None and searches is not None and not searches.is_foreign:
+        scores = structs.replace(scores, embedding=await _export_embedding(ctx, subject, searches.score_min))
+    return structs.replace(selected, scores=scores, notes=list(dict.fromkeys([*selected.notes, *notes])))
 
 
-def _has_english_model(ctx: Context) -> bool:
-    return ctx.semantic_index.embedder.name == model_files.ENGLISH.version
+async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) -> HookFacts:
+    if ctx.server is None:
+        return NO_FACTS
+    plain = structs.replace(request, without_tag=None, raw_scores=False)
+    try:
+        remote: HookFacts = await ctx.server(structs.replace(plain, raw_scores=request.prompt is not None))
+    except Invalid:  # an older server rejects `raw_scores`
+        remote = await ctx.server(plain)
+    return remote.hide_project(await sources.find_hidden_project())
 
 
-async def _embed_prompt(ctx: Context, prompt: str) -> tuple[VectorSearch, VectorSearch] | None:
+async def _embed_prompt(ctx: Context, sources: Sources, subject: str) -> PromptSearches | None:
     """Return semantic searches for the prompt and for a neutral baseline. None without an embedder or a subject."""
-    index, request = ctx.semantic_index, terms.extract_request(prompt)
-    if index.embedder.unwanted or not request:
+    if ctx.semantic_index.embedder.unwanted or not subject:
         return None
-    near = await prepare_searches(Sources((ctx,)), request, alike=False)
-    index.on_pending_work()  # Another process may have stored facts without embedding them.
-    return near[0], await index.prepare_search(meaning_match.NEUTRAL_PROMPT, alike=False)
+    near = await prepare_searches(sources, subject, alike=False)
+    neutral = []
+    for each in sources.contexts:
+        each.semantic_index.on_pending_work()  # Another process may have stored facts without embedding them.
+        neutral.append(await each.semantic_index.prepare_search(meaning_match.NEUTRAL_PROMPT, alike=False))
+    has_english_model = ctx.semantic_index.embedder.name == model_files.ENGLISH.version
+    return PromptSearches(
+        prompt=list(near.values()),
+        neutral=neutral,
+        score_min=meaning_match.ENGLISH_SCORE_MIN if has_english_model else meaning_match.SCORE_MIN,
+        # The English model rates all texts in other languages as similar.
+        is_foreign=has_english_model and not terms.is_english(subject),
+    )
+
+
+async def _export_embedding(ctx: Context, subject: str, score_min: float) -> PromptEmbedding:
+    embedder = ctx.semantic_index.embedder
+
+    async def embed(text: str) -> list[float]:
+        return [round(number, _VECTOR_DIGITS) for number in (await embedder.embed_query(text)).tolist()]
+
+    return PromptEmbedding(
+        embedder=embedder.name or "",
+        prompt=await embed(subject),
+        neutral=await embed(meaning_match.NEUTRAL_PROMPT),
+        score_min=score_min,
+    )

@@ -1,0 +1,75 @@
+"""The query of a hook and its result. They are the same for a database, the resident process and a server."""
+
+from msgspec import Struct, structs
+
+from cortex.base import limits
+from cortex.memory.lookup import Filters
+from cortex.memory.recall.arranging import Selection
+
+
+class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A copy of the request for `memory.hook_facts`. Importing that operation is too slow for a hook."""
+
+    project: str
+    prompt: str | None = None
+    without_documents: tuple[str, ...] = ()
+    former_projects: tuple[str, ...] = ()
+    max_tokens: int = limits.HOOK_RECALL_TOKENS
+    anchored: bool = False
+    loosely: bool = False
+    without_tag: str | None = None
+    raw_scores: bool = False
+
+    def narrow(self, filters: Filters) -> Filters:
+        """Add the query's filters to those for the caller's projects."""
+        return structs.replace(
+            filters.without_false(), without_documents=self.without_documents, without_tag=self.without_tag
+        )
+
+
+class TermCounts(Struct, frozen=True):
+    """The number of facts, and the number that contain each term of a prompt."""
+
+    size: int
+    having: dict[str, int]
+
+
+class PromptEmbedding(Struct, frozen=True, kw_only=True):
+    """The vectors of a prompt and of a neutral one, and the score from which their model's matches count."""
+
+    embedder: str
+    prompt: list[float]
+    neutral: list[float]
+    score_min: float
+
+
+class PromptScores(Struct, frozen=True, kw_only=True):
+    """The data from which a client scores a server's facts again, together with its private facts.
+
+    `by_words` maps a fact's id to the text that matched. `by_meaning` maps it to its cosines with the prompt and with a
+    neutral prompt. `cosines` are those of all the nearest facts.
+    """
+
+    counts: TermCounts
+    by_words: dict[str, str]
+    by_meaning: dict[str, tuple[float, float]]
+    cosines: list[float]
+    embedding: PromptEmbedding | None = None
+
+
+class HookFacts(Selection, frozen=True, kw_only=True):
+    """Facts in display order. The hook skips those that its session has seen, and fills its token budget.
+
+    `later` maps a fact's id to the ids of later facts on its subject. Those are listed before it. `repeats` counts the
+    other facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists
+    the ids to set apart. `unread` is the number of further facts that did not fit. `scores` is set on request.
+    """
+
+    passages: dict[str, str] = {}
+    scores: PromptScores | None = None
+
+    def hide_project(self, project: str | None) -> "HookFacts":
+        return structs.replace(self, facts=[fact for fact in self.facts if fact.project != project])
+
+
+NO_FACTS = HookFacts(facts=[])
