@@ -715,8 +715,8 @@ class Methods:
     ) -> ReviewQueue:
         """List the facts that a person should review, most harmful first.
 
-        Covers disputes, updates, stale facts, duplicates and junk. Each item has its facts and the possible actions.
-        Changes nothing.
+        Covers disputes, possibly related pairs, stale facts, duplicates and junk. Each item has its facts and the
+        possible actions. Changes nothing.
         """
         return await self.call(ListReview(**_drop_unset(locals())))
 
@@ -745,7 +745,8 @@ class Methods:
         """Apply one action to items of the review queue.
 
         Keeping or confirming a fact also casts your vote for it. This needs the database's owner or an API key with the
-        scope `admin`. For other callers, the action is only a proposal.
+        scope `admin`. For other callers, the action is only a proposal. `replace` takes a possibly related pair only if
+        it is the only item.
         """
         return await self.call(DecideReview(**_drop_unset(locals())))
 

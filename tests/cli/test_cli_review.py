@@ -81,8 +81,9 @@ def test_keys_decide_undo_and_edit() -> None:
     fill(OLD, NEW, *JUNK, "Invoices are \x1b[31m numbered per customer")
     with sit() as sitting:
         first = sitting.press("")
-        assert "Probable updates: 1" in first
+        assert "Possibly related: 1" in first
         assert any("older: The nightly" in line and "│ newer: The nightly" in line for line in first.splitlines())
+        assert "Left 1 pair to decide one at a time" in sitting.press("R")
         assert "Junk and old tasks: 3" in sitting.press("r")
         assert "Undid the decision" in sitting.press("u")
         assert OLD in list_current()
@@ -154,6 +155,7 @@ def test_script_lists_decides_and_undoes() -> None:
     fill(OLD, NEW, *JUNK)
     update = list_items("--kind", "update")[0]
     assert f"{update['id']}  replace | both" in run("review")
+    assert "Left 1 pair" in run("review", "--kind", "update", "--decide", "replace", "--yes", code=1)
     assert "replaces" in run("review", update["id"], "--decide", "replace")
     assert "has already replaced" in run("review", update["id"], "--decide", "both", code=1)
     assert "pass --yes" in run("review", "--kind", "junk", "--decide", "retract", code=1)

@@ -137,7 +137,7 @@ def test_edit_events_of_every_client_match_by_symbol(agent: Agent) -> None:
         assert ["Totals"] == agent.edit(f"+ {number}", f"+ {number + 1}", **event)
 
 
-def test_faded_facts_stay_out_and_a_later_fact_comes_first(
+def test_faded_facts_stay_out_and_a_later_fact_follows(
     agent: Agent, memory: SyncCortex, repository: Repository
 ) -> None:
     [older] = memory.code_facts("add_tax").facts
@@ -146,9 +146,9 @@ def test_faded_facts_stay_out_and_a_later_fact_comes_first(
     memory.search("levies")  # waits for the inferred links, which would replace this one
     link(repository.home.settings.db, older.id, later)
 
-    assert ["Levies", "Taxes"] == agent.edit("'standard'", "'reduced'")
-    assert f"later, on the same subject as {older.id[-8:]}" in agent.reply
-    assert [(later, []), (older.id, [later])] == [(one.id, one.later) for one in memory.code_show("add_tax").facts]
+    assert ["Taxes", "Levies"] == agent.edit("'standard'", "'reduced'")
+    assert f"later, possibly related to {older.id[-8:]}" in agent.reply
+    assert [(older.id, [later]), (later, [])] == [(one.id, one.later) for one in memory.code_show("add_tax").facts]
     assert "Rewrite it" not in memory.recall().text
     listed = memory.code_facts("add_tax")
     assert (2, [later]) == (listed.total, [one.id for one in listed.later[older.id]])

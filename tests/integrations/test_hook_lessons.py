@@ -108,7 +108,7 @@ def test_sentence_is_removed_also_where_one_side_was_cut() -> None:
 def test_a_lesson_is_briefed_without_the_episode_that_only_repeats_it(home: Home) -> None:
     home.end_session(*turn("Why does the build hang?", CAUSE, at="2024-03-01T09:00:00Z"))
 
-    assert "newer and on the same subject" not in home.answer("codex", "SessionStart", session_id="2")
+    assert "possibly related" not in home.answer("codex", "SessionStart", session_id="2")
 
 
 def test_writing_to_the_clients_memory_stays_out_of_the_episode(home: Home) -> None:

@@ -1,7 +1,9 @@
-"""The prompt hook: later facts come first, and the outcome of a session is offered if no fact fits."""
+"""The prompt hook: a later fact follows its match, and the outcome of a session is offered if no fact fits."""
 
 import json
+from contextlib import closing
 
+import apsw
 from homes import Home
 
 OLD = "The staging server listens on port 8443"
@@ -51,7 +53,7 @@ def test_status_is_offered_only_if_nothing_else_fits(home: Home) -> None:
     assert OLD in line
 
 
-def test_a_later_fact_comes_first_even_if_the_session_has_it(home: Home) -> None:
+def test_a_later_fact_is_attached_even_if_the_session_has_it(home: Home) -> None:
     with home.open() as memory:
         older = memory.store(OLD)
         memory.store(NEW)
@@ -64,8 +66,8 @@ def test_a_later_fact_comes_first_even_if_the_session_has_it(home: Home) -> None
         memory.search("staging")
     first, second = ask(home, "restart the staging server on its port")
 
-    assert f'later, on the same subject as {older.id[-8:]}] "{NEW}"' in first
-    assert OLD in second
+    assert f'later, possibly related to {older.id[-8:]}] "{NEW}"' in second
+    assert OLD in first
 
 
 def test_a_prompt_about_a_period_gets_its_facts_first(home: Home) -> None:
@@ -92,7 +94,20 @@ def test_a_private_fact_and_a_shared_one_are_shown_together(home: Home) -> None:
         memory.store(OLD)
         memory.store(NEW, private=True)
         briefing = memory.recall(query="8443")
-        assert [NEW, OLD] == [fact.content for fact in briefing.facts]
-        assert [NEW, OLD] == [fact.content for fact in memory.hook_facts("what listens on 8443?").facts]
+        assert [OLD, NEW] == [fact.content for fact in briefing.facts]
+        assert {OLD, NEW} == {fact.content for fact in memory.hook_facts("what listens on 8443?").facts}
 
-    assert [NEW, OLD] == [line.split('"')[1] for line in ask(home, "what listens on 8443?")]
+    assert {OLD, NEW} == {line.split('"')[1] for line in ask(home, "what listens on 8443?")}
+
+
+def test_repeats_of_an_older_release_fold_nothing(home: Home) -> None:
+    texts = {"Delete merged branches with git branch -d", "Delete merged branches with git branch -D"}
+    with home.open() as memory:
+        ids = [memory.store(text).id for text in sorted(texts)]
+        path = memory.status().path
+    with closing(apsw.Connection(path)) as tx:
+        tx.execute("DELETE FROM fact_link; DELETE FROM link_progress")
+        tx.executemany("INSERT INTO fact_repeat VALUES (?1, ?2, ?1)", [(one, ids[0]) for one in ids])
+
+    assert texts == {line.split('"')[1] for line in ask(home, "how do we delete merged branches?")}
+    assert texts == {line.split('"')[1] for line in ask(home, "", "SessionStart")}

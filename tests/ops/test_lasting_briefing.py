@@ -134,12 +134,12 @@ def test_a_private_file_does_not_change_where_episodes_rank(memory: Memory) -> N
     st.integers(64, 600),
     st.sampled_from([None, 0, 900]),
 )
-def test_no_budget_shows_an_older_fact_without_its_later_ones(sizes, pairs, budget, unread) -> None:
+def test_no_budget_lets_a_guess_displace_the_best_match(sizes, pairs, budget, unread) -> None:
     facts = [fact(f"w{n} " * size, id=f"{n:08x}", key=None) for n, size in enumerate(sizes)]
     later = {}
     for older, newer in sorted(pairs, reverse=True):
         if older < newer < len(facts):
-            later.setdefault(facts[older].id, []).append(facts[newer].id)
+            later[facts[older].id] = [facts[newer].id]
 
     briefing = briefings.build_briefing(
         facts, max_tokens=budget, now=START, links=Arrangement(facts=facts, later=later), unread=unread
@@ -147,10 +147,12 @@ def test_no_budget_shows_an_older_fact_without_its_later_ones(sizes, pairs, budg
 
     shown = [one.id for one in briefing.facts]
     assert briefing.tokens <= budget
+    unlinked = briefings.build_briefing(facts, max_tokens=budget, now=START)
+    if unread is None and facts[0].id in [one.id for one in unlinked.facts]:
+        assert shown[0] == facts[0].id
     for place, fact_id in enumerate(shown):
-        assert set(later.get(fact_id, ())) <= set(shown[:place])
         is_later = any(fact_id in later.get(other, ()) for other in shown)
-        assert is_later == ("later, on the same subject" in briefing.text.splitlines()[place + 1])
+        assert is_later == ("later, possibly related" in briefing.text.splitlines()[place + 1])
 
 
 def test_the_count_is_exact_with_pins_and_later_facts_that_rank_low(memory: Memory) -> None:
@@ -180,14 +182,14 @@ def test_a_large_budget_counts_the_facts_that_it_did_not_read(memory: Memory) ->
     ("task", "is_shown"),
     [("The nightly backup moved to Thursday", True), ("Move the nightly backup to Thursday", False)],
 )
-def test_old_task_reporting_a_change_precedes_the_older_fact(memory: Memory, task, is_shown) -> None:
+def test_old_task_reporting_a_change_follows_the_older_fact(memory: Memory, task, is_shown) -> None:
     older = "The nightly backup runs on Tuesday"
     memory.store(older)
     memory.clock.advance(days=1)
     memory.store(task, type="task")
     memory.clock.advance(days=20)
 
-    assert [*[task] * is_shown, older] == contents(recall(memory))
+    assert [older, *[task] * is_shown] == contents(recall(memory))
 
 
 def test_a_full_briefing_skips_the_date_and_status_of_decision_records(memory: Memory) -> None:

@@ -69,7 +69,7 @@ def test_search_attaches_the_update_also_to_a_cached_answer(memory: Memory) -> N
     assert later_of(memory, "Frankfurt", as_of=before) == later_of(memory, "Frankfurt", known_at=before) == []
     assert [fact.id for fact in memory.call(ShowFact(id=old)).later] == [new]
     lines = format_hits(memory.call(SearchFacts(query="Frankfurt")).hits, [], times.parse(memory.clock.at))
-    assert lines[2].startswith("  later, on the same subject: [")
+    assert lines[2].startswith("  later, possibly related: [")
     assert MIDDLE in lines[2]
     [finding] = memory.call(AuditFacts(kinds=["update"])).findings
     assert finding.settle == [f"cortex revise {new[-8:]} --replaces {old[-8:]}"]
@@ -86,9 +86,39 @@ def test_link_direction_follows_fact_dates(memory: Memory) -> None:
 @pytest.mark.parametrize("remove", [RetractFact, ForgetFact])
 def test_chain_survives_removal_of_its_middle_fact(memory: Memory, remove: type[RetractFact]) -> None:
     _, middle, _ = store_all(memory, OLD, MIDDLE, NEW)
-    assert later_of(memory, "Frankfurt") == [NEW, MIDDLE]
+    assert later_of(memory, "Frankfurt") == [NEW]
     memory.call(remove(id=middle))
     assert later_of(memory, "Frankfurt") == [NEW]
+
+
+def test_a_new_fact_gets_one_link_also_across_databases(memory: Memory) -> None:
+    memory.store("The nightly backup is encrypted", valid_from="2025-01-01")
+    memory.store(OLD, private=True, valid_from="2025-01-01")
+    update = OLD.replace("Tuesday", "Friday")
+    store_all(memory, update)
+    hits = memory.call(SearchFacts(query="nightly backup", mode="text")).hits
+    assert [hit.fact.content for hit in hits if [fact.content for fact in hit.later] == [update]] == [OLD]
+
+
+@pytest.mark.parametrize(
+    ("text", "is_linked"),
+    [("The nightly backup is encrypted", False), (MIDDLE, True), (OLD.replace("Frankfurt", "Dublin"), True)],
+)
+def test_facts_written_together_need_a_sign_of_change(memory: Memory, text: str, is_linked: bool) -> None:
+    memory.store(OLD)
+    memory.clock.advance(minutes=1)
+    memory.store(text)
+    assert later_of(memory, "Frankfurt") == [text] * is_linked
+
+
+def test_one_line_does_not_update_a_section(memory: Memory) -> None:
+    store_all(memory, f"Backups:\n- {OLD}\n- Restores need a ticket", MIDDLE)
+    assert later_of(memory, "Frankfurt") == []
+
+
+def test_weak_links_form_no_chain(memory: Memory) -> None:
+    store_all(memory, OLD, MIDDLE, "Thursday standups moved to the small room")
+    assert later_of(memory, "Frankfurt") == [MIDDLE]
 
 
 def test_revised_text_loses_its_link(memory: Memory) -> None:
@@ -174,7 +204,7 @@ def test_status_and_repeats_are_recognised(memory: Memory) -> None:
     assert (wordings[OLD].latest.content, wordings[OLD].total) == (f"Note: {OLD}", 2)
 
 
-def test_session_follows_a_session_but_no_fact(memory: Memory) -> None:
+def test_episodes_get_no_links(memory: Memory) -> None:
     store_all(memory, OLD)
     sessions = []
     for number, text in enumerate(("The nightly backup runs on Tuesday.", "The nightly backup runs on Sunday.")):
@@ -182,7 +212,7 @@ def test_session_follows_a_session_but_no_fact(memory: Memory) -> None:
         content = f"Session in Codex\nFiles written: backup.sh\nOutcome: “{text}”"
         sessions.append(memory.store(content, type="episode", key=f"session {number}").id)
     assert later_of(memory, "Frankfurt") == []
-    assert [fact.id for fact in memory.call(ShowFact(id=sessions[0])).later] == sessions[1:]
+    assert [fact.id for fact in memory.call(ShowFact(id=sessions[0])).later] == []
 
 
 @needs_model

@@ -24,7 +24,7 @@ WORD = rf"(?:[\w./@:+-]+|{QUOTED})"
 LINE = re.compile(
     rf"- \[[0-9a-f]{{8}}(?: [a-z]+| type={WORD})?(?: in {WORD})?(?: by {WORD})?(?: r\d+)?(?: \d+[smhd])?"
     rf"(?: key={QUOTED})?(?: contradicts(?: [0-9a-f]{{8}})+)?"
-    rf"(?: later, on the same subject(?: as(?: [0-9a-f]{{8}})+)?)?\] {QUOTED}"
+    rf"(?: later, possibly related(?: to(?: [0-9a-f]{{8}})+)?)?\] {QUOTED}"
 )
 UNSEEN = re.compile("[\x00-\x09\x0b-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]")
 

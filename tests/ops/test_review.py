@@ -194,6 +194,34 @@ def test_second_update_of_a_fact_that_was_just_replaced_changes_nothing(memory: 
     assert (current(memory), queue(memory, "update")) == ({MIDDLE, PLAIN}, [])
 
 
+def test_bulk_replace_leaves_guesses_and_says_why(memory: Memory) -> None:
+    for text in (OLD, MIDDLE, NEW):
+        store(memory, text)
+    items = queue(memory, "update")
+    assert [item.allows_bulk("replace") for item in items] == [False, False]
+
+    result = memory.call(DecideReview(items=[item.id for item in items], action="replace"))
+
+    assert not result.ok
+    assert all("only possibly related" in outcome.summary for outcome in result.outcomes)
+    assert current(memory) == {OLD, MIDDLE, NEW}
+    decide(memory, "update", "both")
+    assert queue(memory, "update") == []
+
+
+def test_links_of_older_rules_are_rebuilt_and_decisions_stay(memory: Memory) -> None:
+    old, _, plain = (store(memory, text) for text in (OLD, MIDDLE, PLAIN))
+    decide(memory, "update", "both")
+    store(memory, NEW)
+    link(memory, (old, plain))
+    memory.close()
+    with closing(memory.sql()) as tx:
+        tx.execute("DELETE FROM link_progress WHERE name = 'link_rules'")
+
+    with memory.reopen() as upgraded:
+        assert [texts(item) for item in queue(upgraded, "update")] == [[MIDDLE, NEW]]
+
+
 def test_a_common_verb_is_no_update(memory: Memory) -> None:
     for text in ("Deploys moved to Thursday afternoon", "We moved to PostgreSQL", "Parcels take nine days"):
         store(memory, text)

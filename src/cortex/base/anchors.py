@@ -69,7 +69,7 @@ class Anchor(Struct, frozen=True, kw_only=True):
 class CodeFact(Struct, frozen=True, kw_only=True):
     """A fact that is shown with the code that it cites. `text` is its quoted line.
 
-    `later` has the ids of newer facts on the same subject. They are shown before this one, and need not cite any code.
+    `later` has the id of a later fact that is possibly related. It is shown after this one, and need not cite any code.
     """
 
     id: str

@@ -96,9 +96,9 @@ SimilarTo = Annotated[
 Contradicts = Annotated[list[str], Meta(description="Ids of facts with a different value for the same key and time.")]
 
 
-LATER_LABEL = "later, on the same subject"
+LATER_LABEL = "later, possibly related"
 Later = Annotated[
-    list[Fact], Meta(description="Later facts that seem to be on the same subject, newest first. They may update it.")
+    list[Fact], Meta(description="At most one later fact that is possibly related. It is a guess, not a correction.")
 ]
 
 SlotNow = Annotated[

@@ -1,7 +1,7 @@
 """A simulated user who reviews the month in `cortex review` and knows the story's labels."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -41,7 +41,8 @@ class SimulatedReviewer:
         session.load_page()
         keystrokes = 1
         while session.page:
-            for key in plan_keys([self._choose_key(item) for item in session.page]):
+            single = {action.key for item in session.page for action in item.actions if not action.in_bulk}
+            for key in plan_keys([self._choose_key(item) for item in session.page], single):
                 session.press(key)
                 keystrokes += 1
             if session.failures or keystrokes > KEYSTROKES_MAX:
@@ -94,8 +95,11 @@ class SimulatedReviewer:
         return subject is not None and version == self._latest.get(subject) and not is_repeat
 
 
-def plan_keys(wanted: list[str]) -> list[str]:
-    """Return the shortest key sequence for a page's decisions: the exceptions first, then the rest in bulk."""
+def plan_keys(wanted: list[str], single: Collection[str] = ()) -> list[str]:
+    """Return the shortest key sequence for a page's decisions: the exceptions first, then the rest in bulk.
+
+    The keys in `single` cannot be used in bulk.
+    """
 
     def plan(bulk: str) -> list[str]:
         keys, current = [], 0
@@ -105,4 +109,4 @@ def plan_keys(wanted: list[str]) -> list[str]:
                 current = position + 1
         return [*keys, bulk.upper()]
 
-    return min([wanted, *map(plan, Counter(wanted))], key=len)
+    return min([wanted, *(plan(key) for key in Counter(wanted) if key not in single)], key=len)

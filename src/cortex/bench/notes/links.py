@@ -108,7 +108,7 @@ def _score_review(memory: SyncCortex, history: NoteHistory, numbers: Mapping[str
         return any(new in history.list_successors(old) for old in olds)
 
     items = list(_list_pairs(memory))
-    bulk = [item for item in items if any(one.name == "replace" and one.in_bulk for one in item.actions)]
+    bulk = [item for item in items if item.allows_bulk("replace")]
     return [
         make_share("review: pairs that are updates", sum(map(is_update, items)), len(items)),
         make_share("bulk replace: pairs taken", len(bulk), len(items)),

@@ -43,7 +43,7 @@ def review(
     undo: bool,
     **rest: Any,
 ) -> int:
-    """Review updates, duplicates, stale facts and junk, with one key for each decision.
+    """Review related facts, duplicates, stale facts and junk, with one key for each decision.
 
     The most harmful items come first. Every decision can be undone, and keeping a fact is your vote for it. Without a
     terminal, or with --json, the command lists the items, and a script decides them:
@@ -102,23 +102,28 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
     from cortex.dispatch.invoke import decode
     from cortex.ops.review import deciding
     from cortex.ops.review.actions import ACTIONS
-    from cortex.ops.review.model import REVIEW_ITEMS_MAX, join_outcomes
+    from cortex.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem, describe_left_pairs, join_outcomes
 
     for kind in request.kinds:
         if action not in (names := [one.name for one in ACTIONS[kind] if not one.needs_text]):
             raise Invalid(
                 f"cannot apply {action[:40]!r} to all items of the kind {kind!r}", f"use {' or '.join(names)}"
             )
-    pages: list[list[str]] = []
-    while not pages or len(pages[-1]) == REVIEW_ITEMS_MAX:
-        page = structs.replace(request, limit=REVIEW_ITEMS_MAX, offset=len(pages) * REVIEW_ITEMS_MAX)
-        queue = call_operation(settings, page)
-        pages.append([item.id for item in queue.items])
-    count = format_count(sum(map(len, pages)), "item")
-    if pages[0] and not yes and not (terminal.is_interactive() and terminal.confirm(f"Apply `{action}` to {count}?")):
+    listed: list[ReviewItem] = []
+    while True:
+        queue = call_operation(settings, structs.replace(request, limit=REVIEW_ITEMS_MAX, offset=len(listed)))
+        listed += queue.items
+        if len(queue.items) < REVIEW_ITEMS_MAX:
+            break
+    taken = [item.id for item in listed if item.allows_bulk(action)]
+    pages = [taken[start : start + REVIEW_ITEMS_MAX] for start in range(0, len(taken), REVIEW_ITEMS_MAX)]
+    count = format_count(len(taken), "item")
+    if taken and not yes and not (terminal.is_interactive() and terminal.confirm(f"Apply `{action}` to {count}?")):
         raise Conflict(f"nothing was decided: this would apply `{action}` to {count}", "pass --yes to confirm")
-    decisions = (decode(deciding.decide, {"items": ids, "action": action}) for ids in pages if ids)
+    decisions = (decode(deciding.decide, {"items": ids, "action": action}) for ids in pages)
     outcome = join_outcomes([call_operation(settings, decision) for decision in decisions])
-    notes = [] if pages[0] else ["There are no items of that kind to review."]
+    notes = [] if listed else ["There are no items of that kind to review."]
     notes += [f"Older facts were not examined: add --before={queue.older}"] if queue.older else []
-    return structs.replace(outcome, notes=[*outcome.notes, *notes])
+    if left := len(listed) - len(taken):
+        notes.append(describe_left_pairs(left))
+    return structs.replace(outcome, ok=outcome.ok and not left, notes=[*outcome.notes, *notes])

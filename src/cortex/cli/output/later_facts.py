@@ -1,4 +1,4 @@
-"""Text output of later facts on the same subject, which are listed below a fact."""
+"""Text output of the later, possibly related fact that is listed below a fact."""
 
 from collections.abc import Iterator
 

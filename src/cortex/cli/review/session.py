@@ -20,6 +20,7 @@ from cortex.ops.review.model import (
     ReviewOutcome,
     ReviewQueue,
     UndoReview,
+    describe_left_pairs,
 )
 
 DIGITS = "1234567890"
@@ -86,7 +87,9 @@ class ReviewSession:
         elif key == ENTER and item.proposal is not None:
             self._decide([self.current], item.proposal.action)
         elif action := next((one for one in item.actions if one.key == key.lower()), None):
-            if not action.needs_text:
+            if key.isupper() and not action.needs_text:
+                self._decide_page(targets, action.name)
+            elif not action.needs_text:
                 self._decide(targets, action.name)
             elif (text := self.edit(item.facts[0].fact.content)) is not None:
                 self._decide([self.current], action.name, text)
@@ -119,6 +122,14 @@ class ReviewSession:
             self.current = DIGITS.index(key)
         else:
             self.messages = [f"There is no undecided item {key} on this page."]
+
+    def _decide_page(self, targets: list[int], action: ActionName) -> None:
+        """Decide the items that allow a bulk decision. The others stay open."""
+        taken = [position for position in targets if self.page[position].allows_bulk(action)]
+        if taken:
+            self._decide(taken, action)
+        if left := len(targets) - len(taken):
+            self.messages.append(describe_left_pairs(left))
 
     def _decide(self, targets: list[int], action: ActionName, text: str | None = None) -> None:
         positions = {self.page[position].id: position for position in targets}

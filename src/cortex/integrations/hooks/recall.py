@@ -183,18 +183,26 @@ def record_code_note(config: Settings, event: Event, kind: EventKind, text: str,
 
 
 def _brief_on_prompt(found: HookFacts, unseen: list[Fact], max_tokens: int) -> briefings.Briefing:
-    """Format the first few unseen facts. Newer facts on the same subject are always added, regardless of the limit."""
-    newer_ids = {fact_id for fact in unseen for fact_id in found.later.get(fact.id, ())}
+    """Format the first few unseen facts. A guessed update follows its fact, and does not count as one of them."""
     quoted = " ".join(found.passages.get(fact.id, "") for fact in unseen if ranks.is_episode(fact))
     # Skip a lesson that a shown episode already quotes.
-    first = [f for f in unseen if f.id not in newer_ids and (ranks.is_episode(f) or f.content not in quoted)]
-    # Put a fact last if the session has seen newer facts on its subject, since the model already knows about it.
-    unseen_ids = {fact.id for fact in unseen}
-    first.sort(key=lambda fact: fact.id in found.later and unseen_ids.isdisjoint(found.later[fact.id]))
+    first = [f for f in unseen if ranks.is_episode(f) or f.content not in quoted]
     parts = {fact.id: _cut_to_passage(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
     links = Arrangement(facts=list(parts.values()), later=found.later)
-    facts = arranging.put_later_first([parts[fact.id] for fact in first[:PROMPT_FACTS_MAX]], links)
+    facts = arranging.insert_later([parts[fact.id] for fact in _limit_matches(first, found)], links)
     return briefings.build_briefing(facts, max_tokens=max_tokens, now=times.now(), links=links)
+
+
+def _limit_matches(facts: list[Fact], found: HookFacts) -> list[Fact]:
+    """Return the first PROMPT_FACTS_MAX facts, not counting those that follow an earlier one as its later fact."""
+    attached: set[str] = set()
+    count = 0
+    for place, fact in enumerate(facts):
+        count += fact.id not in attached
+        if count > PROMPT_FACTS_MAX:
+            return facts[:place]
+        attached.update(found.later.get(fact.id, ()))
+    return facts
 
 
 def _cut_to_passage(fact: Fact, passage: str) -> Fact:
@@ -264,7 +272,7 @@ def _select(config: Settings, event: Event, query: HookQuery) -> HookFacts:
     # The query leaves out only private notes, and an older local server ignores the tag.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not files.contain(fact)]
-    return structs.replace(found, facts=arranging.put_later_first(facts, found))
+    return structs.replace(found, facts=arranging.insert_later(facts, found))
 
 
 def _ask_memory(config: Settings, query: HookQuery) -> HookFacts:

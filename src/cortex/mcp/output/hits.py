@@ -112,7 +112,7 @@ def _format_tersely(later: Fact, printed: set[str]) -> str:
     text = "" if later.id in printed else f" {quote(later.content, _TEXT_CHARS_BESIDE_LATER)}"
     printed.add(later.id)
     return (
-        "  later: "
+        "  possibly related: "
         f"{shorten_id(later.id)}{text}{fact_lines.format_objection(later.objection, terse=True) if text else ''}"
     )
 

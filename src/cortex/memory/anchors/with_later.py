@@ -1,4 +1,4 @@
-"""Formatting of facts shown next to code. A fact's updates are listed before it, even if they have no anchors."""
+"""Formatting of facts shown next to code. A fact's guessed update follows it, even if that has no anchors."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
@@ -8,7 +8,7 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import abridge, quote
-from cortex.memory.model import Fact
+from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines
 
 
@@ -22,17 +22,17 @@ class FactLine(NamedTuple):
 def group_lines(
     facts: Sequence[Fact], later: Mapping[str, Sequence[Fact]], now: datetime, chars_max: int | None = None
 ) -> Iterator[list[FactLine]]:
-    """Yield a group of lines for each fact: first the later facts that update it, then the fact itself.
+    """Yield a group of lines for each fact: the fact itself, then the later fact that may update it.
 
-    Show a group completely or not at all. A fact that is listed as an update appears only in that group.
+    A fact that is listed as an update starts no group, unless it has an update of its own.
     """
     by_id = {fact.id: fact for fact in facts}
     later_ids = {one.id for fact in facts for one in later.get(fact.id, ())}
     for fact in facts:
-        if fact.id not in later_ids:
-            remark = f"later, on the same subject as {shorten_id(fact.id)}"
+        if fact.id not in later_ids or later.get(fact.id):
+            remark = f"{LATER_LABEL} to {shorten_id(fact.id)}"
             lines = [_write_line(by_id.get(one.id, one), now, remark, chars_max) for one in later.get(fact.id, ())]
-            yield [*lines, _write_line(fact, now, "", chars_max)]
+            yield [_write_line(fact, now, "", chars_max), *lines]
 
 
 def _write_line(fact: Fact, now: datetime, remark: str, chars_max: int | None) -> FactLine:

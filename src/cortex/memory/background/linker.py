@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.memory.background import backlog
-from cortex.memory.background.bounded_call import call_with_timeout
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.updates import progress, tables
 from cortex.memory.updates.weights import LINKS, WORDS
@@ -26,9 +25,7 @@ if TYPE_CHECKING:
 ROUND_FACTS = 256
 ROUND_FACTS_BY_WORDS = 64
 PROVISIONAL_FACTS = 8
-# The number of session episodes that one round embeds sentence by sentence.
-ROUND_SESSIONS = 4
-# A new fact needs up to three rounds: embed session sentences, link within its database, link across databases.
+# A new fact needs up to three rounds: discard links of older rules, link within its database, link across databases.
 ROUNDS_OF_A_STORE = 3
 # The time that a read waits for another writer before it continues without the newest links.
 LOCK_WAIT_MS = 500
@@ -67,7 +64,7 @@ class Linker:
         behind = self.database.try_read_now(lambda tx: shared.try_read_now(partial(progress.is_behind, tx)))
         return await self.database.read_with(shared, progress.is_behind) if behind is None else behind
 
-    async def run(self, *, large: bool, seconds: float = math.inf, loads_model: bool = True) -> None:
+    async def run(self, *, large: bool, seconds: float = math.inf) -> None:
         """Run rounds until no work is left or time runs out. Always run enough rounds to link one new fact.
 
         A short run delays a read, so it does nothing while another process holds the write lock.
@@ -76,22 +73,18 @@ class Linker:
         if is_short and await self.has_work(large=False) and await self._is_locked():
             return
         until, rounds = time.monotonic() + seconds, 1
-        while await self.run_round(large=large, loads_model=loads_model):
+        while await self.run_round(large=large):
             if time.monotonic() >= until and (large or rounds >= ROUNDS_OF_A_STORE):
                 break
             rounds += 1
 
-    async def run_round(self, *, large: bool, loads_model: bool = True, limit: int = ROUND_FACTS) -> bool:
+    async def run_round(self, *, large: bool, limit: int = ROUND_FACTS) -> bool:
         """Link up to `limit` waiting facts, latest first. Return False if nothing can be done now."""
         step = None
         if self.database.try_read_now(progress.count_waiting) != (0, 0):
-            step = await self.database.read(
-                partial(self._plan_round, large=large, loads_model=loads_model, limit=limit)
-            )
+            step = await self.database.read(partial(self._plan_round, large=large, limit=limit))
         if step is None and self.shared is not None:
-            step = await self.database.read_with(
-                self.shared.database, partial(self._plan_crossing, provisional=False, loads_model=loads_model)
-            )
+            step = await self.database.read_with(self.shared.database, partial(self._plan_crossing, provisional=False))
         if step is not None:
             await step()
         return step is not None
@@ -101,7 +94,7 @@ class Linker:
         if step := await self.database.read(partial(self._plan_provisional, count=count)):
             await step()
         if self.shared is not None:
-            plan = partial(self._plan_crossing, provisional=True, loads_model=False)
+            plan = partial(self._plan_crossing, provisional=True)
             if step := await self.database.read_with(self.shared.database, plan):
                 await step()
 
@@ -115,8 +108,10 @@ class Linker:
     async def _is_locked(self) -> bool:
         return await asyncio.to_thread(self.database.is_locked, LOCK_WAIT_MS)
 
-    def _plan_round(self, tx: Tx, *, large: bool, loads_model: bool, limit: int) -> Callable[[], Any] | None:
+    def _plan_round(self, tx: Tx, *, large: bool, limit: int) -> Callable[[], Any] | None:
         """Read the input of the next round. Return a function that completes the round."""
+        if tables.has_old_links(tx):
+            return partial(self.database.write, tables.adopt_rules)
         waiting = progress.count_waiting(tx)
         if waiting.fresh > progress.SMALL_BACKLOG:
             return partial(self.database.write, progress.postpone_fresh)
@@ -125,10 +120,6 @@ class Linker:
                 return partial(self.database.write, progress.take_upgrade_step)
             method = self.choose_method(tx)
             rows = progress.choose_rows(tx, task, min(limit, method.round_facts), embedded=method.embeds)
-            if method.embeds and (sessions := progress.list_unembedded_sessions(tx, method.model, rows)):
-                if loads_model:
-                    return partial(self._embed_sessions, method.model, sessions[:ROUND_SESSIONS])
-                rows = [row_id for row_id in rows if row_id not in {session[0] for session in sessions}]
             if rows:
                 judged = _import_linking().judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
                 self._release_pages(tx, len(rows))
@@ -163,9 +154,7 @@ class Linker:
             else None
         )
 
-    def _plan_crossing(
-        self, private: Tx, shared: Tx, *, provisional: bool, loads_model: bool
-    ) -> Callable[[], Any] | None:
+    def _plan_crossing(self, private: Tx, shared: Tx, *, provisional: bool) -> Callable[[], Any] | None:
         assert self.shared is not None
         method = self.choose_method(private)
         if provisional or method != self.shared.choose_method(shared):
@@ -203,18 +192,6 @@ class Linker:
             return importlib.import_module("cortex.retrieval.index.vector_index").VectorIndex(model)  # type: ignore[no-any-return]
 
         return _import_linking().FileReader(tx, file, model, open_index)
-
-    async def _embed_sessions(self, model: str, sessions: list[tuple[int, str, str]]) -> None:
-        """Embed each sentence of these sessions. A session's own vector mostly reflects boilerplate and paths."""
-        from cortex.memory.updates.texts import list_sentences
-        from cortex.retrieval.index.vector_segments import quantise
-
-        def embed(content: str) -> bytes:
-            sentences = list_sentences(content)
-            return b"".join(codes for _, codes in quantise(self._embedder.embed_texts(sentences))) if sentences else b""
-
-        vectors = await call_with_timeout(lambda: [(row_id, rev, embed(content)) for row_id, rev, content in sessions])
-        await self.database.write(lambda tx: progress.store_outcome_vectors(tx, model, vectors))
 
 
 def _import_linking() -> Any:

@@ -132,7 +132,7 @@ class SemanticIndex:
             if embeds and await self._database.read(backlog.has_few_pending):
                 await self.try_embed_pending(for_ms=round(1000 * LINK_BEFORE_READ_SECONDS))
             elif self._database.writable:
-                await self.linker.run(large=False, seconds=LINK_BEFORE_READ_SECONDS, loads_model=False)
+                await self.linker.run(large=False, seconds=LINK_BEFORE_READ_SECONDS)
         except CortexError as error:
             self.record_error(error)
 

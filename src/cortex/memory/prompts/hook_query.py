@@ -60,7 +60,7 @@ class PromptScores(Struct, frozen=True, kw_only=True):
 class HookFacts(Selection, frozen=True, kw_only=True):
     """Facts in display order. The hook skips those that its session has seen, and fills its token budget.
 
-    `later` maps a fact's id to the ids of later facts on its subject. Those are listed before it. `repeats` counts the
+    `later` maps a fact's id to the id of a later fact that is possibly related. `repeats` counts the
     other facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists
     the ids to set apart. `unread` is the number of further facts that did not fit. `scores` is set on request.
     """

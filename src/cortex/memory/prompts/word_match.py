@@ -58,7 +58,7 @@ _USUAL_FACT_TERMS = 12
 
 # SQL expressions on revision `r`: whether it is an episode, and the id that it shares with its repeats.
 _EPISODE = f"(r.type = '{kept_sessions.TYPE}' AND r.thread IS NULL)"
-_STATEMENT = "ifnull((SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id), r.fact_id)"
+_STATEMENT = f"ifnull({reading.GROUP_ID}, r.fact_id)"
 _IS_REPLACED = (
     "r.retired_at IS NULL AND r.valid_until <= :as_of"
     f""" AND typeof(r.meta ->> '$."{replacements.REPLACED_BY}"') = 'text' AND NOT {_EPISODE}"""

@@ -33,8 +33,8 @@ ONLY_NEAREST = "Found nothing close to the question; these are only the nearest 
 class Recalled(Struct, frozen=True, kw_only=True):
     """One fact of a briefing. `abridged` is true if only part of it fitted.
 
-    `vouched` is false if neither the fact nor its author is vouched for. `later` holds the ids of later facts on the
-    same subject, which precede it. `repeats` counts the other facts that say the same.
+    `vouched` is false if neither the fact nor its author is vouched for. `later` holds the id of a later fact that is
+    possibly related. `repeats` counts the other facts that say the same.
     """
 
     id: str
@@ -109,6 +109,7 @@ def build_briefing(
     the budget, and the last line says how many facts were omitted.
     """
     links = links or Arrangement(facts=[])
+    facts = sorted(arranging.insert_later(facts, links), key=lambda fact: fact.id in apart)
     distinct, later = _fold(facts, arranging.resolve_later([*links.facts, *facts], links.later))
     folded = len(facts) - len(distinct) + sum(links.repeats.get(fact.id, 0) for fact in distinct)
     empty = "No fact fits the token budget." if distinct else "No facts recalled."

@@ -1,4 +1,4 @@
-"""Writing of a briefing's lines within its token budget. A fact is written only after the facts that update it."""
+"""Writing of a briefing's lines within its token budget. A guessed update never takes the place of its fact."""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -22,6 +22,8 @@ _CHARS_PER_TOKEN_MAX = 5
 _ABRIDGED_TOKENS_MIN = 24
 # A later fact's label lists at most this many older facts.
 _OLDER_NAMED_MAX = 2
+# A long fact is abridged to leave its later fact up to this fraction of the room, if that is enough for a line.
+_LATER_SHARE = 0.4
 _APART = "Set apart because their authors are unvouched. Check before relying on any of these:"
 
 
@@ -35,7 +37,7 @@ class BriefingLine(Struct, frozen=True):
 
 
 class LineWriter:
-    """The writer of one briefing. It caches passages. `later` maps an older fact's id to the facts that update it."""
+    """The writer of one briefing. It caches passages. `later` maps an older fact's id to its guessed update."""
 
     def __init__(
         self,
@@ -101,35 +103,32 @@ class LineWriter:
         heading = fact_lines.format_heading(defaults)
         room -= token_count.count(heading)
         written: dict[str, BriefingLine] = {}
+        chosen = {fact.id for fact in facts}
         for fact in facts:
             if room < RECALL_LINE_TOKENS:
                 break
-            if fact.id not in written:
-                group = [each for each in (*self._later.get(fact.id, ()), fact) if each.id not in written]
-                room = self._write_group(group, written, room, defaults)
+            later = [each for each in self._later.get(fact.id, ()) if each.id in chosen]
+            group = [each for each in (fact, *later) if each.id not in written]
+            room = self._write_group(group, written, room, defaults)
         return heading, list(written.values())
 
     def _write_group(
         self, group: list[Fact], written: dict[str, BriefingLine], room: int, defaults: LineDefaults
     ) -> int:
-        """Write a fact's later facts and then the fact, reserving room for each. Return the room that is left."""
+        """Write a fact and then its later fact, which may claim a part of the room. Return the room that is left."""
         for place, fact in enumerate(group):
-            if not all(each.id in written for each in self._later.get(fact.id, ())):
-                continue
             line_max = min(room, self._allowed.get(fact.id, room))
-            reserved = sum(
-                min(self._estimate_tokens(each), room // (len(group) - place)) for each in group[place + 1 :]
-            )
+            share = int(room * _LATER_SHARE)
+            wanted = sum(shares.LINE_TOKENS_MIN + len(each.content) // CHARS_PER_TOKEN for each in group[place + 1 :])
+            reserved = min(wanted, share) if share >= shares.LINE_TOKENS_MIN else 0
             line = self._write_line(fact, written, min(line_max, room - reserved), defaults)
             if line is None and reserved:
                 line = self._write_line(fact, written, line_max, defaults)
-            if line is not None:
-                written[fact.id] = line
-                room -= token_count.count(line.text)
+            if line is None:
+                break
+            written[fact.id] = line
+            room -= token_count.count(line.text)
         return room
-
-    def _estimate_tokens(self, fact: Fact) -> int:
-        return 2 * RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN
 
     def _write_line(
         self, fact: Fact, written: dict[str, BriefingLine], room: int, defaults: LineDefaults
@@ -177,7 +176,7 @@ class LineWriter:
 
 
 def _format_label(older: list[str]) -> str:
-    return f"{LATER_LABEL} as {' '.join(map(shorten_id, older[:_OLDER_NAMED_MAX]))}"
+    return f"{LATER_LABEL} to {' '.join(map(shorten_id, older[:_OLDER_NAMED_MAX]))}"
 
 
 def _relabel(line: BriefingLine, expected: list[str] | None, shown: list[str] | None) -> BriefingLine:

@@ -34,6 +34,7 @@ def divide_budget(
         return dict.fromkeys(plan.costs, room)
     trusted = [fact for fact in facts if fact.id not in apart]
     plan.take([fact for fact in trusted if fact.pinned], line_share=DOCUMENT_SHARE, fills=True)
+    plan.take([one for fact in trusted if fact.pinned for one in later.get(fact.id, ())], line_share=DOCUMENT_SHARE)
     if last := next(filter(ranks.is_episode, trusted), None):
         plan.take([last], line_share=LAST_SESSION_SHARE)
     lasting = [fact for fact in trusted if fact.type != kept_sessions.TYPE]
@@ -46,7 +47,7 @@ def divide_budget(
 
 
 def has_later_fact(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
-    """Check whether a later fact may update or repeat this one. If space is short, such facts are chosen last."""
+    """Check whether a later fact may update this one. If space is short, such facts are chosen last."""
     return any(each.type != "task" or fact.type == "task" for each in later.get(fact.id, ()))
 
 
@@ -93,7 +94,8 @@ class _Plan:
         for fact in facts:
             if fact.id in self.allowed:
                 continue
-            group = self.list_waiting([*self._later.get(fact.id, ()), fact])
+            # A guess must not take the room of a pinned fact. It is taken after all of them.
+            group = [fact] if fact.pinned else self.list_waiting([fact, *self._later.get(fact.id, ())])
             sizes = [min(self.costs[each.id], line_max) for each in group]
             if fills and len(group) == 1 and self._room >= LINE_TOKENS_MIN // 2:
                 sizes = [min(sizes[0], self._room)]

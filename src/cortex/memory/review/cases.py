@@ -15,7 +15,7 @@ class ReviewCase(NamedTuple):
     """A case in the queue. The fact `subject` identifies it. Its marks are in database `file`, under `topic`.
 
     For an update, the newer fact is last in `rows`. `version` holds the values that must not change between listing and
-    deciding. `base` is the revision before an agent's change.
+    deciding. `base` is the revision before an agent's change. `is_guess` marks a pair that nobody has judged.
     """
 
     kind: ReviewKind
@@ -28,6 +28,7 @@ class ReviewCase(NamedTuple):
     base: int = 0
     # The paths and scripts of a stale fact that are gone from the repository.
     gone: tuple[str, ...] = ()
+    is_guess: bool = False
 
     @property
     def check(self) -> str:

@@ -16,7 +16,7 @@ from cortex.memory.replacements import REPLACED_BY
 from cortex.memory.review import decisions
 from cortex.memory.review.decisions import TopicMark
 from cortex.memory.time_view import TimeView
-from cortex.memory.updates.reading import WORDINGS_MAX, Source
+from cortex.memory.updates.reading import GROUP_ID, WORDINGS_MAX, Source
 
 # The queue examines this many revisions per database at once, so its cost does not grow with the database.
 REVIEW_REVISIONS_MAX = 1_500
@@ -36,7 +36,7 @@ _COLUMNS = (
     f""" ifnull(instr(r.meta, '"{META_KEY}"'), 0) > 0,"""
     f""" iif(r.valid_until IS NULL, NULL, r.meta ->> '$."{REPLACED_BY}"'),"""
     " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
-    " (SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id),"
+    f" {GROUP_ID},"
     f" ({import_marks.build_is_import_sql('r.log', 'r.idx')}) IS 1,"
     f""" ifnull(instr(r.meta, '"{OVERRULES_KEY}"'), 0) > 0"""
 )

@@ -1,4 +1,4 @@
-"""Review cases that involve several related facts: probable updates and duplicates."""
+"""Review cases that involve several related facts: possibly related pairs and duplicates."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -10,7 +10,15 @@ from cortex.memory import lookup, replacements
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.decisions import ENDING_DIGITS, KEPT_REPEAT
 from cortex.memory.review.rows import FactRow, RowReader
-from cortex.memory.updates.reading import BRIEFING_SCORE_MIN, CHAIN_STEPS_MAX, REPLACED_SCORE, STATUS
+from cortex.memory.statements.identity import are_identical
+from cortex.memory.updates.reading import (
+    BRIEFING_SCORE_MIN,
+    CHAIN_STEPS_MAX,
+    HAS_CURRENT_RULES,
+    REPLACED_SCORE,
+    STATUS,
+    find_overruled,
+)
 from cortex.settings.project_detection import USER
 
 # One decision ends at most this many wordings. The rest appear in the next listing.
@@ -21,6 +29,7 @@ _LINKS = (
     "SELECT l.score, l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
     f" WHERE NOT l.repeats AND l.score >= {BRIEFING_SCORE_MIN}"
 )
+_GROUP_ID = f"SELECT group_id FROM fact_repeat WHERE fact_id = ? AND {HAS_CURRENT_RULES}"
 
 
 def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
@@ -32,6 +41,9 @@ def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewC
     links: list[Any] = [
         (*link, file) for file, source in enumerate(reader.sources) for link in source.tx.execute(_LINKS, (wanted,))
     ]
+    guesses = [(earlier, later) for score, earlier, later, _ in links if score < REPLACED_SCORE]
+    overruled = find_overruled(reader.sources, guesses)
+    links = [link for link in links if link[1:3] not in overruled]
     reader.load(earlier for _, earlier, _, _ in links)
     for score, earlier, later, file in sorted(links, reverse=True):
         newer = _find_current(reader, later)
@@ -42,11 +54,23 @@ def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewC
         if not older and first is not None and first.successor is not None and first.id != newer.id and not first.holds:
             older = [first]  # another item has already replaced it; see `is_settled`
         dismissed = {*reader.read_decided_topics(file, later), *reader.read_decided_topics(file, newer.id)}
-        if older and dismissed.isdisjoint(one[-ENDING_DIGITS:] for one in (earlier, *(row.id for row in older))):
-            why = "Another wording of the older fact was replaced." if score >= REPLACED_SCORE else ""
-            # Take the version from the linked facts. Another decision on the same page may replace either one.
-            version = (first or older[0]).salt, (reader.get(later) or newer).salt
-            yield ReviewCase("update", file, later, (*older, newer), why, version, earlier[-ENDING_DIGITS:])
+        if not older or not dismissed.isdisjoint(one[-ENDING_DIGITS:] for one in (earlier, *(row.id for row in older))):
+            continue
+        is_guess = score < REPLACED_SCORE
+        if is_guess and _were_kept_as_repeats(reader, older[0], newer):
+            continue
+        why = "" if is_guess else "A copy of the older fact was replaced."
+        # Take the version from the linked facts. Another decision on the same page may replace either one.
+        version = (first or older[0]).salt, (reader.get(later) or newer).salt
+        topic = earlier[-ENDING_DIGITS:]
+        yield ReviewCase("update", file, later, (*older, newer), why, version, topic, is_guess=is_guess)
+
+
+def _were_kept_as_repeats(reader: RowReader, older: FactRow, newer: FactRow) -> bool:
+    """Check whether a person kept both facts when an older release listed paraphrases as duplicates."""
+    if older.group and newer.group:
+        return False
+    return all(KEPT_REPEAT in reader.read_decided_topics(row.file, row.id) for row in (older, newer))
 
 
 def is_settled(case: ReviewCase) -> bool:
@@ -67,6 +91,8 @@ def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
         best = max(members, key=lambda row: _weigh_wording(reader, row))
         # Retracting the value of a key would bring back the key's previous value.
         repeats = [row for row in members if row is not best and row.key is None]
+        # A process of an older release may still be running, and it also groups paraphrases.
+        repeats = [row for row in repeats if are_identical(row.text, best.text)]
         facts = (best, *sorted(repeats, key=lambda row: row.id not in undecided)[: CASE_FACTS_MAX - 1])
         if repeats and any(row.id in undecided for row in facts):
             version = [(row.id, row.salt) for row in facts]
@@ -91,7 +117,7 @@ def list_wordings(reader: RowReader, fact_id: str) -> list[FactRow]:
     if row is not None and row.group is None:
         return [row] if row.holds else []
     for file, (tx, _) in enumerate(reader.sources):
-        if (group := query_value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))) is not None:
+        if (group := query_value(tx, _GROUP_ID, (fact_id,))) is not None:
             return reader.list_group(file, str(group))
     return []
 

@@ -11,25 +11,22 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cortex.db.connect import Tx, query_integer
-from cortex.memory import captured, kept_sessions
-from cortex.memory.updates import signals, weights
+from cortex.memory import kept_sessions
+from cortex.memory.updates import status, weights
 from cortex.memory.updates.reading import NOT_STATUS
 from cortex.memory.updates.tables import LINKABLE
-from cortex.memory.updates.texts import OUTCOME_VECTORS, ComparedText
+from cortex.memory.updates.texts import ComparedText
 from cortex.retrieval.embed.model_files import DIMENSION
 from cortex.retrieval.index.vector_index import VectorIndex
 from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE
 
 NEIGHBOURS_MAX = 20
-OUTCOME_NEIGHBOURS_MAX = 12
 # Up to this many candidate facts per text, compare them all. That is exact and no slower than the index.
 EXACT_PER_TEXT = 250
 # With this many texts or more, compare each only with the WINDOW facts stored near it. This keeps a rebuild linear.
 BULK_TEXTS = 48
 WINDOW = 4_000
-# The number of recent sessions and lessons that are compared.
-OUTCOMES_MAX = 150
 # The number of rows that are read and decoded at once. An entire WINDOW would take 8 MB.
 POOL_BLOCK_ROWS = 256
 
@@ -39,17 +36,9 @@ _IN_SCOPE = "r.project_id IN (SELECT value FROM json_each(:projects))"
 _POOL = (
     f"SELECT r.id, v.codes FROM revision AS r CROSS JOIN vector AS v ON v.revision_id = r.id AND v.kind = {PASSAGE}"
     f" WHERE v.embedder_id = (SELECT id FROM embedder WHERE name = :model) AND length(v.codes) = {DIMENSION}"
-    f" AND {LINKABLE} AND NOT {kept_sessions.IS_SAVED_SESSION} AND {NOT_STATUS}"
+    f" AND {LINKABLE} AND r.type <> '{kept_sessions.TYPE}' AND {NOT_STATUS}"
 )
 _OF_PROJECT = f"{_POOL} AND r.project_id = :project AND r.id <= :last ORDER BY r.id DESC LIMIT {WINDOW}"
-_LESSONS = (
-    f"{_POOL} AND {_IN_SCOPE} AND r.id IN (SELECT rowid FROM revision_fts"
-    f" WHERE revision_fts MATCH 'labels : {captured.LESSON_TAG}' ORDER BY rowid DESC LIMIT {4 * OUTCOMES_MAX})"
-)
-_SESSIONS = (
-    f"SELECT r.id FROM revision AS r INDEXED BY revision_type WHERE r.project_id = ?"
-    f" AND r.type = '{kept_sessions.TYPE}' AND r.id <= ? ORDER BY r.id DESC LIMIT {4 * OUTCOMES_MAX}"
-)
 
 
 class VectorFinder:
@@ -58,18 +47,9 @@ class VectorFinder:
     def __init__(self, tx: Tx, model: str, projects: Sequence[int], last: int, index: VectorIndex) -> None:
         self._tx, self._projects, self._last, self._index = tx, projects, last, index
         self._model = model
-        self._bindings = {"model": model, "projects": json.dumps(list(projects))}
+        self._bindings = {"projects": json.dumps(list(projects))}
 
     def find(self, texts: Sequence[ComparedText]) -> list[Near]:
-        facts, outcomes = ([text for text in texts if text.is_outcome == wanted] for wanted in (False, True))
-        near = dict(zip(facts, self._find_facts(facts), strict=True)) if facts else {}
-        if outcomes:  # a session is compared only with lessons and other sessions
-            lessons: list[Any] = self._tx.execute(_LESSONS, self._bindings).fetchall()
-            near |= zip(outcomes, _find_nearest(outcomes, lessons, OUTCOME_NEIGHBOURS_MAX), strict=True)
-        sessions = _find_nearest(texts, self._read_sessions(), OUTCOME_NEIGHBOURS_MAX)
-        return [near[text] + near_sessions for text, near_sessions in zip(texts, sessions, strict=True)]
-
-    def _find_facts(self, texts: list[ComparedText]) -> list[Near]:
         exact_max = min(WINDOW, EXACT_PER_TEXT * len(texts))
         counting = f"SELECT count(*) FROM (SELECT 1 FROM revision AS r WHERE {_IN_SCOPE} LIMIT {exact_max + 1})"
         if query_integer(self._tx, counting, self._bindings) <= exact_max:
@@ -86,14 +66,6 @@ class VectorFinder:
     def _read_pool(self, last: int) -> Iterator[Any]:
         params = {"model": self._model, "last": last}
         return (row for one in self._projects for row in self._tx.execute(_OF_PROJECT, {**params, "project": one}))
-
-    def _read_sessions(self) -> list[Any]:
-        pool: list[Any] = []
-        for project in self._projects:
-            if rows := [row_id for (row_id,) in self._tx.execute(_SESSIONS, (project, self._last))]:
-                vectors = self._tx.execute(f"{OUTCOME_VECTORS} LIMIT {OUTCOMES_MAX}", (json.dumps(rows), self._model))
-                pool += vectors
-        return pool
 
     def _search_index(self, text: ComparedText) -> Near:
         # Drop turns and status facts afterwards. A filter that rejects most rows would make the index read all rows.
@@ -143,7 +115,7 @@ def _decode(codes: bytes) -> NDArray[np.float32]:
 
 def score_status(text: ComparedText) -> float:
     """Return the log-odds that a text is a status report. Use its words and its vector from the English model."""
-    by_words = zip(weights.STATUS, signals.read_status_signals(text.content), strict=True)
+    by_words = zip(weights.STATUS, status.read_signals(text.content), strict=True)
     return sum(weight * signal for weight, signal in by_words) + float(_decode(text.codes)[0] @ _read_direction())
 
 

@@ -8,7 +8,6 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx
-from cortex.memory.nearest import subjects
 from cortex.memory.updates import wording
 from cortex.memory.updates.texts import ComparedText
 from cortex.retrieval.index import full_text
@@ -16,13 +15,10 @@ from cortex.retrieval.index import full_text
 CANDIDATES_MAX = 16
 
 _WORDS_MAX = 8
-_OUTCOME_WORDS_MAX = 40
+_UNSPACED_WORDS_MAX = 40
 _FACTS_PER_WORD = 60
 # Also search this many rows after the text's own row, since they may have an earlier date.
 ROWS_AHEAD = 500
-
-# A shared unit of measure says nothing about the subject.
-_UNITS = wording.Wording("ms second minute hour day week month year kb mb gb percent").terms
 
 _WITH_WORD = (
     "SELECT json_group_array(rowid) FROM (SELECT rowid FROM revision_fts WHERE revision_fts MATCH ? AND rowid <= ?"
@@ -35,23 +31,14 @@ def find_candidates(tx: Tx, text: ComparedText, projects: tuple[int, ...] | None
     terms, parts = full_text.list_terms(text.wording.text)
     # Long words are usually rarer.
     words = [*(word for word in terms if not word.isdigit() and word not in wording.FILLERS), *parts]
-    words.sort(key=lambda word: (word not in subjects.CHOICES, -len(word), word))
+    words.sort(key=lambda word: (-len(word), word))
     last = text.row_id + ROWS_AHEAD if is_own_file else 1 << 62
     weights: dict[int, float] = defaultdict(float)
-    for word in words[: _OUTCOME_WORDS_MAX if text.is_outcome or parts else _WORDS_MAX]:
-        if query := full_text.match_word(" ".join(subjects.list_alternatives(word)), projects):
+    for word in words[: _UNSPACED_WORDS_MAX if parts else _WORDS_MAX]:
+        if query := full_text.match_word(word, projects):
             row: Any = tx.execute(_WITH_WORD, (query, last)).fetchone()
             rows = msgspec.json.decode(row[0])
             weight = math.log(1 + _FACTS_PER_WORD / (len(rows) or 1))
             for row_id in rows:
                 weights[row_id] += weight
     return heapq.nlargest(CANDIDATES_MAX, weights, key=weights.__getitem__)
-
-
-def compare(one: ComparedText, other: ComparedText) -> float:
-    """Return the similarity of two texts. A session is scored by its best sentence, which must share two terms."""
-    if not (one.is_outcome or other.is_outcome):
-        shared = one.wording.terms & other.wording.terms
-        return 0.0 if shared and shared <= _UNITS else wording.measure_likeness(one.wording, other.wording)
-    pairs = ((ours, theirs) for ours in one.sentences for theirs in other.sentences)
-    return max((wording.measure_overlap(a, b) for a, b in pairs if len(a.terms & b.terms) > 1), default=0.0)

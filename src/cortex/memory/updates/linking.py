@@ -69,6 +69,7 @@ def judge_across(readers: Sequence[FileReader], row_ids: Sequence[Sequence[int]]
 
 def write_judgements(tx: Tx, judgements: Sequence[Judgement], done: Collection[int]) -> None:
     """Store one database's judgements, skipping revisions that are no longer current. Dequeue the rows in `done`."""
+    tables.adopt_rules(tx)
     changed: set[str] = set()
     finished = set(done)
     for text, repeats, links, boilerplate in judgements:
@@ -92,11 +93,13 @@ def write_judgements(tx: Tx, judgements: Sequence[Judgement], done: Collection[i
 
 def add_judgements(tx: Tx, judgements: Sequence[Judgement]) -> None:
     """Add judgements based on words alone. Existing data is kept, since it may be based on vectors."""
+    tables.adopt_rules(tx)
     for text, repeats, links, _ in judgements:
         if _is_current(tx, text):
             for old in filter(partial(_is_current, tx), repeats):
                 tables.join_repeats(tx, (text.id, text.order), (old.id, old.order))
-            _add_links(tx, text, [(old.id, score, 0) for old, score in links if _is_current(tx, old)])
+            if query_value(tx, _FROM_OWN_FILE, (text.id,)) is None:
+                _add_links(tx, text, [(old.id, score, 0) for old, score in links if _is_current(tx, old)])
             if text.trait is not None:
                 _write_trait(tx, text, text.trait)
             _write_replacements(tx, text)
@@ -104,6 +107,7 @@ def add_judgements(tx: Tx, judgements: Sequence[Judgement]) -> None:
 
 
 def write_across(tx: Tx, judgements: Sequence[Judgement], *, only_adds: bool) -> None:
+    tables.adopt_rules(tx)
     changed: set[str] = set()
     # The shared database cannot notify the private one when a text changes, so drop the text's links here. Its later
     # neighbours have already been judged again.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from cortex.db.connect import Tx
 from cortex.memory import projects
 from cortex.memory.project_access import EVERYWHERE
-from cortex.memory.updates import by_words, status, texts, weights
+from cortex.memory.updates import by_words, status, texts, weights, wording
 from cortex.memory.updates.reading import MAYBE_STATUS, STATUS
 from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
@@ -85,7 +85,7 @@ class FileReader:
 
     def _find_by_words(self, text: ComparedText, scope: tuple[int, ...] | None) -> list[Neighbour]:
         rows = by_words.find_candidates(self.tx, text, scope, is_own_file=text.file == self._file)
-        return [Neighbour(other, by_words.compare(text, other)) for other in self._read(rows)]
+        return [Neighbour(other, wording.measure_overlap(text.wording, other.wording)) for other in self._read(rows)]
 
     def _read(self, row_ids: Sequence[int]) -> list[ComparedText]:
         if missing := {row_id for row_id in row_ids if row_id not in self._texts}:

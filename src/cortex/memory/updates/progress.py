@@ -1,10 +1,8 @@
 """Tracking of the facts to link: queued rows, facts from before an upgrade, and cross-database comparisons."""
 
-import json
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import kept_sessions
 from cortex.memory.updates import tables
 from cortex.memory.updates.tables import BACKLOG, FRESH, LINKABLE
 from cortex.retrieval.index.vector_store import PASSAGE
@@ -18,11 +16,7 @@ _LOOKED_AT = 4_000
 _KEPT_FRESH = 16
 
 _IS_EMBEDDED = f"NOT EXISTS (SELECT 1 FROM pending WHERE task = {PASSAGE} AND revision_id = r.id)"
-# A session has its sentence vectors once it has been linked within its own database.
-_IS_READY = (
-    f"iif({LINKABLE}, {_IS_EMBEDDED} AND NOT ({kept_sessions.IS_SAVED_SESSION} AND EXISTS"
-    f" (SELECT 1 FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = r.id)), 1)"
-)
+_IS_READY = f"iif({LINKABLE}, {_IS_EMBEDDED}, 1)"
 _IS_STRAY = f"NOT EXISTS (SELECT 1 FROM revision AS r WHERE r.id = revision_id AND {LINKABLE})"
 
 
@@ -38,11 +32,11 @@ class Waiting(NamedTuple):
 
 
 def count_waiting(tx: Tx) -> Waiting:
-    """Count the waiting facts. Takes microseconds."""
+    """Count the waiting facts. Links that follow older rules count as one fresh fact. Takes microseconds."""
     count = f"(SELECT count(*) FROM (SELECT 1 FROM link_queue WHERE task = ? LIMIT {SMALL_BACKLOG + 1}))"
     mark = "ifnull((SELECT value FROM link_progress WHERE name = '{}'), 0)"
     in_range = f"max(0, {mark.format('unlinked_up_to')} - {mark.format('unlinked_after')})"
-    row: Any = tx.execute(f"SELECT {count}, {count} + {in_range}", (FRESH, BACKLOG)).fetchone()
+    row: Any = tx.execute(f"SELECT {count} + {tables.HAS_OLD_LINKS}, {count} + {in_range}", (FRESH, BACKLOG)).fetchone()
     return Waiting(*row)
 
 
@@ -75,26 +69,6 @@ def has_stray_rows(tx: Tx, task: int) -> bool:
 
 def delete_stray_rows(tx: Tx) -> None:
     tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND {_IS_STRAY}")
-
-
-def list_unembedded_sessions(tx: Tx, model: str, rows: list[int]) -> list[tuple[int, str, str]]:
-    """Return the row, `rev` and text of each saved session in `rows` that has no sentence vectors yet."""
-    sessions: list[Any] = tx.execute(
-        "SELECT r.id, r.rev, r.content FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
-        f" WHERE {kept_sessions.IS_SAVED_SESSION} AND r.retired_at IS NULL"
-        " AND NOT EXISTS (SELECT 1 FROM outcome_vector WHERE revision_id = r.id AND embedder = ?)",
-        (json.dumps(rows), model),
-    ).fetchall()
-    return sessions
-
-
-def store_outcome_vectors(tx: Tx, model: str, vectors: list[tuple[int, str, bytes]]) -> None:
-    """Store the vectors of sessions, passed as (row, `rev`, codes), if the sessions are still current."""
-    tx.executemany(
-        "INSERT OR REPLACE INTO outcome_vector SELECT id, ?, ? FROM revision"
-        " WHERE id = ? AND rev = ? AND retired_at IS NULL",
-        [(model, codes, row_id, rev) for row_id, rev, codes in vectors],
-    )
 
 
 def needs_upgrade_step(tx: Tx) -> bool:

@@ -15,8 +15,9 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions
 from cortex.memory.sources import FactSource
+from cortex.memory.statements.identity import are_identical
 from cortex.memory.time_view import TimeView
-from cortex.memory.updates.openers import are_same_words
+from cortex.settings.project_detection import USER
 
 # The values of `revision_trait.trait`.
 STATUS, MAYBE_STATUS, BOILERPLATE = 1, 2, 3
@@ -27,17 +28,25 @@ LASTING = "NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r
 
 # The number of wordings of one statement that are read, latest first.
 WORDINGS_MAX = 50
-# Show a fact with up to this many likely successors, plus the newest fact in each successor's most likely chain.
-SUCCESSORS_MAX = 2
+# A chain of links is followed beyond its first link only while each further link scores at least this.
+CHAIN_SCORE_MIN = 1.0
 CHAIN_STEPS_MAX = 12
 # The number of linked facts examined in one step, including those hidden from the reader.
 LOOKED_AT_MAX = 24
 # If an old statement is repeated after its update, that counts as a revert. The link must score at least this.
 WAY_BACK_SCORE_MIN = 0.0
 # A briefing has little room, so it follows only likely links. Search and show follow all links.
-BRIEFING_SCORE_MIN = -1.8
+BRIEFING_SCORE_MIN = -2.5
 # The score of a link that represents an explicit replacement.
 REPLACED_SCORE = 100.0
+
+# Increase the version when the same facts get different links or repeats. Existing ones are then rebuilt.
+RULES_NAME = "link_rules"
+RULES_VERSION = 2
+# Older rules took paraphrases for repeats. Hooks cannot rebuild them, so every query of repeats has this condition.
+HAS_CURRENT_RULES = f"EXISTS (SELECT 1 FROM link_progress WHERE name = '{RULES_NAME}' AND value >= {RULES_VERSION})"
+# The group of repeats that revision `r` belongs to, or NULL.
+GROUP_ID = f"(SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id AND {HAS_CURRENT_RULES})"
 
 # An SQL expression on revision `r` that breaks ties between facts with the same date.
 FIRST_REV = "iif(r.number = 1, r.rev, (SELECT min(rev) FROM revision WHERE fact_id = r.fact_id))"
@@ -90,6 +99,7 @@ def build_latest_wording_sql(filters: Filters, view: TimeView) -> tuple[str, dic
     return (
         "NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
         " ON other.group_id = own.group_id AND (other.since, other.fact_id) > (own.since, own.fact_id)"
+        f" AND {HAS_CURRENT_RULES}"
         # Without INDEXED BY, SQLite would scan all facts of the project for the other wording.
         " WHERE own.fact_id = r.fact_id AND EXISTS (SELECT 1 FROM revision AS r INDEXED BY sqlite_autoindex_revision_2"
         f" CROSS JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = other.fact_id AND {visible}))"
@@ -99,41 +109,42 @@ def build_latest_wording_sql(filters: Filters, view: TimeView) -> tuple[str, dic
 def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Wordings]:
     repeated = _find_repeated(sources, (fact.id for fact in facts))
     graph = _Graph(sources, view, [fact for fact in facts if fact.id in repeated])
-    groups = {fact.id: (fact.id in repeated and graph.list_wordings(fact.id)) or [fact] for fact in facts}
-    return {fact_id: Wordings(group[0], len(group)) for fact_id, group in groups.items()}
-
-
-class LinkCache:
-    """A cache for several calls of `find_later` that have the same sources and `reworded`."""
-
-    def __init__(self) -> None:
-        self.statements: dict[str, _Statement] = {}
-        self.first_revs: dict[str, str] = {}
-        # For each fact, the likely predecessors that are repeated by another fact.
-        self.repeated: dict[str, set[str]] = {}
+    wordings = {}
+    for fact in facts:
+        group = graph.list_wordings(fact.id) if fact.id in repeated else []
+        # A process of an older release may still be running, and it also groups paraphrases.
+        copies = [one for one in group if are_identical(one.content, fact.content)] or [fact]
+        wordings[fact.id] = Wordings(copies[0], len(copies))
+    return wordings
 
 
 def find_later(
-    sources: Sequence[Source],
-    view: TimeView,
-    facts: Sequence[Fact],
-    *,
-    reworded: bool = False,
-    cache: LinkCache | None = None,
+    sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], *, unlikely: bool = False
 ) -> dict[str, list[Fact]]:
-    """Map each fact to the visible, later-dated facts on its subject, newest first. Facts with none are omitted.
+    """Map each fact to a list of the one visible, later fact that may update it. Facts with none are omitted.
 
-    Search passes `reworded`. This adds less likely links, and the fact's own latest wording if that uses other words.
+    Search passes `unlikely`, which includes the links that are too weak for a briefing.
     """
-    graph = _Graph(sources, view, facts, float("-inf") if reworded else BRIEFING_SCORE_MIN, cache)
+    graph = _Graph(sources, view, facts, float("-inf") if unlikely else BRIEFING_SCORE_MIN)
     later_by_id = {}
     for fact in facts:
-        near = graph.follow(fact.id)
-        if reworded:
-            near += [one for one in graph.list_wordings(fact.id)[:1] if not are_same_words(one.content, fact.content)]
-        if later := [one for one in near if graph.get_sort_key(one) > graph.get_sort_key(fact)]:
-            later_by_id[fact.id] = sorted(later, key=graph.get_sort_key, reverse=True)
+        later = graph.follow(fact.id)
+        if later is not None and graph.get_sort_key(later) > graph.get_sort_key(fact):
+            later_by_id[fact.id] = [later]
     return later_by_id
+
+
+def find_overruled(sources: Sequence[Source], links: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
+    """Return those guesses, as (earlier id, later id), whose later fact has a better guess in the other database.
+
+    Each database first links its own facts. A link across is stored only if it is the best among the facts of both.
+    """
+    if len(sources) < 2 or not links:
+        return set()
+    rows: Any = sources[-1].tx.execute(_GUESSES_ACROSS, (_to_json(later for _, later in links),))
+    across = set(rows)
+    decided = {later for _, later in across}
+    return {link for link in links if link[1] in decided and link not in across}
 
 
 def get_date_key(fact: Fact) -> tuple[str, str]:
@@ -193,7 +204,7 @@ _FIRST_REVS = (
 _LOADED_TOGETHER_MIN = 10
 _GROUP = (
     "SELECT fact_id FROM fact_repeat WHERE group_id = (SELECT group_id FROM fact_repeat WHERE fact_id = ?)"
-    f" ORDER BY since DESC LIMIT {WORDINGS_MAX}"
+    f" AND {HAS_CURRENT_RULES} ORDER BY since DESC LIMIT {WORDINGS_MAX}"
 )
 _NOT_DISMISSED = f"(l.score >= {REPLACED_SCORE} OR NOT {decisions.build_is_dismissed_sql('l.earlier', 'l.later')})"
 _LINKS = (
@@ -203,6 +214,13 @@ _LINKS = (
     " SELECT l.earlier, l.score, l.repeats, 0, j.value FROM json_each(?1) AS j"
     " CROSS JOIN fact_link AS l ON l.later = j.value"
     f" WHERE {_NOT_DISMISSED}"
+)
+# A fact about the user has one link in each project, so none of them overrules another.
+_GUESSES_ACROSS = (
+    "SELECT l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
+    f" WHERE NOT l.repeats AND l.score < {REPLACED_SCORE}"
+    " AND (SELECT count(*) FROM fact WHERE id IN (l.earlier, l.later)) = 1 AND NOT EXISTS (SELECT 1 FROM revision AS r"
+    f" CROSS JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = l.later AND p.name = '{USER}')"
 )
 
 
@@ -223,13 +241,15 @@ class _Graph:
         view: TimeView,
         facts: Sequence[Fact],
         score_min: float = BRIEFING_SCORE_MIN,
-        cache: LinkCache | None = None,
     ) -> None:
         self._score_min = score_min
+        self._files = sources
         self._sources = [(source.tx, *_build_visible_sql(source.filters, view)) for source in sources]
         self._facts: dict[str, Fact | None] = {fact.id: fact for fact in facts}
-        cache = cache or LinkCache()
-        self._statements, self._first_revs, self._repeated = cache.statements, cache.first_revs, cache.repeated
+        self._statements: dict[str, _Statement] = {}
+        self._first_revs: dict[str, str] = {}
+        # For each fact, the likely predecessors that are repeated by another fact.
+        self._repeated: dict[str, set[str]] = {}
         ids = _to_json(self._facts)
         connected = {fact_id for source in sources for (fact_id,) in source.tx.execute(_CONNECTED, (ids,))}
         self._statements |= {one: _Statement(frozenset([one]), {}, {}) for one in self._facts if one not in connected}
@@ -262,43 +282,44 @@ class _Graph:
             self._first_revs[fact.id] = max(rev for (rev,) in self._query(_FIRST_REV_OF, fact.id))
         return fact.valid_from, self._first_revs[fact.id]
 
-    def follow(self, fact_id: str) -> list[Fact]:
-        """Return a fact's likely successors and the end of each chain, in their latest wording, newest first."""
+    def follow(self, fact_id: str) -> Fact | None:
+        """Return a fact's most likely successor, or the end of the chain of strong links that starts there."""
         seen = set(self._read_statement(fact_id).members)
-        successors = self._find_successors(fact_id, seen, SUCCESSORS_MAX)
-        for first in successors[:]:
-            chain = [first]
-            while len(chain) <= CHAIN_STEPS_MAX and (following := self._find_successors(chain[-1].id, seen, 1)):
-                chain += following
-            # The chain's second fact is included too, in case a later link is false.
-            successors += {fact.id: fact for fact in chain[1:2] + chain[1:][-1:]}.values()
-        return sorted(successors, key=self.get_sort_key, reverse=True)
+        successor = self._find_successor(fact_id, seen, self._score_min)
+        if successor is None:
+            return None
+        for _ in range(CHAIN_STEPS_MAX):
+            following = self._find_successor(successor.id, seen, CHAIN_SCORE_MIN)
+            if following is None:
+                break
+            successor = following
+        return successor
 
-    def _find_successors(self, fact_id: str, seen: set[str], limit: int) -> list[Fact]:
-        """Return the most likely visible successors that are not in `seen`, and add them to `seen`."""
+    def _find_successor(self, fact_id: str, seen: set[str], score_min: float) -> Fact | None:
+        """Return the most likely visible successor that is not in `seen`, and add it to `seen`."""
         start = self._read_statement(fact_id)
         if (repeated := self._repeated.get(fact_id)) is None:
             likely = [earlier for earlier, score in start.predecessors.items() if score >= WAY_BACK_SCORE_MIN]
             rows = self._query(_REPEATED, _to_json(likely)) if likely else []
             repeated = self._repeated[fact_id] = {earlier for (earlier,) in rows}
         if not (start.successors or repeated):
-            return []
+            return None
         waiting = start.successors | {
             earlier: start.predecessors[earlier] for earlier in repeated if self._was_restated(earlier, after=fact_id)
         }
-        successors: list[Fact] = []
         for _ in range(LOOKED_AT_MAX):
-            waiting = {other: score for other, score in waiting.items() if other not in seen}
-            if not waiting or len(successors) == limit:
+            waiting = {other: score for other, score in waiting.items() if other not in seen and score >= score_min}
+            if not waiting:
                 break
             best = max(waiting, key=lambda other: (waiting[other], other))
-            statement, wordings = self._read_statement(best), self.list_wordings(best)
+            statement = self._read_statement(best)
             seen |= statement.members
-            if wordings:
-                successors.append(wordings[0])
-            else:
-                waiting = {other: min(score, waiting[best]) for other, score in statement.successors.items()} | waiting
-        return successors
+            if wordings := self.list_wordings(best):
+                return wordings[0]
+            for other, score in statement.successors.items():
+                if score >= CHAIN_SCORE_MIN:
+                    waiting.setdefault(other, min(score, waiting[best]))
+        return None
 
     def _was_restated(self, fact_id: str, *, after: str) -> bool:
         if len(self._read_statement(fact_id).members) == 1:
@@ -312,7 +333,7 @@ class _Graph:
             return
         single = unread.difference(one for (one,) in self._query(_REPEATED, _to_json(unread)))
         statements = {one: _Statement(frozenset([one]), {}, {}) for one in single}
-        for other, score, _, is_later, fact_id in self._query(_LINKS, _to_json(single)):
+        for other, score, _, is_later, fact_id in self._read_links(single):
             if score >= self._score_min:
                 linked = statements[fact_id].successors if is_later else statements[fact_id].predecessors
                 linked[other] = max(score, linked.get(other, score))
@@ -331,14 +352,25 @@ class _Graph:
                 continue
             group = {member, *(other for (other,) in self._query(_GROUP, member))} - members
             members |= group
-            for other, score, repeats, is_later, _ in self._query(_LINKS, _to_json(group)):
-                if repeats:
+            for other, score, repeats, is_later, _ in self._read_links(group):
+                if repeats and query_value(self._files[-1].tx, f"SELECT {HAS_CURRENT_RULES}"):
                     waiting.append(other)
-                elif score >= self._score_min:
+                elif not repeats and score >= self._score_min:
                     linked[is_later][other] = max(score, linked[is_later].get(other, score))
         statement = _Statement(frozenset(members), linked[True], linked[False])
         self._statements |= dict.fromkeys(members, statement)
         return statement
+
+    def _read_links(self, fact_ids: set[str]) -> list[Any]:
+        """Return the rows of `_LINKS` for these facts, without overruled successors."""
+        rows = self._query(_LINKS, _to_json(fact_ids))
+        guesses = [
+            (fact_id, other)
+            for other, score, repeats, is_later, fact_id in rows
+            if is_later and not repeats and score < REPLACED_SCORE
+        ]
+        overruled = find_overruled(self._files, guesses)
+        return [row for row in rows if (row[-1], row[0]) not in overruled]
 
     def _query(self, sql: str, argument: str) -> list[Any]:
         return [row for tx, _, _ in self._sources for row in tx.execute(sql, (argument,))]

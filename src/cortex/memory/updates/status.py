@@ -4,9 +4,11 @@ A definite status report is dropped from briefings, so a text that states a rule
 """
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.memory.updates.openers import strip_opener
 
 STATUS_CHARS_MAX = 300
+# `scripts/fit_update_weights.py` fits a weight to each of these, and to each component of the text's vector.
+SIGNALS = ("always", "hint", "lasting", "short")
+_SHORT_WORDS = 12
 
 # These types are never status reports. Either the author chose the type, or the fact is meant to record an event.
 _LASTING_TYPES = frozenset({"preference", "episode", "pattern"})
@@ -75,6 +77,10 @@ _LASTING = compile_lazily(
     r"|now (?:uses?|runs?|lives?)|(?:migrat|mov|switch|upgrad|chang|renam)\w+ (?:\S+ ){0,5}to|from \S+ to"
     r"|(?:bumped|raised|lowered|downgraded) (?:\S+ ){0,5}to|(?:replaced|finished replacing) (?:\S+ ){1,5}(?:with|by))\b"
 )
+_OPENER = compile_lazily(
+    r"(?i)^\W{0,4}(?:(?:note|important|reminder|remember|fyi|nb|confirmed|again|update|decision|preference|rule"
+    r"|convention|correction)\b ?){1,3}(?:[:,]|[-–—] ) *"
+)
 _QUOTED = compile_lazily(r"\"[^\"]*\"|(?<!\w)'[^']*'")
 _HINT = compile_lazily(
     r"^(?:\w+(?:ing|ed)|need to|just|wrote|made|sent|read)\b|\b(?:next|pending|remaining|so far|yet|still|done"
@@ -118,5 +124,9 @@ def has_hint(text: str) -> bool:
     return bool(_HINT().search(_normalize(text)))
 
 
+def read_signals(text: str) -> tuple[float, ...]:
+    return 1, has_hint(text), sounds_lasting(text), len(text.split()) <= _SHORT_WORDS
+
+
 def _normalize(text: str) -> str:
-    return " ".join(strip_opener(text).lower().replace("’", "'").split()).lstrip("-*•[( ")
+    return " ".join(_OPENER().sub("", text).lower().replace("’", "'").split()).lstrip("-*•[( ")

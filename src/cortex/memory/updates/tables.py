@@ -5,7 +5,7 @@ from typing import Any
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import kept_sessions
 from cortex.memory.updates import status
-from cortex.memory.updates.reading import STATUS
+from cortex.memory.updates.reading import HAS_CURRENT_RULES, REPLACED_SCORE, RULES_NAME, RULES_VERSION, STATUS
 
 # The tasks in `link_queue`. A search waits for FRESH rows. BACKLOG rows come from bulk loads and upgrades.
 FRESH, BACKLOG = 4, 5
@@ -16,6 +16,10 @@ _BRIDGED_MAX = 4
 
 # SQL that excludes dialogue turns (`r`). Document sections also have a thread, but their key keeps them in.
 LINKABLE = "r.retired_at IS NULL AND (r.thread IS NULL OR instr(r.key, '#'))"
+
+HAS_OLD_LINKS = (
+    f"(NOT {HAS_CURRENT_RULES} AND (EXISTS (SELECT 1 FROM fact_link) OR EXISTS (SELECT 1 FROM fact_repeat)))"
+)
 
 _STATUS_FIELDS = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.thread"
 _ADDED = (
@@ -125,6 +129,27 @@ def join_repeats(tx: Tx, one: tuple[str, str], other: tuple[str, str]) -> bool:
     rows = [(fact_id, group, since) for fact_id, since in (one, other)]
     tx.executemany("INSERT OR IGNORE INTO fact_repeat VALUES (?, ?, ?)", rows)
     return True
+
+
+def has_old_links(tx: Tx) -> bool:
+    return bool(query_value(tx, f"SELECT {HAS_OLD_LINKS}"))
+
+
+def adopt_rules(tx: Tx) -> None:
+    """Discard the guesses and repeats of older rules, and queue all facts. Call this before writing any link.
+
+    Explicit replacements stay, and review decisions are in the ledger.
+    """
+    if query_value(tx, f"SELECT {HAS_CURRENT_RULES}"):
+        return
+    if has_old_links(tx):
+        tx.execute(f"DELETE FROM fact_link WHERE score < {REPLACED_SCORE}")
+        tx.execute("DELETE FROM fact_repeat")
+        # Without its cursor, the private database is compared with the shared one again.
+        tx.execute("DELETE FROM link_progress WHERE name = 'private'")
+        tx.execute("UPDATE project SET version = random(), altered = random()")
+        queue_range(tx, 0, query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision"))
+    tx.execute("INSERT OR REPLACE INTO link_progress VALUES (?, ?)", (RULES_NAME, RULES_VERSION))
 
 
 def rebuild(tx: Tx) -> None:

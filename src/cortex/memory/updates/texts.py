@@ -1,13 +1,12 @@
 """Facts in the form in which they are compared: text, dates, role and vectors."""
 
 import json
-import re
 from collections.abc import Iterable
 from functools import cached_property
 from typing import Any
 
 from cortex.db.connect import Tx
-from cortex.memory import captured, import_marks, kept_sessions, replacements
+from cortex.memory import captured, import_marks, replacements
 from cortex.memory.team import TEAM_FOLDER
 from cortex.memory.updates.reading import FIRST_REV
 from cortex.memory.updates.tables import LINKABLE
@@ -15,21 +14,9 @@ from cortex.memory.updates.wording import Wording
 from cortex.retrieval.embed.model_files import DIMENSION
 from cortex.retrieval.index import vector_store
 
-# Limits on the sentences of a session and the passages of a fact that are compared, and on the characters read.
-SENTENCES_MAX = 16
+# Limits on the passages of a fact that are compared, and on the characters read.
 PASSAGES_MAX = 4
 _READ_CHARS = 3_000
-_SENTENCE_WORDS_MIN = 3
-
-_SENTENCE_END = re.compile(r"(?<=[.!?。])\s+")
-_COMMIT_START = re.compile(r"(?:^|, )[0-9a-f]{7,40} |, (?=[A-Z])")
-# Routine closing sentences, which most sessions contain regardless of their subject.
-_ROUTINE = re.compile(
-    r"\b(?:tests?|specs?|suite|checks?|lint|typecheck|ci|build)\b.{0,40}\b(?:pass\w*|green|clean|succeed\w*)\b"
-    r"|^(?:let me know|i (?:also )?(?:added|wrote|updated) (?:\w+ ){0,2}(?:tests?|docs|readme)\b)"
-    r"|\b(?:no files|nothing) (?:were |was )?changed|\bchange anything\b",
-    re.IGNORECASE,
-)
 
 _NEXT_IN_SLOT = (
     "SELECT min(n.valid_from) FROM revision AS n WHERE n.project_id = r.project_id AND n.key = r.key"
@@ -40,7 +27,6 @@ _READ = (
     f" ifnull(({_NEXT_IN_SLOT}), '~'))), substr(r.content, 1, {_READ_CHARS}), r.type, r.key, r.source,"
     f" instr(r.tags, '\"{captured.LESSON_TAG}\"'), iif(instr(r.meta, '\"cortex.replace'), r.meta, NULL), r.number,"
     " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
-    " (SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id),"
     f" r.valid_from || {FIRST_REV}, {import_marks.FILES} ->> 0"
     " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value CROSS JOIN project AS p ON p.id = r.project_id"
     f" WHERE {LINKABLE}"
@@ -49,10 +35,6 @@ _VECTORS = (
     "SELECT v.revision_id, v.codes FROM json_each(?1) AS j CROSS JOIN vector AS v ON v.revision_id = j.value"
     f" AND v.kind = {vector_store.PASSAGE} CROSS JOIN embedder AS e ON e.id = v.embedder_id"
     f" WHERE e.name = ?2 AND length(v.codes) = {DIMENSION}"
-)
-OUTCOME_VECTORS = (
-    "SELECT o.revision_id, o.codes FROM json_each(?1) AS j CROSS JOIN outcome_vector AS o ON o.revision_id = j.value"
-    f" WHERE o.embedder = ?2 AND length(o.codes) % {DIMENSION} = 0"
 )
 
 
@@ -76,33 +58,26 @@ class ComparedText:
         name = (row[9] or "").rpartition("#")[0]
         self.document: str | None = name if name and (self.key or "").startswith(f"{name}#") else None
         self.is_lesson = bool(row[10])
-        self.is_outcome = self.type == kept_sessions.TYPE and (self.key or "").startswith(kept_sessions.KEY_PREFIX)
+        self.is_complete = len(self.content) < _READ_CHARS
         self._meta: str | None = row[11]
         self.is_revised: bool = row[12] > 1
         self.trait: int | None = row[13]
-        self.group: str | None = row[14]
         # Sorts by the fact's own date, and then by when it was first stored.
-        self.order: str = row[15]
+        self.order: str = row[14]
         # The file that it was imported from. The entries of one file do not update each other.
-        self.imported_from: str | None = self.document or row[16]
+        self.imported_from: str | None = self.document or row[15]
         if (row[9] or "").startswith(f"{TEAM_FOLDER}/"):  # git gives no order to the files of one commit
             self.imported_from = f"{TEAM_FOLDER} {self.since}"
         self.codes = b""
 
     @property
     def is_linked_at_all(self) -> bool:
-        """False for patterns and for episodes not written by a hook. They record events, which cannot be updated."""
-        return self.is_outcome or self.type not in {"episode", "pattern"}
+        """False for patterns and episodes. They record events, which cannot be updated."""
+        return self.type not in {"episode", "pattern"}
 
     @cached_property
     def wording(self) -> Wording:
-        """The wording of the full text. For a session, only its `sentences` are used."""
-        return Wording(" ".join(list_sentences(self.content)) if self.is_outcome else self.content)
-
-    @cached_property
-    def sentences(self) -> list[Wording]:
-        """The sentences of a session, or else the full text."""
-        return [*map(Wording, list_sentences(self.content))] if self.is_outcome else [self.wording]
+        return Wording(self.content, is_from_document=self.document is not None)
 
     def list_replacements(self) -> list[tuple[str, str]]:
         """Return the (earlier id, later id) pairs of the explicit replacements recorded in `meta`."""
@@ -120,20 +95,7 @@ def read_texts(tx: Tx, file: int, row_ids: Iterable[int]) -> dict[int, ComparedT
 
 def attach_vectors(tx: Tx, texts: Iterable[ComparedText], model: str) -> None:
     by_row = {text.row_id: text for text in texts}
-    for sql, are_outcomes in ((_VECTORS, False), (OUTCOME_VECTORS, True)):
-        if wanted := [row_id for row_id, text in by_row.items() if text.is_outcome == are_outcomes]:
-            rows: Any = tx.execute(sql, (json.dumps(wanted), model))
-            for row_id, codes in rows:
-                if len(by_row[row_id].codes) < PASSAGES_MAX * len(codes):
-                    by_row[row_id].codes += codes
-
-
-def list_sentences(session: str) -> list[str]:
-    sentences: list[str] = []
-    for name, _, text in (line.partition(": ") for line in session.split("\n")):
-        if name == kept_sessions.COMMITS:
-            sentences += _COMMIT_START.split(text)
-        elif name in {kept_sessions.OUTCOME, kept_sessions.FOUND}:
-            sentences += [one for one in _SENTENCE_END.split(text.strip("“”")) if not _ROUTINE.search(one)]
-    informative = (one for one in sentences if one.count(" ") >= _SENTENCE_WORDS_MIN - 1 or not one.isascii())
-    return list(dict.fromkeys(informative))[:SENTENCES_MAX]
+    rows: Any = tx.execute(_VECTORS, (json.dumps(list(by_row)), model))
+    for row_id, codes in rows:
+        if len(by_row[row_id].codes) < PASSAGES_MAX * len(codes):
+            by_row[row_id].codes += codes

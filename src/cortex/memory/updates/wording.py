@@ -2,35 +2,29 @@
 
 import math
 import re
-from difflib import SequenceMatcher
 from functools import cached_property, lru_cache
+from itertools import pairwise
 
+from cortex.base.sentences import split_sentences
 from cortex.memory.language_share import is_foreign
-from cortex.memory.nearest import subjects
 from cortex.memory.statements import statement_words
-from cortex.memory.statements.comparison import RELATED_COSINE, ParsedStatement, compare_statements, parse_statement
-from cortex.memory.statements.normal_form import normalize_statement
-from cortex.memory.updates.openers import are_same_words, strip_opener
 from cortex.retrieval.index import full_text, languages, unspaced
+from cortex.retrieval.index.stemming import stem_word
 
 # Only the start of a text is compared.
 COMPARED_CHARS = 1_000
 # If several facts share this many consecutive words, an agent is probably filling in a template.
 FORMULA_WORDS = 10
 
-_STEM_CHARS = 5
-_STEM_CHARS_MIN = 3
-# Preferences are often restated in different words, so they have a lower threshold than other statements.
-_PREFERENCE_COSINE = 0.72
-_REPEAT_OVERLAP_MIN = 0.4
+_OPENING_WORDS = 2
+# An edited copy keeps this fraction of the pairs of adjacent words.
+_EDIT_OVERLAP_MIN = 0.7
 
 _WORD = re.compile(r"[^\W\d_]+|\d+")
 _CAMEL_CASE = re.compile(r"(?<=[a-z]{2})(?=[A-Z][a-z])")
-_ENDINGS = ("ing", "ed", "es", "s", "e", "y")
 _NAME = re.compile(r"(?<=[a-z,] )(?!\w+days?\b)[A-Z][a-z]\w+")
 _VERBS = frozenset({"is", "was", "needs", "runs", "starts"})
-_QUALIFIERS = frozenset({"sometimes", "usually", "often", "rarely", "mostly", "maybe", "except", "unless", "if"})
-_NUMBERED = re.compile(r"\w+ #?(\d+):")
+_WRAPPED_LINE = re.compile(r"\n[ \t]*(?=[a-z])")
 _NUMBER = re.compile(r"\d+(?:[.:,]\d+)*")
 _CHANGE = re.compile(
     r"\b(?:now|no longer|any ?more|instead|as of|going forward|from now on|these days|again|t(?:ook|akes|aken) over"
@@ -39,17 +33,6 @@ _CHANGE = re.compile(
     r"|gone|rewrote|rewritten|cut (?:\S+ ){0,4}to|back (?:to|at|on)|in place of|previously|used to"
     r"|теперь|больше не|вместо|jetzt|nun|nicht mehr|statt|ahora|ya no|maintenant|désormais|agora|adesso|voortaan)\b"
     r"|现在|改为|改成|不再|変更"
-)
-_AMOUNT = r"(?:\d|\b(?:an?|one|two|three|four|five|six|seven|eight|nine|ten|twelve|fifteen|twenty|thirty|every)\b)"
-_VALUES = re.compile(
-    rf"(?P<short>{_AMOUNT}[ -]?(?:ms|s|sec(?:ond)?s?|min(?:ute)?s?|h|hours?)\b|\bhourly\b)"
-    rf"|(?P<long>{_AMOUNT}[ -]?(?:days?|nights?|weeks?|months?|years?)\b|\b(?:daily|nightly|weekly|monthly)\b)"
-    r"|(?P<clock>\d:\d\d\b|\d ?[ap]m\b|\b(?:noon|midnight)\b)|(?P<weekday>\b(?:mon|tues|wednes|thurs|fri|satur|sun)day)"
-    r"|(?P<size>\d ?[kmgt]i?b\b)|(?P<share>\d ?(?:%|percent))|(?P<money>[$€£]\d|\d (?:euros?|dollars?|pounds?))"
-    r"|(?P<host>\w\.(?:com|org|net|io|dev|test|internal|example|local)\b|://|\blocalhost|\bport \d)"
-    r"|(?P<owner>\b(?:own(?:s|er of|ed)|responsib\w+|maintain(?:s|er|ed)|in charge|contact|on[- ]call|t\w+ over"
-    r"|approv\w+|sign-off|handles|looks after|ask)\b)"
-    r"|(?P<command>\b(?:make|just|npm|pnpm|yarn|uv|cargo|command|run)\b)"
 )
 FILLERS = frozenset(
     """
@@ -63,12 +46,17 @@ _SKIPPED = full_text.STOP_WORDS | languages.RUSSIAN.stop_words | FILLERS
 class Wording:
     """A text with lazily computed features."""
 
-    def __init__(self, text: str) -> None:
-        self.text = strip_opener(text[:COMPARED_CHARS])
+    def __init__(self, text: str, *, is_from_document: bool = False) -> None:
+        self.text = text[:COMPARED_CHARS]
+        self._is_from_document = is_from_document
 
     @cached_property
     def words(self) -> list[str]:
         return _list_words(self.text)
+
+    @cached_property
+    def pairs(self) -> frozenset[tuple[str, str]]:
+        return frozenset(pairwise(["", *self.words]))
 
     @cached_property
     def is_foreign(self) -> bool:
@@ -80,8 +68,18 @@ class Wording:
         return _find_terms(self.text)
 
     @cached_property
-    def tools(self) -> frozenset[str]:
-        return frozenset(subjects.CHOICES.keys() & self.words)
+    def opening(self) -> list[str]:
+        """The first content words, with their punctuation. In a list of notes they usually name the subject."""
+        return [word for word in self.text.lower().split() if word not in _SKIPPED][:_OPENING_WORDS]
+
+    @cached_property
+    def is_section(self) -> bool:
+        """True if the text has several statements, and spans lines or is part of a document. Headings do not count."""
+        lines = _WRAPPED_LINE.sub(" ", self.text).splitlines()
+        if len(lines) < 2 and not self._is_from_document:
+            return False
+        body = (line for line in lines if not (line.startswith("#") or line.rstrip().endswith(":")))
+        return len(split_sentences("\n".join(body))) > 1
 
     @cached_property
     def names(self) -> frozenset[str]:
@@ -97,11 +95,6 @@ class Wording:
         return frozenset([*_NUMBER.findall(self.text), *spelled])
 
     @cached_property
-    def value_kinds(self) -> frozenset[str | None]:
-        """The kinds of values in the text, such as a time of day or a size."""
-        return frozenset(match.lastgroup for match in _VALUES.finditer(self.text.lower()))
-
-    @cached_property
     def mentions_change(self) -> bool:
         """True if the text has a word such as "now" or "moved"."""
         return bool(_CHANGE.search(self.text.lower()))
@@ -109,15 +102,6 @@ class Wording:
     @cached_property
     def phrases(self) -> frozenset[tuple[str, ...]]:
         return frozenset(zip(*(self.words[start:] for start in range(FORMULA_WORDS)), strict=False))
-
-    @cached_property
-    def normal_form(self) -> tuple[str, ...]:
-        """A normal form. Texts with the same normal form have the same meaning."""
-        return normalize_statement(self.text)
-
-    @cached_property
-    def parsed(self) -> ParsedStatement | None:
-        return parse_statement(self.text)
 
 
 def _list_words(text: str) -> list[str]:
@@ -134,82 +118,20 @@ def _find_terms(text: str) -> frozenset[str]:
     latin = languages.detect_latin(words, full_text.STOP_WORDS)
     skipped = _SKIPPED if latin is None else _SKIPPED | latin.stop_words
     content_words = set(words).difference(skipped).difference(statement_words.NUMBERS)
-    return frozenset([_stem(word) for word in content_words if len(word) > 1 and not word.isdigit()] + pairs)
-
-
-@lru_cache(maxsize=4_096)
-def _stem(word: str) -> str:
-    word = statement_words.SPELLINGS.get(word) or subjects.get_canonical_name(word)
-    if word.endswith(_ENDINGS):
-        for ending in _ENDINGS:
-            if word.endswith(ending) and len(word) - len(ending) >= _STEM_CHARS_MIN:
-                return word[: -len(ending)][:_STEM_CHARS]
-    return word[:_STEM_CHARS]
+    return frozenset([stem_word(word) for word in content_words if len(word) > 1 and not word.isdigit()] + pairs)
 
 
 def measure_overlap(one: Wording, other: Wording) -> float:
     return len(one.terms & other.terms) / math.sqrt(len(one.terms) * len(other.terms) or 1)
 
 
-def measure_likeness(one: Wording, other: Wording) -> float:
-    """Return the word overlap of two texts, counting a pair of competing tools as a shared term."""
-    shared = len(one.terms & other.terms) + has_competing_tools(one, other)
-    return min(1.0, shared / math.sqrt(len(one.terms) * len(other.terms) or 1))
+def measure_phrasing(one: Wording, other: Wording) -> float:
+    """Return the overlap of the pairs of adjacent words, which is high only if the words keep their order."""
+    return len(one.pairs & other.pairs) / math.sqrt(len(one.pairs) * len(other.pairs) or 1)
 
 
-def has_competing_tools(one: Wording, other: Wording) -> bool:
-    return bool(one.tools and other.tools) and subjects.has_competing_tools(one.tools, other.tools)
-
-
-def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferences: bool) -> bool:
-    """Check whether `new` repeats `old`. `cosine` is that of their vectors, or None if the model is unsuitable."""
-    if new.terms == old.terms and are_same_words(new.text, old.text):
-        return True
-    if cosine is None:
-        return measure_overlap(new, old) > 0 and new.normal_form == old.normal_form
-    if cosine < RELATED_COSINE or not _QUALIFIERS.isdisjoint({*new.words} ^ {*old.words}):
+def is_edited_copy(new: Wording, old: Wording) -> bool:
+    """Check whether `new` starts like `old`, and differs from it only in numbers or in a small part of its words."""
+    if new.opening != old.opening:
         return False
-    if measure_overlap(new, old) < _REPEAT_OVERLAP_MIN or new.numbers != old.numbers:
-        return False
-    # The word lists that tell a paraphrase from a changed value cover only English.
-    if new.mentions_change != old.mentions_change or new.is_foreign or not (new.parsed and old.parsed):
-        return False
-    # The same terms in another order can say something else: "A goes to B" and "B goes to A".
-    if new.parsed.stems == old.parsed.stems and new.parsed.terms != old.parsed.terms:
-        return new.normal_form == old.normal_form
-    relation = compare_statements(new.parsed, old.parsed, cosine)
-    if relation is None and are_preferences and cosine >= _PREFERENCE_COSINE:
-        return _only_adds_or_drops(new.parsed, old.parsed)
-    return relation == "paraphrase"
-
-
-def _only_adds_or_drops(one: ParsedStatement, other: ParsedStatement) -> bool:
-    """Check whether the shared terms are in the same order and both statements have the same values."""
-    unshared = [term for term in (*one.terms, *other.terms) if term.stem not in one.stems & other.stems]
-    orders = [list(dict.fromkeys(term.stem for term in each.terms if term not in unshared)) for each in (one, other)]
-    is_swap = len(one.terms) == len(other.terms) or bool(unshared and one.frame == other.frame)
-    return one.negated == other.negated and orders[0] == orders[1] and not is_swap and not any(t.kind for t in unshared)
-
-
-def are_numbered_apart(one: Wording, other: Wording) -> bool:
-    """Check whether two texts are different items of a list: "Rule 1: …" and "Rule 2: …"."""
-    first, second = _NUMBERED.match(one.text), _NUMBERED.match(other.text)
-    return first is not None and second is not None and first[1] != second[1]
-
-
-def has_other_subject(new: Wording, old: Wording) -> bool:
-    """Check whether two texts differ only at the start, which means that they describe different things."""
-    if len(new.terms & old.terms) == 0:
-        return False
-    ours, theirs = ([_stem(word) for word in each.words[:12]] for each in (new, old))
-    blocks = SequenceMatcher(None, ours, theirs, autojunk=False).get_opcodes()
-    for place, (kind, start, end, other_start, other_end) in enumerate(blocks[:-1]):
-        if kind == "replace" and start <= 3 and end - start <= 2 and other_end - other_start <= 2:
-            new_subject, old_subject = (
-                new.terms.intersection(ours[start:end]),
-                old.terms.intersection(theirs[other_start:other_end]),
-            )
-            alike_after = sum(to - since for kind, since, to, _, _ in blocks[place + 1 :] if kind == "equal")
-            if new_subject and old_subject and alike_after >= 2:
-                return old_subject.isdisjoint(new.terms)
-    return False
+    return new.terms == old.terms or measure_phrasing(new, old) >= _EDIT_OVERLAP_MIN

@@ -66,9 +66,10 @@ def _fit_facts(facts: Sequence[Fact], links: Arrangement, budget: int, now: str)
     later, shown = arranging.resolve_later(links.facts, links.later), set()
     for group in group_lines(facts, later, times.parse(now), _SHOWN_CHARS_MAX):
         lines = [line for line in group if line.fact.id not in shown]
-        if (budget := budget - sum(token_count.count(line.text) for line in lines)) < 0:
-            return
         for fact, text in lines:
+            budget -= token_count.count(text)
+            if budget < 0:
+                return
             shown.add(fact.id)
             later_ids = links.later.get(fact.id, [])
             yield CodeFact(id=fact.id, content=fact.content, anchors=fact.anchors, text=text, later=later_ids)
@@ -107,7 +108,7 @@ async def _read_anchored_facts(ctx: Context) -> Arrangement:
 class AnchoredFacts(Struct, frozen=True, kw_only=True):
     """Facts with their matching anchors, outdated ones first. `total` counts all matches.
 
-    `later` maps a fact's id to the later facts on the same subject, newest first.
+    `later` maps a fact's id to the later fact that is possibly related.
     """
 
     facts: list[Fact]

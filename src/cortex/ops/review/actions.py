@@ -2,7 +2,9 @@
 
 from typing import get_args
 
-from cortex.memory.review.cases import ReviewKind
+from msgspec import structs
+
+from cortex.memory.review.cases import ReviewCase, ReviewKind
 from cortex.ops.review.model import ActionName, ReviewAction
 
 # A stored proposal refers to an action by its index here plus 1, so add new actions at the end.
@@ -10,7 +12,7 @@ ACTION_NAMES: tuple[ActionName, ...] = get_args(ActionName)
 
 TITLES: dict[ReviewKind, str] = {
     "disputed": "Disputed facts",
-    "update": "Probable updates",
+    "update": "Possibly related",
     "stale": "Facts whose code changed",
     "changed": "Changed by an agent",
     "unconfirmed": "Unconfirmed rules and lessons",
@@ -44,3 +46,15 @@ ACTIONS: dict[ReviewKind, list[ReviewAction]] = {
     "junk": [_RETRACT, _KEEP, _PIN],
     "new": [_KEEP, _EDIT, _PIN, _RETRACT],
 }
+
+
+def list_actions(case: ReviewCase) -> list[ReviewAction]:
+    return [structs.replace(action, in_bulk=allows_bulk(case, action.name)) for action in ACTIONS[case.kind]]
+
+
+def allows_bulk(case: ReviewCase, action: ActionName) -> bool:
+    """Check whether one request may apply an action to this case and to others.
+
+    On real notes no score separates updates from facts that are both true, so a guess ends a fact only one by one.
+    """
+    return action != "edit" and not (action == "replace" and case.is_guess)

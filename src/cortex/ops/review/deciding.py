@@ -13,11 +13,11 @@ from cortex.memory.review.rows import FactRow
 from cortex.ops.context import Context
 from cortex.ops.operation import Tool, operation
 from cortex.ops.review import listing
-from cortex.ops.review.actions import ACTION_NAMES, ACTIONS
+from cortex.ops.review.actions import ACTION_NAMES, ACTIONS, allows_bulk
 from cortex.ops.review.changes import REVISING, CaseChanges, list_endorsed
 from cortex.ops.review.commands import NewMark, ReviewRecorded, refuse_unvouched
 from cortex.ops.review.files import ReviewFiles, open_files
-from cortex.ops.review.model import ActionName, DecideReview, ItemOutcome, ProposeReview, ReviewOutcome
+from cortex.ops.review.model import WHY_NOT_IN_BULK, ActionName, DecideReview, ItemOutcome, ProposeReview, ReviewOutcome
 from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_person
 
 
@@ -37,7 +37,8 @@ async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     """Apply one action to items of the review queue.
 
     Keeping or confirming a fact also casts your vote for it. This needs the database's owner or an API key with the
-    scope `admin`. For other callers, the action is only a proposal.
+    scope `admin`. For other callers, the action is only a proposal. `replace` takes a possibly related pair only if
+    it is the only item.
     """
     if not is_person(ctx):
         return await _propose(ctx, request)
@@ -58,6 +59,11 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     files = await open_files(ctx)
     await ctx.database.read(partial(refuse_unvouched, actor=ctx.caller.actor))
     cases, outcomes = await _select_cases(files, request)
+    if len(set(request.items)) > 1:
+        left = Invalid(f"left undecided: {WHY_NOT_IN_BULK}", "replace such pairs one at a time")
+        for item_id in [one for one, case in cases.items() if not allows_bulk(case, request.action)]:
+            del cases[item_id]
+            outcomes[item_id] = describe_failure(item_id, left)
     name = await _name_decision(files)
     # In a chain of updates, handle the oldest fact first, while its successor is still current.
     ordered = sorted(cases, key=lambda item_id: cases[item_id].rows[-1].order)

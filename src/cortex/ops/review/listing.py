@@ -20,7 +20,7 @@ from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts
 from cortex.ops.context import Context
 from cortex.ops.operation import Tool, operation
-from cortex.ops.review.actions import ACTION_NAMES, ACTIONS, TITLES
+from cortex.ops.review.actions import ACTION_NAMES, ACTIONS, TITLES, list_actions
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import (
     GoneNames,
@@ -50,8 +50,8 @@ _ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
 async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
     """List the facts that a person should review, most harmful first.
 
-    Covers disputes, updates, stale facts, duplicates and junk. Each item has its facts and the possible actions.
-    Changes nothing.
+    Covers disputes, possibly related pairs, stale facts, duplicates and junk. Each item has its facts and the possible
+    actions. Changes nothing.
     """
     if not ctx.semantic_index.links_before_reads:
         await ctx.semantic_index.linking.hurry(during_stores=True)
@@ -205,7 +205,7 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
         kind=case.kind,
         why=case.why,
         facts=facts,
-        actions=ACTIONS[case.kind],
+        actions=list_actions(case),
         proposal=_read_proposal(reader, case),
     )
 

@@ -4,6 +4,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
+from cortex.base.plurals import format_count
 from cortex.errors import Invalid
 from cortex.memory.anchors.gone import GONE_NAMES_MAX
 from cortex.memory.model import Fact
@@ -15,6 +16,8 @@ from cortex.ops.operation import Request
 REVIEW_PAGE_ITEMS = 10
 REVIEW_ITEMS_MAX = 200
 GONE_FACTS_MAX = 1_000
+# Why a request for several items leaves a pair undecided.
+WHY_NOT_IN_BULK = "the facts are only possibly related, and both may be true"
 
 ActionName = Literal[
     "true", "false", "replace", "both", "confirm", "accept", "discard", "merge", "keep", "edit", "pin", "retract",
@@ -39,7 +42,9 @@ class ReviewAction(Struct, frozen=True, kw_only=True):
     key: str
     label: str
     needs_text: bool = False
-    in_bulk: Annotated[bool, Meta(description="False if a request for this action must name only this item.")] = True
+    in_bulk: Annotated[
+        bool | None, Meta(description="False if a request for this action must name only this item.")
+    ] = None
 
 
 class ReviewFact(Struct, frozen=True, kw_only=True):
@@ -66,6 +71,13 @@ class ReviewItem(Struct, frozen=True, kw_only=True):
     facts: list[ReviewFact]
     actions: list[ReviewAction]
     proposal: ReviewProposal | None = None
+
+    def allows_bulk(self, action: str) -> bool:
+        offered = next((one for one in self.actions if one.name == action), None)
+        if offered is None:
+            return False
+        # An older server does not say, and its pairs are guesses too.
+        return action != "replace" if offered.in_bulk is None else offered.in_bulk
 
 
 class ReviewGroup(Struct, frozen=True, kw_only=True):
@@ -163,6 +175,10 @@ class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
         list[ItemId],
         Meta(description="The `undo` values of decisions. Default: the latest decision.", max_length=REVIEW_ITEMS_MAX),
     ] = []
+
+
+def describe_left_pairs(count: int) -> str:
+    return f"Left {format_count(count, 'pair')} to decide one at a time: {WHY_NOT_IN_BULK}."
 
 
 def join_outcomes(results: list[ReviewOutcome]) -> ReviewOutcome:

@@ -1,4 +1,4 @@
-"""Finds newer facts on the same subject as a search hit or a displayed fact, in one or both databases."""
+"""Finds the later fact that may update a search hit or a displayed fact, in one or both databases."""
 
 from collections.abc import Sequence
 
@@ -15,7 +15,7 @@ from cortex.settings.project_detection import USER
 
 
 def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
-    return reading.find_later(list(map(reading.widen_filters, sources)), view, facts, reworded=True)
+    return reading.find_later(list(map(reading.widen_filters, sources)), view, facts, unlikely=True)
 
 
 def find_for_fact(sources: Sequence[Source], view: TimeView, fact: Fact) -> list[Fact]:

@@ -41,7 +41,13 @@ class QueuePage:
 
     @property
     def bulk_actions(self) -> list[ReviewAction]:
-        return list({one.name: one for item in self.items for one in item.actions if not one.needs_text}.values())
+        """The actions that every item of the page allows in bulk."""
+        actions = {one.name: one for item in self.items for one in item.actions if not one.needs_text}
+        return [one for name, one in actions.items() if all(item.allows_bulk(name) for item in self.items)]
+
+    @property
+    def has_guesses(self) -> bool:
+        return any(item.kind == "update" and not item.allows_bulk("replace") for item in self.items)
 
     @property
     def project(self) -> str | None:
