@@ -1,7 +1,7 @@
 """Saving of captured facts to the private database: lessons, rules, candidates, and the clients' notes."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 
@@ -151,9 +151,11 @@ async def check_shared_lessons(config: Settings) -> None:
 async def _check_shares(config: Settings, ctx: Context) -> None:
     from cortex.ops.private import forgetting  # only a server's client needs it
 
-    with suppress(CortexError):  # Notes are saved even if the server cannot be used.
+    try:
         async with Client(config, config.home) as client:
             await forgetting.check_shares(ctx, partial(client.call, private=ctx))
+    except CortexError as error:  # Notes are saved even if the server cannot be used.
+        error_log.write_line(config.home, f"cannot check which shared lessons were forgotten: {error.message}")
 
 
 @asynccontextmanager
