@@ -1,5 +1,6 @@
 """Detection of facts that the model already has, because they came from its own conversation."""
 
+import math
 import os
 from functools import cached_property
 from pathlib import Path
@@ -17,11 +18,12 @@ from cortex.memory.recall import ranks
 
 # At most this much of the end of a transcript is searched. A context is smaller, unless it has many images.
 CONTEXT_BYTES_MAX = 16 << 20
-PHRASES_MAX = 4
+PHRASES_MAX = 6
+PHRASE_BYTES_MIN = 15
 
 # Captured text has lost its markup and line breaks, and a transcript escapes punctuation. Words that only spaces
-# separate are the same in both. A capital letter may have begun a line.
-_PHRASE = compile_lazily(r"\w(?:\w| (?![A-Z\W])){0,39}")
+# separate are the same in both. A capital letter, or one of a script without case, may have begun a line.
+_PHRASE = compile_lazily(r"\w(?:\w| (?![A-Z\W\u0e00-\uabff])){0,21}")
 
 
 class Conversation:
@@ -59,10 +61,11 @@ class Conversation:
         return self._quotes(passage) if fact.revision == 1 else self._has_text(fact.content)
 
     def _quotes(self, passage: str) -> bool:
-        """Check whether the transcript has at least half of a passage, judging by its longest phrases."""
-        phrases = sorted(_PHRASE().findall(passage), key=lambda phrase: -len(phrase.encode()))[:PHRASES_MAX]
-        quoted = "".join(filter(self._has_text, phrases))
-        return bool(quoted) and 2 * len(quoted) >= sum(map(len, phrases))
+        """Check whether the transcript has at least half of a passage, judging by a sample of its phrases."""
+        phrases = _PHRASE().findall(passage)
+        phrases = [phrase for phrase in phrases if len(phrase.encode()) >= PHRASE_BYTES_MIN] or [passage]
+        sample = phrases[:: math.ceil(len(phrases) / PHRASES_MAX)]
+        return 2 * sum(map(self._has_text, sample)) >= len(sample)
 
     def _has_text(self, text: str) -> bool:
         encoded = msgspec.json.encode(text)[1:-1]

@@ -37,6 +37,7 @@ EPISODE_TURNS = 20
 # A long answer loses its sentences with fewer subject words, such as "All done." A lead-in or question needs more.
 SENTENCE_WORDS_MIN = 3
 LEAD_IN_WORDS_MIN = 5
+ANNOUNCEMENT_CHARS = 200
 LESSON_CHARS = 300
 TURN_LESSONS_MAX = 3
 SESSION_LESSONS_MAX = 12
@@ -168,7 +169,7 @@ def collect_lessons(log: SessionLog) -> list[Lesson]:
 
 def _choose_outcomes(log: SessionLog, screen: _Screen, *, has_changes: bool) -> list[_Outcome]:
     """Return the answers of the turns that committed, wrote or found something, in order."""
-    answered = [turn for turn in log.turns if turn.answer]
+    answered = [turn for turn in log.turns if turn.answer and not _is_announcement(turn)]
     turns = [turn for turn in answered if (has_changes and (turn.committed or turn.wrote)) or _has_found(log, turn)]
     turns = [turn for turn in turns if not _is_receipt(turn)]
     if has_changes and not turns:
@@ -183,6 +184,11 @@ def _choose_outcomes(log: SessionLog, screen: _Screen, *, has_changes: bool) -> 
         if len(by_prose) == EPISODE_TURNS:
             break
     return [_Outcome(turn, prose) for prose, (_, turn) in sorted(by_prose.items(), key=lambda one: one[1][0])]
+
+
+def _is_announcement(turn: SessionTurn) -> bool:
+    """Check whether a turn was interrupted after a remark such as "Let me look at the tests"."""
+    return turn.is_unfinished and len(turn.answer) < ANNOUNCEMENT_CHARS and not find_lessons(turn.answer)
 
 
 def _is_receipt(turn: SessionTurn) -> bool:

@@ -64,6 +64,8 @@ class SessionTurn:
     looked: bool = False
     wrote: bool = False
     committed: bool = False
+    # True if a tool call followed the answer, which then only announced the next step.
+    is_unfinished: bool = False
 
 
 @dataclass
@@ -114,6 +116,7 @@ class SessionLog:
         turn, answer = self.turns[-1], text.strip()[:HOOK_TEXT_CHARS]
         if answer not in ("", turn.answer, NO_RESPONSE, self.client_answer):
             turn.answer, turn.at = answer, self.read_time()
+            turn.is_unfinished = False
             if find_lessons(answer):
                 turn.explanations.append(answer)
 
@@ -134,6 +137,7 @@ class SessionLog:
             return  # a private note, not work on the project
         if not _IGNORED_TOOLS.search(tool):
             self.looked = self.turns[-1].looked = True
+            self.turns[-1].is_unfinished = True
         if WRITING_TOOL.search(tool) and (path := get_first_text(arguments, *PATH_ARGUMENTS)):
             if path not in self.files:
                 self._writing[call] = path

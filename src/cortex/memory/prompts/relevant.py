@@ -51,6 +51,7 @@ def find_relevant(
         ordered = list(heapq.merge(others, ordered, key=lambda match: -match.score))
     lasting, passing = fading.split_faded(sources, view, [match.fact for match in ordered])
     episodes = []
+    lasting = turn_match.keep_close_lessons(prompt, lasting)
     if all(map(ranks.is_unconfirmed, lasting)):
         vectors = PromptVectors(searches.prompt, searches.is_foreign) if searches else None
         episodes = turn_match.match_turns(sources, view, prompt, vectors)
@@ -106,10 +107,9 @@ def _order_matches(candidates: list[PromptMatch], by_meaning: list[PromptMatch])
     """Combine the matches by words and by meaning. Of two facts with the same score, the newer one goes first."""
     candidates = sorted(candidates, key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
     by_words = {match.fact.id: match for match in candidates if match.score >= word_match.SCORE_MIN}
-    loose = [match for match in candidates if not ranks.is_unconfirmed(match.fact)]
     both = [by_words[match.fact.id] for match in by_meaning if match.fact.id in by_words]
     matches: dict[str, PromptMatch] = {}
-    for match in (*both, *by_meaning[:1], *by_words.values(), *by_meaning, *loose):
+    for match in (*both, *by_meaning[:1], *by_words.values(), *by_meaning, *candidates):
         matches.setdefault(match.fact.id, match)
     return list(matches.values())
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from cortex.base import limits
+from cortex.base import limits, times
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.db.connect import Tx, query_value
 from cortex.memory import kept_sessions, lookup, projects, session_turns
@@ -31,7 +31,7 @@ EPISODES_MAX = 200
 # The nearest episodes are scored. The next one gives the cosine of the crowd, from which they must stand out.
 NEAREST_EPISODES = 4
 COSINE_MIN = 0.45
-SCORE_MIN = 1.05
+SCORE_MIN = 0.88
 # An identifier is rare if at most this many episodes contain it.
 RARE_EPISODES_MAX = 2
 
@@ -40,6 +40,14 @@ _USUAL_CROWD_COSINE = 0.3
 _FOREIGN_PENALTY = 0.15
 _RARITY_WEIGHT = 0.035
 _IDENTIFIER_BONUS = 0.15
+# An answer this short rarely says more than that something is done, so it needs a better match unless it is asked for.
+_BRIEF_ANSWER_BYTES = 200
+_BRIEF_PENALTY = 0.3
+# Prompts mostly continue recent work. The penalty grows with the logarithm of an episode's age, for two weeks.
+_AGE_WEIGHT = 0.04
+_AGE_HOURS_MAX = 14 * 24
+# A text is about another one if it has this share of its subject words.
+_ABOUT_SHARE = 0.5
 # Smoothing, added to the number of episodes.
 _PRIOR_EPISODES = 10
 # Two prompts make the same request if they have this share of their subject words in common.
@@ -51,6 +59,8 @@ _FOLDERS = compile_lazily(r"(?a)(?<![\w.:@~/\[\]-])[\w.:@~/\[\]-]*/")
 _RECEIPT = compile_lazily(
     r"(?ai)^.{0,20}\bcommitted\b|^.{0,40}(?<![\w-])(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,9}(?![\w-])"
 )
+# TypeScript, GitHub, iPhone. Such a name is an identifier only in code quotes.
+_PRODUCT_NAME = compile_lazily(r"(?:[A-Z][a-z]+|[a-z])[A-Z](?:[a-z]+|[A-Z]*)")
 _LATEST = (
     f"SELECT r.valid_from, r.id {lookup.FROM} WHERE r.project_id = :place AND r.type = '{kept_sessions.TYPE}'"
     f" AND {ranks.IS_SECTION} = 0 AND r.thread IS NULL"
@@ -81,7 +91,7 @@ def match_turns(
     episodes = _list_latest_episodes(sources, view) if vectors or terms.list_identifiers(request) else []
     if not episodes:
         return []
-    matcher = _TurnMatcher(request, episodes)
+    matcher = _TurnMatcher(request, episodes, str(view.as_of))
     if vectors is None:
         matches = matcher.match_identifiers()
     else:
@@ -98,6 +108,32 @@ def match_turns(
     for match in sorted(matches, key=lambda match: -match.score):
         best.setdefault(match.fact.id, match)
     return list(best.values())
+
+
+def keep_close_lessons(prompt: str, facts: list[Fact]) -> list[Fact]:
+    """Drop each captured lesson that only shares a few words with the prompt.
+
+    A lesson is one sentence out of context. It stays if the prompt has half of its subject, or it has half of the
+    prompt's.
+    """
+    request = terms.extract_request(prompt)
+    reader = TermReader(request)
+    asked = _read_terms(reader, request).keys()
+
+    def is_close(lesson: Fact) -> bool:
+        stated = _read_terms(reader, lesson.content).keys()
+        return len(asked & stated) >= max(terms.SUBJECT_WORDS_MIN, _ABOUT_SHARE * min(len(asked), len(stated)))
+
+    return [fact for fact in facts if not ranks.is_unconfirmed(fact) or is_close(fact)]
+
+
+def _read_terms(reader: TermReader, text: str) -> dict[str, MatchTerm]:
+    return {term.key: term for term in reader.read_fact(_FOLDERS().sub("", text)) if not term.everyday}
+
+
+def _list_code_names(answer: str) -> list[str]:
+    code = " ".join(answer.split("`")[1::2])
+    return [name for name in terms.list_identifiers(answer) if name in code or not _PRODUCT_NAME().fullmatch(name)]
 
 
 def _list_latest_episodes(sources: Sequence[FactSource], view: TimeView) -> list[_Episode]:
@@ -122,11 +158,12 @@ def _list_turns(fact: Fact) -> list[SavedTurn]:
 
 
 class _TurnMatcher:
-    def __init__(self, request: str, episodes: list[_Episode]) -> None:
+    def __init__(self, request: str, episodes: list[_Episode], now: str) -> None:
+        self._now = times.parse(now)
         self._request = request
         self._episodes = episodes
         self._reader = TermReader(request)
-        self._terms = self._read_terms(request)
+        self._terms = _read_terms(self._reader, request)
 
     def match_nearest(self, hits: list[tuple[VectorHit, _Episode]], score_min: float) -> list[PromptMatch]:
         crowd = hits[NEAREST_EPISODES][0].cosine if len(hits) > NEAREST_EPISODES else _USUAL_CROWD_COSINE
@@ -143,7 +180,7 @@ class _TurnMatcher:
         matches = []
         for hit, fact, turn in near:
             lead = hit.cosine - crowd
-            score = hit.cosine + lead + self._weigh_shared_words(turn)
+            score = hit.cosine + lead + self._weigh_shared_words(turn) - self._compute_penalty(fact, turn)
             if score >= score_min:
                 matches.append(PromptMatch(fact, turn.answer, score))
         return matches
@@ -157,7 +194,7 @@ class _TurnMatcher:
                     PromptMatch(fact, turn.answer, self._weigh_shared_words(turn))
                     for fact in map(_Episode.read_fact, episodes)
                     for turn in _list_turns(fact)
-                    if name in terms.list_identifiers(turn.answer)
+                    if name in _list_code_names(turn.answer)
                 ]
         return matches
 
@@ -171,8 +208,20 @@ class _TurnMatcher:
         repeats = sum(len(own & other) >= _SAME_REQUEST_SHARE * len(own | other) for other in earlier if other)
         return repeats > int(terms.is_question(self._request))
 
+    def _compute_penalty(self, fact: Fact, turn: SavedTurn) -> float:
+        hours = (self._now - times.parse(fact.valid_from)).total_seconds() / 3_600
+        penalty = _AGE_WEIGHT * math.log1p(min(max(0, hours), _AGE_HOURS_MAX))
+        if len(turn.answer.encode()) >= _BRIEF_ANSWER_BYTES:
+            return penalty
+        if terms.is_question(self._request) and len(self._list_shared(turn)) >= _ABOUT_SHARE * len(self._terms):
+            return penalty
+        return penalty + _BRIEF_PENALTY
+
+    def _list_shared(self, turn: SavedTurn) -> list[MatchTerm]:
+        return [term for key, term in _read_terms(self._reader, turn.answer).items() if key in self._terms]
+
     def _weigh_shared_words(self, turn: SavedTurn) -> float:
-        shared = [term for key, term in self._read_terms(turn.answer).items() if key in self._terms]
+        shared = self._list_shared(turn)
         rarity = sum(self._compute_rarity(term) * terms.count_words([term]) for term in shared)
         return _RARITY_WEIGHT * rarity + _IDENTIFIER_BONUS * any(term.identifier for term in shared)
 
@@ -189,8 +238,5 @@ class _TurnMatcher:
     def _texts(self) -> list[str]:
         return [str(query_value(tx, _TEXT, (row,))) for tx, row in self._episodes]
 
-    def _read_terms(self, text: str) -> dict[str, MatchTerm]:
-        return {term.key: term for term in self._reader.read_fact(_FOLDERS().sub("", text)) if not term.everyday}
-
     def _read_subject(self, prompt: str) -> set[str]:
-        return {key for key in self._read_terms(prompt[: session_turns.PROMPT_CHARS]) if not key.isdigit()}
+        return {key for key in _read_terms(self._reader, prompt[: session_turns.PROMPT_CHARS]) if not key.isdigit()}

@@ -11,7 +11,17 @@ from cortex.errors import Conflict, CortexError, Forbidden, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import ENDING_DIGITS
-from cortex.memory import captured, erasure, forgotten_lines, histories, lookup, replacements, slots, versions
+from cortex.memory import (
+    captured,
+    erasure,
+    forgotten_lines,
+    histories,
+    lookup,
+    replacements,
+    session_turns,
+    slots,
+    versions,
+)
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.model import SHARED_AS_KEY, Fact
@@ -29,8 +39,14 @@ from cortex.ops.private.files import BothFiles
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
 SHARE_FACTS_MAX = 100
-# Meta keys that are not shared: a local path, and links that are valid only in the private database.
-_PRIVATE_META = (captured.ORIGIN_KEY, captured.SESSION_KEY, replacements.REPLACED_BY, replacements.REPLACES_SHARED)
+# Meta keys that are not shared: a local path, prompts, and links that are valid only in the private database.
+_PRIVATE_META = (
+    captured.ORIGIN_KEY,
+    captured.SESSION_KEY,
+    session_turns.PROMPTS_KEY,
+    replacements.REPLACED_BY,
+    replacements.REPLACES_SHARED,
+)
 
 
 class SharedFact(Struct, frozen=True, kw_only=True):
