@@ -100,7 +100,7 @@ def _match_meaning(
     from cortex.memory.prompts import meaning_match  # a standalone hook usually has no vectors
 
     searches = meaning_match.borrow_searches(embedding) if embedding else searches
-    return searches and meaning_match.match_meaning(sources, searches, view, remote)
+    return meaning_match.match_meaning(sources, searches, view, remote) if searches else None
 
 
 def _order_matches(candidates: list[PromptMatch], by_meaning: list[PromptMatch]) -> list[PromptMatch]:

@@ -103,10 +103,17 @@ def pool_candidates(sources: Sequence[Candidates], depth: int) -> Candidates:
         scored = [(row, bm25[name].get(row, score)) for ranked in lists for row, score in ranked]
         return sorted(scored, key=lambda one: (-one[1], traits[one[0]].rev))
 
+    lists = {name: join(name, (source.lists.get(name, ()) for source in sources)) for name in names}
+    more: Lists = {}
+    for name, ranked in lists.items():
+        # One source's episodes may crowd out the facts of another.
+        is_crowded = 2 * sum(traits[row].is_episode for row, _ in ranked[:depth]) >= depth
+        displaced = ranked[depth:] if is_crowded else ()
+        more[name] = join(name, (displaced, *(source.more.get(name, ()) for source in sources)))
     judged: list[Relevance] = [source.nearness for source in sources if any(source.lists.values())]
     return Candidates(
-        lists={name: join(name, (source.lists.get(name, ()) for source in sources))[:depth] for name in names},
-        more={name: join(name, (source.more.get(name, ()) for source in sources)) for name in names},
+        lists={name: ranked[:depth] for name, ranked in lists.items()},
+        more=more,
         whole_query=join(WHOLE_QUERY, (source.whole_query for source in sources)),
         traits=traits,
         nearness=min(judged or [source.nearness for source in sources], key=_NEAREST_FIRST.index),
