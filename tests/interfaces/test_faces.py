@@ -285,7 +285,7 @@ ON_ITS_MACHINE = {AcceptLedger, AcceptVotes, LockAdmin, UnlockAdmin, RotateAdmin
 
 # What differs from run to run; everything else has to be the same.
 VOLATILE = {
-    "pass_ms", "route", "have", "votes_head", "cursor",
+    "pass_ms", "route", "have", "votes_head", "cursor", "known_since", "fact_id",
     "id", "fact", "recorded_at", "valid_from", "retired_at", "erased_at", "changed_at", "last_entry_at", "at", "since",
     "until", "digest", "salt", "hash", "origin", "root", "note", "vkey", "trust", "path", "rev", "parent", "leaf",
     "proof", "key_path", "text", "found", "memory", "signatures", "bytes", "log_bytes", "disclosure", "next", "error", "reason", "tokens",

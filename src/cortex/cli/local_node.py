@@ -9,7 +9,6 @@ from cortex.app import get_default_actor
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError
-from cortex.integrations.hooks.recall_from_file import keeps_user
 from cortex.memory import private_record
 from cortex.memory.background import backlog
 from cortex.ops.operation import Request
@@ -73,6 +72,8 @@ def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bo
         return False
     if any(fact.key or fact.replaces for fact in getattr(request, "facts", [request])):
         return True
+    from cortex.integrations.hooks.recall_from_file import keeps_user  # only a store needs it
+
     try:
         return keeps_user(settings)
     except CortexError:

@@ -34,7 +34,7 @@ class Sources:
 
         def run(private: Tx | None, shared: Tx | None) -> T:
             sources = build_sources(shared, private, filters)
-            return read(sources, compute_now(sources, first.now()))
+            return read(sources, compute_now(sources, max(ctx.now() for ctx in self.contexts)))
 
         if len(self.contexts) > 1:
             return await self.contexts[1].database.read_with(first.database, run)

@@ -15,11 +15,9 @@ from cortex.memory.search import (
     collecting,
     passages,
     period_ranking,
-    quoting_episodes,
     ranking,
     reranking,
     snippets,
-    unscored_hits,
 )
 from cortex.memory.search.candidates import (
     Lists,
@@ -74,13 +72,20 @@ def search(
         reranked = reranking.reorder(ranked.fused, texts, wanted.words, wanted.rerank)
         # The reranker ignores dates and roughly doubles the spread of the scores, so apply the boosts again.
         ranked = structs.replace(ranked, fused=period_ranking.add_lifts(reranked, ranked.lifts))
-    fused = quoting_episodes.put_answers_first(sources[0].tx, wanted, pool.candidates, ranked, pool.read_facts)
+    fused = ranked.fused
+    has_episodes = any(traits.is_episode for traits in pool.candidates.traits.values())
+    if has_episodes:
+        from cortex.memory.search import quoting_episodes  # few searches need it
+
+        fused = quoting_episodes.put_answers_first(sources[0].tx, wanted, pool.candidates, ranked, pool.read_facts)
     best = ranking.take_best(wanted, pool.keep_readable(fused))
     hits = pool.make_hits(best, ranked.lists, chars)
     close = ranked.close
     if (server := wanted.server) is not None:
         close = close and bool(hits)
         if server.candidates is None:
+            from cortex.memory.search import unscored_hits  # few searches need it
+
             hits = unscored_hits.merge_hits(sources[0].tx, wanted, hits, server, close=close)
         elif wanted.min_score is None:
             hits += server.hits  # Some may not be among the candidates, such as a briefing's facts about nearby code.
@@ -88,7 +93,6 @@ def search(
     if pool.is_pooled:
         hits = _drop_copies(hits)[: wanted.top_k]
     first = pool.collected[0]
-    has_episodes = any(traits.is_episode for traits in pool.candidates.traits.values())
     # The cache cannot repeat the steps for several sources or for episodes.
     lists = {} if pool.is_pooled or has_episodes else ranked.lists
     return hits, first.parsed, Ranking(lists, first.spare, [one.id for one in best], close)

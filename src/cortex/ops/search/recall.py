@@ -30,7 +30,6 @@ from cortex.ops.search.cached_answers import (
     CacheSlot,
     stamp_result,
 )
-from cortex.ops.search.candidates import fetch_candidates
 from cortex.ops.search.fact_query import FactQuery, Mode, OpenQuery, get_query_fields, open_query
 from cortex.ops.search.search_plan import (
     SearchPlan,
@@ -139,6 +138,8 @@ async def _read_server_briefing(
     ctx: Context, query: OpenQuery, briefing: briefings.Briefing
 ) -> tuple[Selection, ServerMatches | None]:
     """Return the facts of a server's briefing that the caller may see and, for a query, their raw scores."""
+    from cortex.ops.search.candidates import fetch_candidates  # only a server's client needs it
+
     hidden = await query.sources.find_hidden_project()
     far_notes = {briefings.NOTHING_CLOSE, briefings.ONLY_NEAREST}
     # These notes are written again for all sources together.

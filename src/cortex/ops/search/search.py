@@ -31,7 +31,6 @@ from cortex.ops.search.cached_answers import (
     CacheSlot,
     stamp_result,
 )
-from cortex.ops.search.candidates import fetch_candidates
 from cortex.ops.search.fact_query import FactQuery, OpenQuery, open_query
 from cortex.ops.search.search_plan import (
     SearchPlan,
@@ -129,6 +128,8 @@ async def _search_with_server(ctx: Context, request: SearchFacts, query: OpenQue
     assert ctx.server is not None, "the caller is a server's client"
     top_k = min(request.top_k + SERVER_SPARE_HITS, limits.TOP_K_MAX)
     remote: SearchResult = await ctx.server(structs.replace(request, top_k=top_k, explain=True))
+    from cortex.ops.search.candidates import fetch_candidates  # only a server's client needs it
+
     hidden = await query.sources.find_hidden_project()
     hits = [
         structs.replace(hit, later=[fact for fact in hit.later if fact.project != hidden])
