@@ -132,7 +132,7 @@ def test_session_is_saved_as_one_episode(home: Home, host: str, event: str, line
         "Commits: 1a2b3c4 Count blank lines",
         "Outcome: “Blank lines count now.”",
     ] == episode.content.split("\n")
-    assert {"asked": ["Count blank lines too"]} == episode.meta
+    assert {"asked": ["Count blank lines too"], "turn_prompts": ["Count blank lines too"]} == episode.meta
     assert ("inferred", "here", host) == (episode.confidence, episode.project, episode.source)
     assert episode.actor.startswith(host)
 
@@ -309,7 +309,7 @@ def test_last_turn_is_saved_without_a_transcript(home: Home) -> None:
 
     (episode,) = home.episodes()
     assert f"Session in Gemini CLI\nFound: “{ANSWER}”" == episode.content
-    assert {"asked": ["Count blank lines"]} == episode.meta
+    assert {"asked": ["Count blank lines"], "turn_prompts": ["Count blank lines"]} == episode.meta
     assert "" == home.trouble()
 
 

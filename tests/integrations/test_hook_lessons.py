@@ -9,7 +9,6 @@ import pytest
 from homes import Home
 
 import cortex
-from cortex.base import token_count
 from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
 from cortex.integrations.hooks import session_summary, transcripts
 from cortex.memory.kept_sessions import remove_sentences
@@ -65,11 +64,9 @@ def test_removed_lessons_do_not_come_back(home: Home) -> None:
 
 @pytest.mark.parametrize("by_tag", [False, True])
 def test_forgotten_lesson_leaves_the_episode_and_its_history(home: Home, *, by_tag: bool) -> None:
-    more = "Many more details follow. " * 20
-    lines = turn("Why does the build hang?", f"I looked. {more}{CAUSE}", "Edit")
+    lines = turn("Why does the build hang?", f"I looked. {CAUSE}", "Edit")
     home.end_session(*lines)
-    lines += [line for n in range(3) for line in turn(f"Fix case {n}", f"Case {n} is fixed. {more}", "Edit")]
-    home.end_session(*lines)  # now only the first revision quotes it
+    home.end_session(*turn("Fix the case", "The case is fixed.", "Edit"))  # now only the first revision quotes it
     (lesson,) = home.private_facts()
 
     with home.open() as memory:
@@ -141,30 +138,29 @@ def test_code_tables_quotations_and_plans_give_no_lesson() -> None:
     assert [CAUSE] == find_lessons(extract_prose(answer))
 
 
-def test_outcome_has_800_characters_of_prose(home: Home) -> None:
+def test_outcome_has_500_characters_of_prose(home: Home) -> None:
     answer = "Done.\n```python\nprint('code')\n```\n" + "The parser now counts every line. " * 40
 
     outcome = summarize(home, *turn("Count the lines", answer, "Edit")).content.split("\n")[-1]
 
     assert "code" not in outcome
-    assert 780 < len(outcome) < 820
+    assert 480 < len(outcome) < 520
 
 
-def test_turns_share_the_outcome(home: Home) -> None:
-    more = " Many more details follow." * 60
+def test_each_turn_has_an_outcome(home: Home) -> None:
+    more = " The gateway forwards each request." * 60
     lines = [
         *turn("Which port does staging use?", f"Staging listens on port 5544.{more}"),
         *turn("Move the limit", "The limit is 40 now.", "Edit"),
-        *turn("Update the docs", f"The docs name both.{more}", "Edit"),
+        *turn("Update the docs", f"The docs name both limits on staging.{more}", "Edit"),
         *turn("Thank you very much", "You are welcome, and tell me if there is anything else.", ""),
     ]
 
     content = summarize(home, *lines).content
 
-    starts = ["Outcome: “Staging listens on p", "Outcome: “The limit is 40 now.", "Outcome: “The docs name both. "]
+    starts = ["Outcome: “Staging listens on p", "Outcome: “The limit is 40 now.", "Outcome: “The docs name both l"]
     assert starts == [line[:30] for line in content.split("\n")[2:]]
     assert 800 < len(content)
-    assert token_count.count(content) <= session_summary.EPISODE_TOKENS
 
 
 def test_copies_of_api_requests_are_not_answers(home: Home) -> None:

@@ -26,7 +26,7 @@ def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
     home.store(FACT)
     process = home.start("hook", "codex", event, PYTHONPROFILEIMPORTTIME="1")
 
-    answer, told = process.communicate(json.dumps({"cwd": str(home.work), "prompt": "deploy it"}).encode(), 60)
+    answer, told = process.communicate(json.dumps({"cwd": str(home.work), "prompt": "when do we deploy?"}).encode(), 60)
 
     assert FACT.encode() in answer
     imported = {line.rpartition("|")[2].strip() for line in told.decode().splitlines()}

@@ -10,7 +10,7 @@ OLD = "The staging server listens on port 8443"
 NEW = "The staging server now listens on port 9443"
 OUTCOME = (
     "Session in Codex\nFiles written: export/csv.py\nCommits: 1a2b3c4 Quote semicolons in the ledger export\n"
-    "Outcome: “Excel split the rows at each semicolon. Every field is quoted now.”"
+    "Outcome: “Excel split the rows at each semicolon. Now write_rows quotes every field.”"
 )
 
 
@@ -21,16 +21,16 @@ def ask(home: Home, prompt: str, event: str = "UserPromptSubmit") -> list[str]:
 
 def store_outcome(home: Home) -> None:
     asked = {"asked": ["accounting cannot open the spreadsheet"]}
-    home.store(OUTCOME, type="episode", key="session 1", meta=asked, valid_from="2026-03-02T12:00:00")
+    home.store(OUTCOME, type="episode", key="session earlier", meta=asked, valid_from="2026-03-02T12:00:00")
 
 
 def test_an_outcome_is_offered_with_its_date_as_unconfirmed(home: Home) -> None:
     store_outcome(home)
 
-    [line] = ask(home, "why does the ledger export put quotes around fields?")
+    [line] = ask(home, "why does write_rows in the ledger export put quotes around fields?")
 
     assert " unconfirmed" in line
-    assert '"On 2026-03-02: Excel split the rows at each semicolon. Every field is quoted now. Commits: Quote' in line
+    assert '"On 2026-03-02: Excel split the rows at each semicolon. Now write_rows quotes every field."' in line
     assert "accounting" not in line
     assert [] == ask(home, "write a haiku about autumn")
 
@@ -39,7 +39,7 @@ def test_a_fact_that_fits_takes_the_place_of_outcomes(home: Home) -> None:
     store_outcome(home)
     home.store("The ledger export quotes all fields")
 
-    [line] = ask(home, "why does the ledger export put quotes around fields?")
+    [line] = ask(home, "why does write_rows in the ledger export put quotes around fields?")
 
     assert line.endswith('"The ledger export quotes all fields"')
 

@@ -43,6 +43,7 @@ def find_relevant(
     score_min = word_match.LOOSE_SCORE_MIN if query.loosely else word_match.SCORE_MIN
     worded = matcher.match_facts(score_min - _OFFER_MARGIN * query.raw_scores)
     offered, unscored = _score_remote(matcher, remote)
+    searches = _borrow_searches(remote) or searches
     meant = _match_meaning(sources, view, remote, searches)
     candidates = [match for match in (*worded, *offered) if match.score >= score_min]
     ordered = _order_matches(candidates, meant.matches if meant else [])
@@ -91,15 +92,21 @@ def _score_remote(matcher: word_match.WordMatcher, remote: HookFacts) -> tuple[l
     return offered, unscored
 
 
-def _match_meaning(
-    sources: Sequence[FactSource], view: TimeView, remote: HookFacts, searches: "PromptSearches | None"
-) -> "MeaningMatches | None":
-    embedding = remote.scores.embedding if remote.scores else None
-    if embedding is None and (searches is None or searches.is_foreign):
+def _borrow_searches(remote: HookFacts) -> "PromptSearches | None":
+    if remote.scores is None or remote.scores.embedding is None:
         return None
     from cortex.memory.prompts import meaning_match  # a standalone hook usually has no vectors
 
-    searches = meaning_match.borrow_searches(embedding) if embedding else searches
+    return meaning_match.borrow_searches(remote.scores.embedding)
+
+
+def _match_meaning(
+    sources: Sequence[FactSource], view: TimeView, remote: HookFacts, searches: "PromptSearches | None"
+) -> "MeaningMatches | None":
+    if searches is None or searches.is_foreign:
+        return None
+    from cortex.memory.prompts import meaning_match  # a standalone hook usually has no vectors
+
     return meaning_match.match_meaning(sources, searches, view, remote) if searches else None
 
 

@@ -6,6 +6,7 @@ identifier counts. The weights were tuned on recorded sessions of four projects 
 """
 
 import math
+import unicodedata
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
@@ -31,13 +32,18 @@ EPISODES_MAX = 200
 # The nearest episodes are scored. The next one gives the cosine of the crowd, from which they must stand out.
 NEAREST_EPISODES = 4
 COSINE_MIN = 0.45
-SCORE_MIN = 0.88
+SCORE_MIN = 0.85
 # An identifier is rare if at most this many episodes contain it.
 RARE_EPISODES_MAX = 2
+# If the vectors do not support a turn with a rare identifier, its words must reach this score.
+IDENTIFIER_SCORE_MIN = 0.38
 
+# An approximate search finds the nearest few only if it is asked for more.
+_SEARCH_DEPTH = 16
 _USUAL_CROWD_COSINE = 0.3
-# The English model rates all texts in other languages as similar.
-_FOREIGN_PENALTY = 0.15
+# The English model rates all texts in other languages as similar, so the words have to carry such a match.
+_FOREIGN_PENALTY = 0.1
+_FOREIGN_WORDS_MIN = 0.25
 _RARITY_WEIGHT = 0.035
 _IDENTIFIER_BONUS = 0.15
 # An answer this short rarely says more than that something is done, so it needs a better match unless it is asked for.
@@ -51,7 +57,7 @@ _ABOUT_SHARE = 0.5
 # Smoothing, added to the number of episodes.
 _PRIOR_EPISODES = 10
 # Two prompts make the same request if they have this share of their subject words in common.
-_SAME_REQUEST_SHARE = 0.6
+_SAME_REQUEST_SHARE = 0.7
 
 # Files in the same folder would otherwise share several words.
 _FOLDERS = compile_lazily(r"(?a)(?<![\w.:@~/\[\]-])[\w.:@~/\[\]-]*/")
@@ -61,11 +67,12 @@ _RECEIPT = compile_lazily(
 )
 # TypeScript, GitHub, iPhone. Such a name is an identifier only in code quotes.
 _PRODUCT_NAME = compile_lazily(r"(?:[A-Z][a-z]+|[a-z])[A-Z](?:[a-z]+|[A-Z]*)")
+_ACCENTS = compile_lazily(r"[\u0300-\u036f]")
 _LATEST = (
     f"SELECT r.valid_from, r.id {lookup.FROM} WHERE r.project_id = :place AND r.type = '{kept_sessions.TYPE}'"
     f" AND {ranks.IS_SECTION} = 0 AND r.thread IS NULL"
 )
-_TEXT = f"SELECT lower(substr(content, 1, {limits.RECALL_FACT_CHARS})) FROM revision WHERE id = ?"
+_TEXT = f"SELECT substr(content, 1, {limits.RECALL_FACT_CHARS}) FROM revision WHERE id = ?"
 
 
 class PromptVectors(NamedTuple):
@@ -92,18 +99,16 @@ def match_turns(
     if not episodes:
         return []
     matcher = _TurnMatcher(request, episodes, str(view.as_of))
-    if vectors is None:
-        matches = matcher.match_identifiers()
-    else:
+    matches = matcher.match_identifiers()
+    if vectors is not None:
+        matches = [match for match in matches if match.score >= IDENTIFIER_SCORE_MIN]
         hits = []
         for (tx, filters), search in zip(sources, vectors.searches, strict=True):
             if rows := [episode.row for episode in episodes if episode.tx is tx]:
-                nearest = search(
-                    tx, PASSAGE, NEAREST_EPISODES + 1, build_vector_filter(filters, view, None), among=rows
-                )
+                nearest = search(tx, PASSAGE, _SEARCH_DEPTH, build_vector_filter(filters, view, None), among=rows)
                 hits += [(hit, _Episode(tx, hit.revision_id)) for hit in nearest]
         hits.sort(key=lambda pair: -pair[0].cosine)
-        matches = matcher.match_nearest(hits, SCORE_MIN + _FOREIGN_PENALTY * vectors.is_foreign)
+        matches += matcher.match_nearest(hits, is_foreign=vectors.is_foreign)
     best: dict[str, PromptMatch] = {}
     for match in sorted(matches, key=lambda match: -match.score):
         best.setdefault(match.fact.id, match)
@@ -116,6 +121,8 @@ def keep_close_lessons(prompt: str, facts: list[Fact]) -> list[Fact]:
     A lesson is one sentence out of context. It stays if the prompt has half of its subject, or it has half of the
     prompt's.
     """
+    if not any(map(ranks.is_unconfirmed, facts)):
+        return facts
     request = terms.extract_request(prompt)
     reader = TermReader(request)
     asked = _read_terms(reader, request).keys()
@@ -124,7 +131,7 @@ def keep_close_lessons(prompt: str, facts: list[Fact]) -> list[Fact]:
         stated = _read_terms(reader, lesson.content).keys()
         return len(asked & stated) >= max(terms.SUBJECT_WORDS_MIN, _ABOUT_SHARE * min(len(asked), len(stated)))
 
-    return [fact for fact in facts if not ranks.is_unconfirmed(fact) or is_close(fact)]
+    return [fact for fact in facts if fact.pinned or not ranks.is_unconfirmed(fact) or is_close(fact)]
 
 
 def _read_terms(reader: TermReader, text: str) -> dict[str, MatchTerm]:
@@ -165,7 +172,7 @@ class _TurnMatcher:
         self._reader = TermReader(request)
         self._terms = _read_terms(self._reader, request)
 
-    def match_nearest(self, hits: list[tuple[VectorHit, _Episode]], score_min: float) -> list[PromptMatch]:
+    def match_nearest(self, hits: list[tuple[VectorHit, _Episode]], *, is_foreign: bool) -> list[PromptMatch]:
         crowd = hits[NEAREST_EPISODES][0].cosine if len(hits) > NEAREST_EPISODES else _USUAL_CROWD_COSINE
         near = []
         for hit, episode in hits[:NEAREST_EPISODES]:
@@ -179,22 +186,25 @@ class _TurnMatcher:
             return []
         matches = []
         for hit, fact, turn in near:
+            words = self._weigh_shared_words(turn)
+            if is_foreign and words < _FOREIGN_WORDS_MIN:
+                continue
             lead = hit.cosine - crowd
-            score = hit.cosine + lead + self._weigh_shared_words(turn) - self._compute_penalty(fact, turn)
-            if score >= score_min:
+            score = hit.cosine + lead + words - self._compute_penalty(fact, turn) - _FOREIGN_PENALTY * is_foreign
+            if score >= SCORE_MIN:
                 matches.append(PromptMatch(fact, turn.answer, score))
         return matches
 
     def match_identifiers(self) -> list[PromptMatch]:
         matches = []
-        for name in terms.list_identifiers(_FOLDERS().sub("", self._request)):
+        for name in terms.list_identifiers(_FOLDERS().sub("", self._request))[: terms.PROMPT_IDENTIFIERS_MAX]:
             episodes = self._find_episodes(name)
             if len(episodes) <= RARE_EPISODES_MAX:
                 matches += [
-                    PromptMatch(fact, turn.answer, self._weigh_shared_words(turn))
+                    PromptMatch(fact, turn.answer, self._weigh_shared_words(turn) - self._compute_penalty(fact, turn))
                     for fact in map(_Episode.read_fact, episodes)
                     for turn in _list_turns(fact)
-                    if name in _list_code_names(turn.answer)
+                    if name in _list_code_names(turn.answer) and not self._is_routine([turn])
                 ]
         return matches
 
@@ -231,12 +241,18 @@ class _TurnMatcher:
         return math.log((len(self._episodes) + _PRIOR_EPISODES) / max(1, count))
 
     def _find_episodes(self, word: str) -> list[_Episode]:
-        word = word.lower()
+        word = self._fold_text(word)
         return [episode for episode, text in zip(self._episodes, self._texts, strict=True) if word in text]
 
     @cached_property
     def _texts(self) -> list[str]:
-        return [str(query_value(tx, _TEXT, (row,))) for tx, row in self._episodes]
+        return [self._fold_text(str(query_value(tx, _TEXT, (row,)))) for tx, row in self._episodes]
+
+    def _fold_text(self, text: str) -> str:
+        """Remove case, and also accents if the prompt may have some, since its stems have neither."""
+        if self._request.isascii():
+            return text.lower()
+        return _ACCENTS().sub("", unicodedata.normalize("NFD", text.lower()))
 
     def _read_subject(self, prompt: str) -> set[str]:
         return {key for key in _read_terms(self._reader, prompt[: session_turns.PROMPT_CHARS]) if not key.isdigit()}
