@@ -111,6 +111,8 @@ def _find_description(schema: dict[str, Any]) -> str:
 
 
 def _describe_type(schema: dict[str, Any]) -> str:
+    if items := schema.get("prefixItems"):
+        return f"[{', '.join(map(_describe_type, items))}]"
     if options := schema.get("anyOf"):
         return " or ".join(dict.fromkeys(_describe_type(option) for option in options if option != {"type": "null"}))
     if choices := schema.get("enum"):
