@@ -18,11 +18,9 @@ from cortex.memory.checks import junk
 from cortex.memory.statements.judge import Statement, compute_digest
 from cortex.memory.statements.related_pairs import StoredVector, find_related
 from cortex.memory.updates import status
-from cortex.memory.updates.wording import Wording
 
 FLAW_SHOWN_CHARS = 100
 FLAW_OLD_DAYS = 180
-_TOGETHER_SECONDS = 0.1
 
 Kind = Literal["secret", "contradiction", "duplicate", "junk", "stale", "update"]
 KINDS: tuple[Kind, ...] = ("secret", "contradiction", "duplicate", "junk", "stale", "update")
@@ -66,6 +64,9 @@ class AuditedText(Struct, frozen=True, kw_only=True):
     text: str
     digest: str
     vector: StoredVector | None
+    # The document or the file of records that the fact came from.
+    imported_from: str | None = None
+    is_lesson: bool = False
 
 
 class AuditFinding(Struct, frozen=True, kw_only=True):
@@ -162,29 +163,6 @@ def audit(statements: Sequence[AuditedText], now: str) -> Iterator[AuditFinding]
     yield from _report_similar([each for each in true_now if each.text and not each.junk])
     yield from _report_key_conflicts([each for each in statements if each.believed], now)
     yield from _report_stale(true_now, times.parse(now))
-
-
-def report_links(
-    statements: Sequence[AuditedText], links: Sequence[tuple[str, str]], findings: Sequence[AuditFinding]
-) -> Iterator[AuditFinding]:
-    """Yield a finding for each inferred link (earlier id, later id) between two facts that are valid now."""
-    holding = {each.id: each for each in statements if each.holds and each.text and not each.junk}
-    duplicates, rivals = (
-        {each.id: place for place, one in enumerate(findings) if one.kind == kind for each in one.about}
-        for kind in ("duplicate", "contradiction")
-    )
-    for earlier, later in links:
-        if earlier in holding and later in holding and duplicates.get(earlier, -1) != duplicates.get(later, -2):
-            why = "the first fact is newer and on the same subject: if it is an update, let it replace the second"
-            pair = holding[later], holding[earlier]
-            is_minor = rivals.get(earlier, -1) == rivals.get(later, -2) or _were_stored_together(*pair)
-            yield AuditFinding(kind="update", why=why, about=pair, may_go=(), is_minor=is_minor)
-
-
-def _were_stored_together(later: AuditedText, earlier: AuditedText) -> bool:
-    """Check whether two facts came in one batch and the later one reports no change. That is rarely an update."""
-    interval = times.parse(later.since) - times.parse(earlier.since)
-    return interval.total_seconds() < _TOGETHER_SECONDS and not Wording(later.shown).mentions_change
 
 
 def _report_secrets(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]:

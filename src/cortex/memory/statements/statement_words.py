@@ -1,4 +1,4 @@
-"""Word lists for comparing statements. Only negations, weekdays and function words cover other languages."""
+"""Word lists for the judge's guesses. Only negations, weekdays and function words cover other languages."""
 
 
 def _split_words(text: str) -> frozenset[str]:
@@ -12,7 +12,6 @@ def _map_to_first(groups: str) -> dict[str, str]:
 ARTICLES = _split_words("a an the")
 PREPOSITIONS = _split_words("in on at to from for with by of after before during under over via into within as")
 AUXILIARIES = _split_words("is are am was were be been get gets do does must should can may will shall has have")
-CLAUSE_WORDS = _split_words("and or but if when unless because that which while only , ; : .")
 
 NUMBERS = _map_to_first("""
     0 zero, 1 one, 2 two, 3 three, 4 four, 5 five, 6 six, 7 seven, 8 eight, 9 nine, 10 ten, 11 eleven, 12 twelve,
@@ -30,20 +29,6 @@ PHRASES = {
     ("every", "week"): "weekly", ("every", "month"): "monthly", ("every", "hour"): "hourly", ("by", "hand"): "manually",
     ("prior", "to"): "before", ("located", "in"): "in", ("pull", "request"): "pr", ("pull", "requests"): "prs",
 }  # fmt: skip
-# A word next to one of these is a name, so it must not be normalised: "the db folder", "is called docs".
-NAMING_VERBS = _split_words("called named run make use say write")
-NAMING_WORDS = NAMING_VERBS | _split_words("""
-    name folder directory file module package branch table column field key flag option command function
-    variable label tag target host user service container not
-""")
-# Synonyms, keyed by verb and required next word: "kept in Redis" equals "stored in Redis", but "keep it" is not "store
-# it".
-SAME_VERBS = {
-    ("requires", None): "needs", ("require", None): "need", ("required", "for"): "needed", ("required", "to"): "needed",
-    ("kept", "in"): "stored", ("saved", "in"): "stored", ("keeps", "its"): "stores", ("keep", "their"): "store",
-    ("begins", "at"): "starts", ("begin", "at"): "start", ("begins", "on"): "starts", ("begin", "on"): "start",
-    ("implemented", "in"): "written",
-}  # fmt: skip
 
 _IRREGULAR_PARTICIPLES = {
     "run": "run", "build": "built", "send": "sent", "keep": "kept", "write": "written", "hold": "held", "make": "made",
@@ -59,19 +44,19 @@ _REGULAR_VERBS = _split_words("""
 """)
 
 
-def add_ending(verb: str, ending: str) -> str:
+def _add_ending(verb: str, ending: str) -> str:
     if verb.endswith("y") and verb[-2] not in "aeou":
         return f"{verb[:-1]}ie{ending}"
     needs_e = verb.endswith(("s", "sh", "ch", "o")) if ending == "s" else not verb.endswith("e")
     return verb + "e" * needs_e + ending
 
 
-PARTICIPLES = {add_ending(verb, "d"): verb for verb in _REGULAR_VERBS} | {
+PARTICIPLES = {_add_ending(verb, "d"): verb for verb in _REGULAR_VERBS} | {
     participle: verb for verb, participle in _IRREGULAR_PARTICIPLES.items()
 }
-PRESENT_FORMS = {form: verb for verb in PARTICIPLES.values() for form in (verb, add_ending(verb, "s"))}
+PRESENT_FORMS = {form: verb for verb in PARTICIPLES.values() for form in (verb, _add_ending(verb, "s"))}
 
-# The lists below hold words that are similar but not equal. They are used only for suggestions that a person checks.
+# Words that are similar but not equal.
 CLOSE_WORDS = _map_to_first("""
     need require, store keep save persist, start begin, delete remove purge, prefer like love favor,
     short brief concise, answer reply response, maximum limit most, deploy deployment, night nightly,

@@ -18,7 +18,7 @@ from cortex.base.sensitive import credentials
 from cortex.errors import Invalid, NotFound
 from cortex.importers import readers
 from cortex.memory.anchors import gone
-from cortex.memory.checks import audit_rules
+from cortex.memory.checks import audit_rules, audit_updates
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
 from cortex.memory.lookup import Filters
 from cortex.memory.sources import has_private_user_project
@@ -170,11 +170,11 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     if server is not None and not is_private_page:
         remote = await _fetch_sample(ctx, server, request)
         if remote is None:
-            return await _audit_with_old_server(server, request, await _add_links(sources, filters, request, samples))
+            return await _audit_with_old_server(server, request, audit_samples.join_samples(samples))
         samples.insert(0, remote)
     # Each page of shared facts is compared with the private ones, but only the first page reports on those.
     reported = {each.id for sample in samples[1:] for each in sample.statements} if request.before else set()
-    return await _audit_sample(request, await _add_links(sources, filters, request, samples), reported)
+    return await _audit_sample(request, audit_samples.join_samples(samples), reported)
 
 
 async def _is_private_cursor(sources: Sources, before: str | None) -> bool:
@@ -201,15 +201,6 @@ async def _read_local_samples(
         elif source.settings.is_private_file:
             samples.append(await audit_samples.read_database_sample(source, own_filters, now, None, kinds))
     return samples
-
-
-async def _add_links(
-    sources: Sources, filters: Filters, request: AuditFacts, samples: list[AuditSample]
-) -> AuditSample:
-    sample = audit_samples.join_samples(samples)
-    if request.kinds and "update" not in request.kinds:
-        return sample
-    return await audit_samples.add_links(sources, filters, sample)
 
 
 async def _fetch_sample(ctx: Context, server: Server, request: AuditFacts) -> AuditSample | None:
@@ -257,13 +248,13 @@ async def _audit_sample(request: AuditFacts, sample: AuditSample, reported: Coll
     """Audit a sample. Another report covers the facts in `reported`, so they are only compared with the others."""
     if request.sample:
         return replace(_build_report(request, sample, []), sample=msgspec.to_builtins(sample))
-    findings = await asyncio.to_thread(_list_findings, sample)
+    findings = await asyncio.to_thread(_list_findings, request, sample)
     findings = [finding for finding in findings if any(each.id not in reported for each in finding.about)]
     counted = [each for each in sample.statements if each.id not in reported]
     return _build_report(request, replace(sample, statements=counted), findings)
 
 
-def _list_findings(sample: AuditSample) -> list[AuditFinding]:
+def _list_findings(request: AuditFacts, sample: AuditSample) -> list[AuditFinding]:
     """Run the rules. A finding about a fact's code replaces one about its age."""
     outdated = {fact_id: gone.describe_names(names) for fact_id, names in gone.FOUND.get().items()} | sample.outdated
     findings = [
@@ -273,8 +264,9 @@ def _list_findings(sample: AuditSample) -> list[AuditFinding]:
     ]
     by_rules = audit_rules.audit(sample.statements, sample.now)
     findings += [finding for finding in by_rules if finding.kind != "stale" or finding.about[0].id not in outdated]
-    links = [(earlier, later) for earlier, later, _ in sorted(sample.links, key=lambda link: -link[2])]
-    return [*findings, *audit_rules.report_links(sample.statements, links, findings)]
+    if request.paths or (request.kinds and "update" not in request.kinds):
+        return findings
+    return [*findings, *audit_updates.report_updates(sample.statements, findings)]
 
 
 def _build_report(request: AuditFacts, sample: AuditSample, findings: list[AuditFinding]) -> AuditReport:

@@ -1,6 +1,5 @@
 """The facts that an audit examines. A database, a server and a file each yield a sample of the same form."""
 
-import json
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
@@ -23,13 +22,11 @@ from cortex.memory.language_share import is_foreign
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.project_access import ProjectAccess
-from cortex.memory.sources import FactSource
 from cortex.memory.statements.related_pairs import StoredVector
 from cortex.memory.time_view import TimeView
 from cortex.ops import refuse_secrets
 from cortex.ops.anchors.reading import attach_to_all
 from cortex.ops.context import Context
-from cortex.ops.sources import Sources
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.index import vector_store
 
@@ -43,24 +40,19 @@ _VECTORS = (
     "SELECT e.name, v.codes FROM vector AS v JOIN embedder AS e ON e.id = v.embedder_id"
     f" WHERE v.revision_id = ? AND v.kind = {vector_store.PASSAGE} AND length(v.codes) = e.dimension LIMIT 2"
 )
-_LINKS = (
-    "SELECT l.earlier, l.later, l.score FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
-    " WHERE NOT l.repeats"
-)
 
 
 class AuditSample(Struct, frozen=True, kw_only=True):
     """The statements to audit, newest first, and the time of the audit.
 
-    `total` counts all unretracted facts. `following` is the fact after which the next audit continues. `links` holds
-    (earlier id, later id, score), and `outdated` says by fact id how a fact's code changed.
+    `total` counts all unretracted facts. `following` is the fact after which the next audit continues. `outdated` says
+    by fact id how a fact's code changed.
     """
 
     statements: list[AuditedText]
     now: str
     total: int
     following: str | None = None
-    links: list[tuple[str, str, float]] = []
     outdated: dict[str, str] = {}
 
 
@@ -75,7 +67,6 @@ def join_samples(samples: Sequence[AuditSample]) -> AuditSample:
         now=max(sample.now for sample in samples),
         total=sum(sample.total for sample in samples),
         following=next((sample.following for sample in samples if sample.following), None),
-        links=[link for sample in samples for link in sample.links],
         outdated={fact_id: why for sample in samples for fact_id, why in sample.outdated.items()},
     )
 
@@ -117,18 +108,6 @@ async def read_database_sample(
         following=None if before is None else unretracted[-1],
         outdated=await _read_outdated(ctx, filters, statements, now) if "stale" in kinds else {},
     )
-
-
-async def add_links(sources: Sources, filters: Filters, sample: AuditSample) -> AuditSample:
-    """Add the inferred links among a sample's current facts."""
-    await sources.link_new_facts(embeds=False)
-    holding = {each.id for each in sample.statements if each.holds}
-
-    def read(files: list[FactSource], _now: str) -> list[Any]:
-        ids = json.dumps(sorted(holding))
-        return [link for tx, _ in files for link in tx.execute(_LINKS, (ids,)) if link[0] in holding]
-
-    return replace(sample, links=[*sample.links, *await sources.read(filters, read)])
 
 
 async def _read_outdated(ctx: Context, filters: Filters, statements: Sequence[AuditedText], now: str) -> dict[str, str]:
@@ -184,7 +163,7 @@ def _find_secret_vote_reason(tx: Tx, fact: str) -> str:
 def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVector | None) -> AuditedText:
     """Build the statement for a fact. Include the vote reason, because forgetting the fact erases that too."""
     fact = revision.fact
-    return audit_rules.make_audited_text(
+    audited = audit_rules.make_audited_text(
         id=fact.id,
         project=fact.project,
         texts={**dict(refuse_secrets.texts(fact)), "reason of a vote": reason},
@@ -201,6 +180,8 @@ def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVect
         standing=fact.consensus_score,
         vector=vector,
     )
+    file = audited.document or next(iter(import_marks.list_files(fact.meta)), None)
+    return replace(audited, imported_from=file, is_lesson=captured.LESSON_TAG in fact.tags)
 
 
 def read_file_sample(paths: list[str], file_format: str | None, now: str) -> AuditSample:
