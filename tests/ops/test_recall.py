@@ -148,14 +148,28 @@ def test_filters_narrow_a_briefing(memory: Memory) -> None:
     assert ["a", "c"] == contents(recall(memory, tags=["x"]))
 
 
+@pytest.mark.parametrize("private", [False, True])
+def test_other_order_case_or_sign_is_not_folded(memory: Memory, private: bool) -> None:
+    pairs = {
+        "Copy the data from staging to production": "Copy the data to staging from production",
+        "Clean up with git branch -d": "Clean up with git branch -D",
+        "The offset is +2 hours": "The offset is -2 hours",
+    }
+    for text, other in pairs.items():
+        memory.store(text)
+        memory.store(other, private=private)
+
+    assert {*pairs, *pairs.values()} == set(contents(recall(memory)))
+
+
 def test_the_same_text_twice_is_folded(memory: Memory) -> None:
     memory.store("Deploy on Fridays")
-    memory.store("deploy   on\nfridays", type="decision")
+    memory.store("deploy   on Fridays.", type="decision")
     memory.store("Deploy on Fridays", project="user")
 
     briefing = recall(memory)
 
-    assert (["deploy   on\nfridays"], 2, 0) == (contents(briefing), briefing.folded, briefing.omitted)
+    assert (["deploy   on Fridays."], 2, 0) == (contents(briefing), briefing.folded, briefing.omitted)
 
 
 BACKUP = "The nightly backup of the staging database goes to the cold bucket in Frankfurt at two"
@@ -164,13 +178,11 @@ BACKUP = "The nightly backup of the staging database goes to the cold bucket in 
 @pytest.mark.parametrize(
     "repeated",
     [
-        BACKUP.replace("database", "DB").replace("two", "2"),
-        f"At two, {BACKUP.removesuffix(' at two')}",
-        BACKUP.upper(),
+        f"Note: {BACKUP}",
         f"  {BACKUP}. ",
     ],
 )
-def test_a_near_duplicate_is_folded_and_the_best_placed_kept(memory: Memory, repeated: str) -> None:
+def test_an_identical_statement_is_folded_and_the_best_placed_kept(memory: Memory, repeated: str) -> None:
     memory.store(repeated)
     memory.store(BACKUP, type="decision")
 

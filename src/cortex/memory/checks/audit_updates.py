@@ -8,6 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from cortex.base import times
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding
 from cortex.memory.updates import guessing, weights
 from cortex.memory.updates.reading import BRIEFING_SCORE_MIN
@@ -39,8 +40,14 @@ def report_updates(statements: Sequence[AuditedText], findings: Sequence[AuditFi
     scores = dict(_score_pairs(statements))
     for later, earlier in sorted(scores, key=lambda pair: -scores[pair]):
         if duplicates.get(earlier.id, -1) != duplicates.get(later.id, -2):
-            is_minor = rivals.get(earlier.id, -1) == rivals.get(later.id, -2)
+            is_minor = rivals.get(earlier.id, -1) == rivals.get(later.id, -2) or _were_written_together(later, earlier)
             yield AuditFinding(kind="update", why=_WHY, about=(later, earlier), may_go=(), is_minor=is_minor)
+
+
+def _were_written_together(later: AuditedText, earlier: AuditedText) -> bool:
+    """Check whether two facts have nearly the same date and the later one reports no change. That is often a list."""
+    interval = times.parse(later.since) - times.parse(earlier.since)
+    return interval.total_seconds() < guessing.TOGETHER_SECONDS and not Wording(later.text).mentions_change
 
 
 def _number_groups(findings: Sequence[AuditFinding], kind: str) -> dict[str, int]:
