@@ -352,6 +352,6 @@ def _build_suggestion(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
         project=flaw.about[0].project,
         why=flaw.why,
         facts=[Audited(id=each.id, says=each.shown) for each in flaw.about],
-        settle=fixes if commands else [],
+        settle=list(dict.fromkeys(fixes)) if commands else [],
         either=not flaw.all_go,
     )
