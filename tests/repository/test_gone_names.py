@@ -256,6 +256,7 @@ def test_review_keeps_corrects_and_retracts(shop, request, remote, private):
     with cortex.open(node and node.url, key=node and node.key) as memory:
         store(memory, private=private)
         commit(shop, DELETION)
+        assert MARK in str(memory.audit())
         for action, text in (("confirm", None), ("edit", "Deploy with the pipeline"), ("retract", None)):
             assert [MARK] == search_marks(memory)
 

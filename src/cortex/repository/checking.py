@@ -73,16 +73,6 @@ def find_removed(table: Removals, text: str, document: str) -> Iterator[tuple[Na
             yield mention, matches
 
 
-def is_checkable(fact: Fact) -> bool:
-    """Check whether a fact may name something in a repository. Episodes and dialogues describe the past."""
-    if fact.project == USER or fact.type == "episode" or fact.retired_at is not None:
-        return False
-    if fact.valid_until is not None and fact.valid_until <= times.now():
-        return False
-    is_turn = fact.thread is not None and "#" not in (fact.key or "")
-    return not is_turn and may_have_mentions(fact.content)
-
-
 def find_document(fact: Fact) -> str:
     """Return the path in the repository of the file that a fact was read from, or ""."""
     source = fact.source or ""

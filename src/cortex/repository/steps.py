@@ -6,9 +6,10 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
-from msgspec import Struct, structs
+from msgspec import Struct, convert, structs
 
 from cortex.base import limits
 from cortex.base.system.invocation import make_absolute
@@ -17,10 +18,12 @@ from cortex.memory.anchors import gone
 from cortex.memory.model import Fact
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Caller
-from cortex.repository import checking, may_have_mentions
-from cortex.repository.checking import Clone
+from cortex.repository import is_checkable, may_have_mentions
 from cortex.settings import Settings, known_folders
 from cortex.settings.project_detection import USER
+
+if TYPE_CHECKING:
+    from cortex.repository.checking import Clone
 
 # A read waits this long for git. The next one continues with the commits that remain.
 REFRESH_SECONDS = 5
@@ -32,7 +35,7 @@ _CLONES_MAX = 32
 # The fields of responses that hold facts, directly or in their items.
 _FACT_FIELDS = ("hits", "facts", "fact", "later")
 
-_clones: dict[tuple[object, ...], tuple[float, Clone | None]] = {}
+_clones: dict[tuple[object, ...], tuple[float, "Clone | None"]] = {}
 
 
 @dataclass
@@ -45,7 +48,7 @@ class CheckedCall:
     call: Callable[[Any], Awaitable[Any]]
     notes: list[str] = field(default_factory=list)
 
-    async def open_clone(self, project: str) -> Clone | None:
+    async def open_clone(self, project: str) -> "Clone | None":
         """Return a project's clone with its removals up to date, or None if nothing is gone from it."""
         clone = None if project == USER else self._find_clone(project)
         if clone is not None and not clone.removals.is_current():
@@ -55,7 +58,7 @@ class CheckedCall:
     async def find_gone(self, facts: Iterable[Fact]) -> dict[str, list[str]]:
         """Return the gone names by fact id."""
         by_project = defaultdict(list)
-        for fact in filter(checking.is_checkable, facts):
+        for fact in filter(is_checkable, facts):
             by_project[fact.project].append(fact)
         result: dict[str, list[str]] = {}
         for project, own in by_project.items():
@@ -83,7 +86,9 @@ class CheckedCall:
             return result
         return structs.replace(result, notes=list(dict.fromkeys((*result.notes, *self.notes))))
 
-    def _find_clone(self, project: str) -> Clone | None:
+    def _find_clone(self, project: str) -> "Clone | None":
+        from cortex.repository import checking  # many results name no path or script
+
         folder = None
         with suppress(OSError):  # the working directory may have been deleted
             folder = self.caller.folder and make_absolute(self.caller.folder)
@@ -98,7 +103,7 @@ class CheckedCall:
             _clones[key] = time.monotonic() + LOCATE_SECONDS, clone
         return clone
 
-    async def _refresh(self, clone: Clone, documents: Iterable[str]) -> None:
+    async def _refresh(self, clone: "Clone", documents: Iterable[str]) -> None:
         from cortex.repository.refresh import refresh_removals  # needed only after the default branch has moved
 
         if self.notes and clone.removals.problem:  # it has already failed during this call
@@ -197,15 +202,27 @@ async def _scan_pages(call: CheckedCall, request: Any) -> dict[str, list[str]]:
     return names
 
 
-async def _report_stale(call: CheckedCall, request: Any) -> Any:
+async def _report_stale(run: Callable[[CheckedCall, Any], Awaitable[Any]], call: CheckedCall, request: Any) -> Any:
     """Run `audit` or `list`, which add the facts in `gone.FOUND` to those that are stale for other reasons."""
-    if not getattr(request, "stale", True):
+    if not getattr(request, "stale", True) or getattr(request, "paths", None):
         return await _read_facts(call, request)
     token = gone.FOUND.set(await _scan_projects(call, request))
     try:
-        return await _read_facts(call, request)
+        return await run(call, request)
     finally:
         gone.FOUND.reset(token)
+
+
+async def _audit(call: CheckedCall, request: Any) -> Any:
+    """Audit a server's facts on this machine if some have gone names. With private facts, the audit does so itself."""
+    from cortex.ops.facts import audit, audit_samples  # only an audit needs them
+
+    if call.settings.url and gone.FOUND.get() and not (request.sample or call.settings.private_db.exists()):
+        with suppress(Invalid):  # an older server sends no sample
+            fetched = await call.proceed(structs.replace(request, sample=True))
+            report = await audit.audit_sample(request, convert(fetched.sample, audit_samples.AuditSample))
+            return structs.replace(report, changed_files=fetched.changed_files)
+    return await call.proceed(request)
 
 
 async def _list_review(call: CheckedCall, request: Any) -> Any:
@@ -253,8 +270,8 @@ async def _revise(call: CheckedCall, request: Any) -> Any:
 _STEPS: dict[str, Callable[[CheckedCall, Any], Awaitable[Any]]] = {
     "memory.recall": _recall,
     "memory.hook_facts": _select_hook_facts,
-    "memory.audit": _report_stale,
-    "fact.list": _report_stale,
+    "memory.audit": partial(_report_stale, _audit),
+    "fact.list": partial(_report_stale, _read_facts),
     "fact.revise": _revise,
     "review.list": _list_review,
     "review.decide": _decide_review,

@@ -10,7 +10,7 @@ from cortex.errors import Unavailable
 from cortex.integrations.hooks import save_queue
 from cortex.memory.anchors import gone
 from cortex.memory.prompts.hook_query import HookFacts
-from cortex.repository import checking, removals
+from cortex.repository import checking, is_checkable, removals
 from cortex.settings import Settings, get_default_project
 
 # An update may take this long. If it fails, hooks start no other until then.
@@ -20,7 +20,7 @@ _DOCUMENTS_MAX = 50
 
 
 def mark_facts(config: Settings, folder: Path, project: str, found: HookFacts) -> HookFacts:
-    facts = [fact for fact in found.facts if fact.project == project and checking.is_checkable(fact)]
+    facts = [fact for fact in found.facts if fact.project == project and is_checkable(fact)]
     clone = checking.find_clone(config, project, folder, project) if facts else None
     if clone is None:
         return found

@@ -161,7 +161,7 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     """
     if request.paths:
         sample = await asyncio.to_thread(audit_samples.read_file_sample, request.paths, request.format, ctx.now())
-        return await _audit_sample(request, sample)
+        return await audit_sample(request, sample)
     sources = await open_sources(ctx)
     filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=request.all_projects), [], [])
     is_private_page = await _is_private_cursor(sources, request.before)
@@ -174,7 +174,7 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
         samples.insert(0, remote)
     # Each page of shared facts is compared with the private ones, but only the first page reports on those.
     reported = {each.id for sample in samples[1:] for each in sample.statements} if request.before else set()
-    return await _audit_sample(request, audit_samples.join_samples(samples), reported)
+    return await audit_sample(request, audit_samples.join_samples(samples), reported)
 
 
 async def _is_private_cursor(sources: Sources, before: str | None) -> bool:
@@ -227,7 +227,7 @@ async def _audit_with_old_server(server: Server, request: AuditFacts, private: A
     page = await fetch_facts(server, listing, audit_samples.AUDIT_FACTS_MAX)
     listed = [audit_samples.convert_listed(fact) for fact in page.facts if fact.project != USER]
     sample = audit_samples.join_samples([AuditSample(statements=listed, now=private.now, total=0), private])
-    own = await _audit_sample(request, sample, {each.id for each in listed})
+    own = await audit_sample(request, sample, {each.id for each in listed})
     projects = {project.name: project for project in shared.projects}
     for project in own.projects:
         projects[project.name] = _add_counts(project, projects.get(project.name))
@@ -244,7 +244,7 @@ def _add_counts(one: _Counts, other: _Counts | None) -> _Counts:
     return replace(one, **{name: count + getattr(other, name, 0) for name, count in counts.items()})
 
 
-async def _audit_sample(request: AuditFacts, sample: AuditSample, reported: Collection[str] = ()) -> AuditReport:
+async def audit_sample(request: AuditFacts, sample: AuditSample, reported: Collection[str] = ()) -> AuditReport:
     """Audit a sample. Another report covers the facts in `reported`, so they are only compared with the others."""
     if request.sample:
         return replace(_build_report(request, sample, []), sample=msgspec.to_builtins(sample))
