@@ -20,5 +20,3 @@ def is_checkable(fact: Fact) -> bool:
         return False
     is_turn = fact.thread is not None and "#" not in (fact.key or "")
     return not is_turn and may_have_mentions(fact.content)
-
-

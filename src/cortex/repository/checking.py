@@ -7,11 +7,11 @@ from pathlib import Path
 from cortex.base import times
 from cortex.memory.anchors import gone
 from cortex.memory.model import Fact
-from cortex.repository import may_have_mentions, removals
+from cortex.repository import removals
 from cortex.repository.mentions import NameMention, find_mentions, reports_removal
 from cortex.repository.removals import NameHistory, Removals
 from cortex.settings import Settings, known_folders
-from cortex.settings.project_detection import USER, Checkout
+from cortex.settings.project_detection import Checkout
 
 _REMEMBERED_MAX = 50_000
 

@@ -53,7 +53,7 @@ def _list_package_scripts(text: str) -> list[str]:
 def _list_targets(text: str) -> list[str]:
     text = text.replace("\\\n", " ")
     variables = dict(_MAKE_VARIABLE.findall(text))
-    targets = []
+    targets: list[str] = []
     for word in {word for rule in _MAKE_RULE.findall(text) for word in rule.split()}:
         reference = _MAKE_REFERENCE.fullmatch(word)
         targets += variables.get(reference[1], "").split() if reference else [word]

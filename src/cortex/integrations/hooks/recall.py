@@ -27,7 +27,7 @@ from cortex.memory.project_location import locate_project, may_follow_files
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
-from cortex.repository import may_have_mentions
+from cortex.repository import is_checkable
 from cortex.server import node_file
 from cortex.settings import Settings, document_naming
 
@@ -231,7 +231,7 @@ def _attach_anchors(config: Settings, event: Event, found: HookFacts, anchored: 
 
 
 def _mark_gone(config: Settings, event: Event, project: str, found: HookFacts) -> HookFacts:
-    if not any(may_have_mentions(fact.content) for fact in found.facts if not ranks.is_episode(fact)):
+    if not any(map(is_checkable, found.facts)):
         return found
     from cortex.integrations.hooks import gone_names  # many replies name no path or script
 
