@@ -19,8 +19,7 @@ from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import small_search
-from cortex.retrieval.index.vector_query import VectorSearch
-from cortex.retrieval.index.vector_store import PASSAGE
+from cortex.retrieval.index.vector_query import PASSAGE, VectorSearch
 
 NEUTRAL_PROMPT = "Please look at the code and change it"
 NEIGHBOURS = 20

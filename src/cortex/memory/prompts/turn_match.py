@@ -24,8 +24,7 @@ from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.session_turns import SavedTurn
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
-from cortex.retrieval.index.vector_query import VectorHit, VectorSearch
-from cortex.retrieval.index.vector_store import PASSAGE
+from cortex.retrieval.index.vector_query import PASSAGE, VectorHit, VectorSearch
 
 # Only this many of the latest episodes are compared, which bounds the work. A search finds the older ones.
 EPISODES_MAX = 200

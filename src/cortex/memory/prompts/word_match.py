@@ -101,8 +101,13 @@ class WordMatcher:
     def match_facts(self, score_min: float) -> list[PromptMatch]:
         """Return the local facts that score at least `score_min`, best first."""
         scored = []
-        for index in self._indexes:
-            for fact in index.read_candidates(_rank_rows(self._sentences, index.rows, self._weights)):
+        chosen = [index.choose_rows(_rank_rows(self._sentences, index.rows, self._weights)) for index in self._indexes]
+        # Compare no more facts in detail than a single database would.
+        best = heapq.nlargest(
+            CANDIDATES_MAX + PASSING_CANDIDATES_MAX, (one for rows in chosen for one in rows.values())
+        )
+        for index, rows in zip(self._indexes, chosen, strict=True):
+            for fact in index.read_candidates([row for row, weight in rows.items() if weight >= best[-1]]):
                 score, passage = max((self.score_text(text), text) for text in split_passages(fact.content))
                 if score >= score_min:
                     scored.append((PromptMatch(fact, passage, score), index))
@@ -141,12 +146,18 @@ class _TermIndex:
         having = {key: len({statements[row] for row in rows} - {None}) for key, rows in self.rows.items()}
         return TermCounts(len(set(statements.values()) - {None}), having)
 
-    def read_candidates(self, ranked: list[int]) -> Iterator[Fact]:
-        """Yield the best facts among these rows, for a comparison in detail."""
+    def choose_rows(self, ranked: dict[int, float]) -> dict[int, float]:
+        """Return the best of these rows that pass the filters, with their weights."""
         if not ranked:
+            return {}
+        chosen = _choose_rows(self._tx, list(ranked), self._filters, self._matchable, f"NOT {_EPISODE}")
+        return {row: ranked[row] for row in chosen}
+
+    def read_candidates(self, chosen: list[int]) -> Iterator[Fact]:
+        """Yield the facts of these rows, up to a total length."""
+        if not chosen:
             return
         room = CANDIDATE_CHARS_MAX
-        chosen = _choose_rows(self._tx, ranked, self._filters, self._matchable, f"NOT {_EPISODE}")
         for fact in read_facts(self._tx, chosen):
             if len(fact.content) <= max(room, PASSAGE_CHARS):
                 yield fact
@@ -223,7 +234,7 @@ def _weigh_term(count: int, size: int) -> float:
     return -math.log(max(share, _FREQUENT_SHARE) if count >= TERM_ROWS_MAX else share)
 
 
-def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: dict[str, float]) -> list[int]:
+def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: dict[str, float]) -> dict[int, float]:
     """Rank rows by the weight of the terms that they share with one sentence. Ties go to the newest row."""
     best: list[tuple[float, int]] = []
     for sentence in sentences:
@@ -235,7 +246,10 @@ def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: 
                 for row in rows[term.key]:
                     sums[row] = sums.get(row, start) + weight
         best += zip(sums.values(), sums, strict=True)
-    return list(dict.fromkeys(row for _, row in heapq.nlargest(RANKED_ROWS_MAX, reversed(best))))
+    ranked: dict[int, float] = {}
+    for weight, row in heapq.nlargest(RANKED_ROWS_MAX, reversed(best)):
+        ranked.setdefault(row, weight)
+    return ranked
 
 
 def _choose_rows(

@@ -3,7 +3,6 @@
 import json
 from collections import defaultdict
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 
 from msgspec import Struct, structs
@@ -87,7 +86,7 @@ def collect_candidates(
         for row in episodes:
             traits[row].is_episode = True
         if 2 * len(episodes) >= depth:  # they may have crowded the facts out of the lists
-            more.append(reader.read(replace(narrow, sql=f"NOT {_IS_EPISODE} AND {narrow.sql}")))
+            more.append(reader.read(structs.replace(narrow, sql=f"NOT {_IS_EPISODE} AND {narrow.sql}")))
     candidates = Candidates(
         lists=lists,
         more={name: [one for each in more for one in each[name]] for name in lists},

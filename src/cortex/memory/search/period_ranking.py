@@ -9,7 +9,7 @@ import json
 import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import takewhile
 from typing import Any
 
@@ -285,7 +285,7 @@ def _encode_ids(rows: Collection[int]) -> str:
 
 
 def _add_condition(narrow: VectorFilter, sql: str, **bindings: str) -> VectorFilter:
-    return replace(narrow, sql=f"{sql} AND {narrow.sql}", bindings={**narrow.bindings, **bindings})
+    return structs.replace(narrow, sql=f"{sql} AND {narrow.sql}", bindings={**narrow.bindings, **bindings})
 
 
 def _limit_to_period(search: PeriodSearch, *, with_later_turns: bool) -> VectorFilter:

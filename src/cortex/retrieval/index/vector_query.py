@@ -1,16 +1,18 @@
-"""The input and result types of vector search, importable without NumPy."""
+"""The input and result types of vector search, importable without NumPy or anything else that slows a hook."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from msgspec import Struct
 
 from cortex.db.connect import Tx
 
+# The kinds of vectors.
+PASSAGE = 1
+WINDOW = 2
 
-@dataclass(frozen=True)
-class VectorFilter:
+
+class VectorFilter(Struct, frozen=True):
     """A search filter, as SQL over `r` (revision) and `p` (project) with its bindings.
 
     `projects` lists the project IDs that `sql` allows, or is None for all. `believed` means that `sql` allows only
@@ -37,7 +39,7 @@ class VectorHit(Struct, frozen=True, gc=False):
 class VectorSearch(Protocol):
     """A search for the `depth` revisions nearest to an already embedded query, nearest first.
 
-    `kind` is vector_store.PASSAGE or WINDOW. `among` restricts the search to a few revisions.
+    `kind` is PASSAGE or WINDOW. `among` restricts the search to a few revisions.
     """
 
     def __call__(

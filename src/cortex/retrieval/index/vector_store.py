@@ -11,10 +11,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from cortex.db.connect import Tx, query_integer, query_value
+from cortex.retrieval.index import vector_query
 
 SEGMENT_VECTORS = 4_096
 
-PASSAGE, WINDOW = 1, 2
+PASSAGE = vector_query.PASSAGE
+WINDOW = vector_query.WINDOW
 RETIRED, REMOVED = 1, 2
 
 # An SQL condition for an intact `vector` row. Its one parameter is the dimension. Searches skip damaged rows, and
