@@ -56,6 +56,16 @@ def test_own_turn_is_shown_only_after_a_compaction(home: Home, host: str) -> Non
     assert SHOWN in ask(home, host=host, **own)
 
 
+def test_briefing_outlines_the_last_session_and_a_prompt_gets_its_turn(home: Home) -> None:
+    home.end_session(*WORK, *turn("Darken the sidebar", "The sidebar follows the dark theme. " * 9, "Edit"))
+
+    briefing = home.answer("claude-code", "SessionStart", session_id="other")
+
+    assert "dark theme" in briefing
+    assert SHOWN not in briefing
+    assert SHOWN in ask(home)
+
+
 def test_own_turn_since_the_compaction_is_not_shown(home: Home) -> None:
     home.answer("claude-code", "PreCompact", transcript_path=home.transcript(*OTHER_WORK))
     home.end_session(*OTHER_WORK, *WORK)

@@ -26,7 +26,7 @@ FOUND = "Found"
 FORGOTTEN = "[forgotten]"
 # A truncated sentence with fewer words, such as "The root cause was…", reveals nothing.
 _QUOTED_WORDS_MIN = 5
-_ABRIDGED_TURN_CHARS = 200
+_OUTLINE_CHARS = 200
 _OLDER = re.compile("Session in [^.]+. Asked: ")
 
 CONDITIONS: dict[Sessions, tuple[str, ...]] = {
@@ -52,15 +52,22 @@ def is_idle(key: str | None, content: str) -> bool:
     return not any(f"\n{label}: " in content for label in (FILES, COMMITS))
 
 
-def abridge_session(content: str) -> str:
-    """Return a session's text without its list of files, and with only the beginning of each turn."""
-    lines = []
-    for line in content.split("\n"):
-        if line.startswith((f"{OUTCOME}: “", f"{FOUND}: “")) and len(line) > _ABRIDGED_TURN_CHARS:
-            lines.append(f"{line[:_ABRIDGED_TURN_CHARS]}…”")
-        elif not line.startswith(f"{FILES}: "):
-            lines.append(line)
-    return "\n".join(lines)
+def drop_files(content: str) -> str:
+    """Return a session's text without its list of files, to save space."""
+    return "\n".join(line for line in content.split("\n") if not line.startswith(f"{FILES}: "))
+
+
+def outline_session(content: str) -> str:
+    """Reduce a long session's text to its files, its commits and the beginning of its last turn."""
+    lines = content.split("\n")
+    turns = [line for line in lines if line.startswith((f"{OUTCOME}: “", f"{FOUND}: “"))]
+    if sum(map(len, turns)) <= 2 * _OUTLINE_CHARS:
+        return content
+    last = turns[-1]
+    if len(last) > _OUTLINE_CHARS:
+        last = f"{last[:_OUTLINE_CHARS]}…”"
+    omitted = [f"Earlier turns not shown: {len(turns) - 1}"] if len(turns) > 1 else []
+    return "\n".join([*(line for line in lines if line not in turns), last, *omitted])
 
 
 def remove_sentences(text: str, sentences: Iterable[str]) -> str:

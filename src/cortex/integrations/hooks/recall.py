@@ -19,7 +19,7 @@ from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
-from cortex.memory import captured
+from cortex.memory import captured, kept_sessions
 from cortex.memory.activity.events import EventKind
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
@@ -79,6 +79,9 @@ def answer_start(
         with sessions.open_session_state(home, event.session) as state:
             conversation = Conversation(event, state)
         found = structs.replace(found, facts=[fact for fact in found.facts if not conversation.has_captured(fact)])
+    complete = {fact.id: fact.content for fact in found.facts}
+    found = structs.replace(found, facts=list(map(_outline_session, found.facts)))
+    outlined = {fact.id for fact in found.facts if fact.content != complete[fact.id]}
     anchored = read_anchored(config, event.folder)
     if outdated is not None:
         found = outdated.mark_facts(found)
@@ -101,7 +104,10 @@ def answer_start(
     )
     by_id = {fact.id: fact for fact in (*links.facts, *found.facts)}
     # An abridged fact may still be shown in full with a later prompt.
-    shown = [_compute_checksum(by_id[fact.id], "…" if fact.abridged else None) for fact in briefing.facts]
+    shown = [
+        _compute_checksum(by_id[fact.id], "…" if fact.abridged or fact.id in outlined else None)
+        for fact in briefing.facts
+    ]
     with sessions.open_session_state(home, event.session) as state:
         has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
         state.lacks_facts = briefing.omitted > 0
@@ -110,6 +116,13 @@ def answer_start(
     else:  # record it anyway, since the session's tool calls are matched to this event
         activity.record_reply(config, event, location.name, "briefing", "")
     return [briefing.text] if has_news else []
+
+
+def _outline_session(fact: Fact) -> Fact:
+    """Show only where a saved session ended. Its turns come with the prompts that they are relevant to."""
+    if fact.pinned or not kept_sessions.is_saved_session(fact.type, fact.key):
+        return fact
+    return structs.replace(fact, content=kept_sessions.outline_session(fact.content))
 
 
 def _begin_session(home: Path, event: Event) -> bool:
@@ -168,11 +181,10 @@ def _list_unseen(found: HookFacts, conversation: Conversation, shown: set[int]) 
         if has_turn and ranks.is_episode(fact):
             continue
         passage = found.passages.get(fact.id)
-        if shown.isdisjoint((_compute_checksum(fact, passage), _compute_checksum(fact))):
-            if conversation.contains(fact, passage or fact.content):
-                continue
+        is_new = shown.isdisjoint((_compute_checksum(fact, passage), _compute_checksum(fact)))
+        if is_new and not conversation.contains(fact, passage or fact.content):
             unseen.append(fact)
-        has_turn = has_turn or ranks.is_episode(fact)
+            has_turn = has_turn or ranks.is_episode(fact)
     return unseen
 
 

@@ -31,7 +31,7 @@ EPISODES_MAX = 200
 # The nearest episodes are scored. The next one gives the cosine of the crowd, from which they must stand out.
 NEAREST_EPISODES = 4
 COSINE_MIN = 0.45
-SCORE_MIN = 0.85
+SCORE_MIN = 0.82
 # An identifier is rare if at most this many episodes contain it.
 RARE_EPISODES_MAX = 2
 # If the vectors do not support a turn with a rare identifier, its words must reach this score.
@@ -47,7 +47,7 @@ _RARITY_WEIGHT = 0.035
 _IDENTIFIER_BONUS = 0.15
 # An answer this short rarely says more than that something is done, so it needs a better match unless it is asked for.
 _BRIEF_ANSWER_BYTES = 200
-_BRIEF_PENALTY = 0.3
+_BRIEF_PENALTY = 0.35
 # Prompts mostly continue recent work. The penalty grows with the logarithm of an episode's age, for two weeks.
 _AGE_WEIGHT = 0.04
 _AGE_HOURS_MAX = 14 * 24
@@ -60,9 +60,10 @@ _SAME_REQUEST_SHARE = 0.7
 
 # Files in the same folder would otherwise share several words.
 _FOLDERS = compile_lazily(r"(?a)(?<![\w.:@~/\[\]-])[\w.:@~/\[\]-]*/")
-# An answer that opens by reporting a commit, in English or with its hash.
+# An answer that opens by reporting a commit, in English or with its hash. Earlier versions also saved Claude Code's
+# placeholder for an answer.
 _RECEIPT = compile_lazily(
-    r"(?ai)^.{0,20}\bcommitted\b|^.{0,40}(?<![\w-])(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,9}(?![\w-])"
+    r"(?ai)^No response requested|^.{0,20}\bcommitted\b|^.{0,40}(?<![\w-])(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,9}(?![\w-])"
 )
 # TypeScript, GitHub, iPhone. Such a name is an identifier only in code quotes.
 _PRODUCT_NAME = compile_lazily(r"(?:[A-Z][a-z]+|[a-z])[A-Z](?:[a-z]+|[A-Z]*)")
@@ -222,7 +223,7 @@ class _TurnMatcher:
         penalty = _AGE_WEIGHT * math.log1p(min(max(0, hours), _AGE_HOURS_MAX))
         if len(turn.answer.encode()) >= _BRIEF_ANSWER_BYTES:
             return penalty
-        if terms.is_question(self._request) and len(self._list_shared(turn)) >= _ABOUT_SHARE * len(self._terms):
+        if terms.is_question(self._request) and len(self._list_shared(turn)) > _ABOUT_SHARE * len(self._terms):
             return penalty
         return penalty + _BRIEF_PENALTY
 

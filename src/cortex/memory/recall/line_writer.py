@@ -169,7 +169,7 @@ class LineWriter:
 
     def _choose_part(self, fact: Fact) -> str:
         if self._passage is None:
-            return f"{kept_sessions.abridge_session(fact.content) if ranks.is_episode(fact) else fact.content}…"
+            return f"{kept_sessions.drop_files(fact.content) if ranks.is_episode(fact) else fact.content}…"
         if fact.id not in self._passages:
             self._passages[fact.id] = self._passage(fact)
         return self._passages[fact.id]
