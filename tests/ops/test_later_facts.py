@@ -132,7 +132,7 @@ def test_revised_text_loses_its_link(memory: Memory) -> None:
 def test_cross_database_links_are_stored_in_the_private_database(memory: Memory, old_is_private: bool) -> None:
     old = memory.store(OLD, private=old_is_private, valid_from="2025-01-01T00:00:00Z")
     memory.clock.advance(days=1)
-    memory.store(MIDDLE, private=not old_is_private)
+    memory.store(MIDDLE, private=not old_is_private, valid_from="2025-02-01T00:00:00Z")
     assert later_of(memory, "Frankfurt") == [MIDDLE]
     assert [fact.content for fact in memory.call(ShowFact(id=old.id)).later] == [MIDDLE]
     with closing(memory.sql()) as shared:

@@ -5,6 +5,7 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from cortex.base import times
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptScores, TermCounts
@@ -12,6 +13,7 @@ from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import fading, ranks
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
+from cortex.memory.updates.reading import TOGETHER_SECONDS
 
 if TYPE_CHECKING:
     from cortex.memory.prompts.meaning_match import MeaningMatches, PromptSearches
@@ -19,6 +21,9 @@ if TYPE_CHECKING:
 PROMPT_CANDIDATES_MAX = 10
 # A server also offers the facts that miss the threshold by this much. They may pass with the client's term counts.
 _OFFER_MARGIN = 1.0
+# A later match with this fraction of the best match's longer words may be a new version of it.
+_VERSION_WORDS_MIN = 0.2
+_VERSION_CHARS = 1_000
 
 _LOOKS_BACK = r"\b(?:ago|last|past|since|yesterday|did|was|were|had|happened)\b"
 
@@ -51,7 +56,7 @@ def find_relevant(
         ordered = list(heapq.merge(others, ordered, key=lambda match: -match.score))
     lasting, passing = fading.split_faded(sources, view, [match.fact for match in ordered])
     episodes = []
-    lasting = turn_match.keep_close_lessons(prompt, lasting)
+    lasting = _prefer_later_versions(turn_match.keep_close_lessons(prompt, lasting))
     if all(map(ranks.is_unconfirmed, lasting)):
         from cortex.memory.prompts import turn_match  # not needed if a fact matches
 
@@ -120,6 +125,25 @@ def _order_matches(candidates: list[PromptMatch], by_meaning: list[PromptMatch])
     for match in (*both, *by_meaning[:1], *by_words.values(), *by_meaning, *candidates):
         matches.setdefault(match.fact.id, match)
     return list(matches.values())
+
+
+def _prefer_later_versions(facts: list[Fact]) -> list[Fact]:
+    """Move the later matches that resemble the best one up behind it, so that it is not shown alone if outdated."""
+    if len(facts) < 3:
+        return facts
+    best, *others = facts
+    words = _list_long_words(best)
+
+    def may_be_version(fact: Fact) -> bool:
+        if (times.parse(fact.valid_from) - times.parse(best.valid_from)).total_seconds() < TOGETHER_SECONDS:
+            return False
+        return len(words & _list_long_words(fact)) > _VERSION_WORDS_MIN * len(words)
+
+    return [best, *sorted(others, key=may_be_version, reverse=True)]
+
+
+def _list_long_words(fact: Fact) -> set[str]:
+    return set(re.findall(r"\w{4,}", fact.content[:_VERSION_CHARS].lower()))
 
 
 def _prefer_period(facts: list[Fact], prompt: str, now: str) -> list[Fact]:

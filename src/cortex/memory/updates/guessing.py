@@ -6,14 +6,13 @@ from datetime import datetime
 from typing import Protocol, TypeVar
 
 from cortex.memory.updates import weights, wording
+from cortex.memory.updates.reading import TOGETHER_SECONDS
 from cortex.memory.updates.wording import Wording
 
 # The number of nearest earlier statements that compete for the link.
 CANDIDATES = 8
 # The minimum log-odds of a link.
-SCORE_MIN = -4.0
-# Facts whose dates are closer than this were written together.
-TOGETHER_SECONDS = 600
+SCORE_MIN = -3.5
 
 # `scripts/fit_update_weights.py` fits a weight to each of these.
 SIGNALS = (

@@ -37,6 +37,8 @@ LOOKED_AT_MAX = 24
 WAY_BACK_SCORE_MIN = 0.0
 # A briefing has little room, so it follows only likely links. Search and show follow all links.
 BRIEFING_SCORE_MIN = -2.5
+# Facts whose dates are closer than this were written together.
+TOGETHER_SECONDS = 600
 # The score of a link that represents an explicit replacement.
 REPLACED_SCORE = 100.0
 
