@@ -7,10 +7,8 @@ each clone and each invented project does under weights fitted to the others. --
 """
 
 import argparse
-import base64
 import random
 import re
-import textwrap
 from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -21,7 +19,7 @@ import numpy as np
 
 from cortex import settings
 from cortex.bench.notes.history import NoteHistory, read_history
-from cortex.memory.updates import guessing, status, wording
+from cortex.memory.updates import guessing, wording
 from cortex.memory.updates.by_meaning import NEIGHBOURS_MAX
 from cortex.memory.updates.wording import Wording
 from cortex.retrieval.embed import model_files
@@ -154,7 +152,7 @@ def list_pairs(replays: list[Replay], vectors: dict[str, Any] | None, floor: flo
                 yield Pair(number, old.number, new.number, replay.label_pair(old.number, new.number), values)
 
 
-def fit(rows: Any, labels: Any, penalties: Any, shares: Any = 1) -> Any:
+def fit(rows: Any, labels: Any, penalties: Any, shares: Any) -> Any:
     """Fit a ridge logistic regression by Newton's method, and return its weights. `shares` weigh rows."""
     weights = np.zeros(rows.shape[1])
     for _ in range(25):
@@ -177,7 +175,13 @@ def describe_links(replays: list[Replay], pairs: list[Pair], scores: Any) -> str
             count["invented"] += sum(one.is_update for one in labels)
             count["texts"] += len(labels)
             count["linked"] += sum(link.is_right is True for link in own)
-            count["shown"] += sum(link.is_right is True for link in shown)
+            # As for real notes, any later version counts.
+            spans = [link for link in shown if link.is_right is not False]
+            count["shown"] += sum(
+                any(link.old < place <= link.new and labels[link.new].subject == one.subject for link in spans)
+                for place, one in enumerate(labels)
+                if one.is_update
+            )
             count["wrong"] += sum(link.is_right is False for link in own)
         else:
             current = set(labels.list_current())
@@ -211,30 +215,12 @@ def fit_links(replays: list[Replay], name: str, vectors: dict[str, Any] | None, 
     return f'    "{name}": LinkWeights(\n        {FLOORS[name]}, {weights}\n    ),\n'
 
 
-def fit_status(lasting: list[str], model: LocalEmbedder) -> str:
-    """Fit the weights that detect temporary status notes, and return their lines for weights.py."""
-    passing = [text for line in read_lines("status.txt") for text in line.split(" | ")]
-    texts, count = passing + lasting, len(status.SIGNALS)
-    rows = np.hstack([np.array([status.read_signals(text) for text in texts], float), model.embed(texts)])
-    penalties = np.array([0.01, *[1] * (count - 1), *[0.1] * model_files.DIMENSION])
-    weights = fit(rows, np.arange(len(texts)) < len(passing), penalties)
-    scale = float(np.abs(weights[count:]).max() / 127)
-    codes = base64.b64encode((weights[count:] / scale).round().astype(np.int8).tobytes()).decode()
-    return (
-        "# For `status.SIGNALS`, and for the English model's vector as signed bytes in base64, times a scale.\n"
-        f"STATUS = {tuple(weights[:count].round(2).tolist())}\nSTATUS_SCALE = {scale:.5f}\nSTATUS_DIRECTION = (\n"
-        + "".join(f'    "{line}"\n' for line in textwrap.wrap(codes, 104))
-        + ")\n"
-    )
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("clones", nargs="+", type=Path, metavar="CLONE")
     parser.add_argument("--ablate", action="store_true")
     options = parser.parse_args()
     projects = read_projects()
-    texts = [one.text for project in projects for subject in project for one in subject]
     folder = settings.load().embedder_folder
     models = [LocalEmbedder(folder / model.version, model) for model in (model_files.ENGLISH, model_files.MULTILINGUAL)]
     replays = list(list_replays(options.clones, projects))
@@ -244,8 +230,8 @@ def main() -> None:
         vectors = dict(zip(replayed, model.embed(replayed), strict=True))
         links.append(fit_links(replays, model.name, vectors, ablates=options.ablate))
     links.append(fit_links(replays, "words", None, ablates=options.ablate))
-    table = f"\n# By the name of the embedder, or WORDS.\nLINKS = {{\n{''.join(links)}}}  # fmt: skip\n\n"
-    TARGET.write_text(HEADING + table + fit_status(texts, models[0]), encoding="utf-8")
+    table = f"\n# By the name of the embedder, or WORDS.\nLINKS = {{\n{''.join(links)}}}  # fmt: skip\n"
+    TARGET.write_text(HEADING + table, encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -1,9 +1,7 @@
 """Search for a fact's neighbours by stored vectors. It loads NumPy, so it is imported only if vectors exist."""
 
-import base64
 import json
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cache
 from itertools import islice
 from typing import Any
 
@@ -12,7 +10,6 @@ from numpy.typing import NDArray
 
 from cortex.db.connect import Tx, query_integer
 from cortex.memory import kept_sessions
-from cortex.memory.updates import status, weights
 from cortex.memory.updates.reading import NOT_STATUS
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.texts import ComparedText
@@ -111,15 +108,3 @@ def _decode(codes: bytes) -> NDArray[np.float32]:
     vectors = np.frombuffer(codes, dtype=np.int8).reshape(-1, DIMENSION).astype(np.float32)
     vectors /= np.maximum(np.sqrt(np.einsum("ij,ij->i", vectors, vectors)), 1)[:, None]
     return vectors
-
-
-def score_status(text: ComparedText) -> float:
-    """Return the log-odds that a text is a status report. Use its words and its vector from the English model."""
-    by_words = zip(weights.STATUS, status.read_signals(text.content), strict=True)
-    return sum(weight * signal for weight, signal in by_words) + float(_decode(text.codes)[0] @ _read_direction())
-
-
-@cache
-def _read_direction() -> NDArray[np.float32]:
-    codes = np.frombuffer(base64.b64decode(weights.STATUS_DIRECTION), dtype=np.int8)
-    return (codes * weights.STATUS_SCALE).astype(np.float32)

@@ -17,10 +17,6 @@ from cortex.settings.project_detection import USER
 if TYPE_CHECKING:
     from cortex.retrieval.index.vector_index import VectorIndex
 
-# For each type, the log-odds at which a text may be a status report. A `task` usually is a progress report.
-_STATUS_SCORES_MIN = {"task": -2.5, "decision": 2.5, "error": 3.0}
-_STATUS_SCORE_MIN = 1.7
-
 
 class Neighbour(NamedTuple):
     """A nearby text, with its cosine or word overlap."""
@@ -45,9 +41,7 @@ class FileReader:
             judged = [text for text in subjects if not (text.codes or (is_english and text.wording.is_foreign))]
             texts.attach_vectors(self.tx, judged, self._model)
         for text in subjects:
-            text.trait = (
-                STATUS if status.is_status(text.content, text.type, text.key, None) else self._guess_trait(text)
-            )
+            text.trait = _choose_trait(text)
         return subjects
 
     def find_neighbours(self, subjects: Sequence[ComparedText]) -> dict[ComparedText, list[Neighbour]]:
@@ -92,15 +86,10 @@ class FileReader:
             self._texts |= dict.fromkeys(missing) | texts.read_texts(self.tx, self._file, missing)
         return [text for row_id in dict.fromkeys(row_ids) if (text := self._texts[row_id])]
 
-    def _guess_trait(self, text: ComparedText) -> int | None:
-        """Return MAYBE_STATUS if a text looks like a status report but has no definite status phrase."""
-        if text.is_lesson or not status.can_fade(text.content, text.type, text.key, None):
-            return None
-        if text.codes and self._model == model_files.ENGLISH.version:
-            from cortex.memory.updates import by_meaning  # loads NumPy
 
-            is_likely = by_meaning.score_status(text) >= _STATUS_SCORES_MIN.get(text.type, _STATUS_SCORE_MIN)
-        else:
-            is_likely = text.type == "task" and status.has_hint(text.content)
-        is_kept = is_likely and (status.sounds_lasting(text.content) or status.is_open_task(text.content))
-        return MAYBE_STATUS if is_likely and not is_kept else None
+def _choose_trait(text: ComparedText) -> int | None:
+    if status.is_status(text.content, text.type, text.key, None):
+        return STATUS
+    if not text.is_lesson and status.may_be_status(text.content, text.type, text.key):
+        return MAYBE_STATUS
+    return None

@@ -6,9 +6,6 @@ A definite status report is dropped from briefings, so a text that states a rule
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 
 STATUS_CHARS_MAX = 300
-# `scripts/fit_update_weights.py` fits a weight to each of these, and to each component of the text's vector.
-SIGNALS = ("always", "hint", "lasting", "short")
-_SHORT_WORDS = 12
 
 # These types are never status reports. Either the author chose the type, or the fact is meant to record an event.
 _LASTING_TYPES = frozenset({"preference", "episode", "pattern"})
@@ -119,13 +116,11 @@ def sounds_lasting(text: str) -> bool:
     return bool(_LASTING().search(_QUOTED().sub("", _normalize(text))))
 
 
-def has_hint(text: str) -> bool:
-    """Check whether a text has a word that is common in status reports, though not exclusive to them."""
-    return bool(_HINT().search(_normalize(text)))
-
-
-def read_signals(text: str) -> tuple[float, ...]:
-    return 1, has_hint(text), sounds_lasting(text), len(text.split()) <= _SHORT_WORDS
+def may_be_status(text: str, kind: str, key: str | None) -> bool:
+    """Check whether a task has a word that is common in status reports, and is neither a to-do nor a rule."""
+    if kind != "task" or not can_fade(text, kind, key, None):
+        return False
+    return bool(_HINT().search(_normalize(text))) and not (sounds_lasting(text) or is_open_task(text))
 
 
 def _normalize(text: str) -> str:

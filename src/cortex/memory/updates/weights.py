@@ -25,14 +25,3 @@ LINKS = {
         0.12, (-4.5, 2.0, 7.9, 4.8, -0.6, 3.3, -0.6, 2.4, 0.8, 1.3, 1.0)
     ),
 }  # fmt: skip
-
-# For `status.SIGNALS`, and for the English model's vector as signed bytes in base64, times a scale.
-STATUS = (-4.5, 1.55, -2.28, 0.95)
-STATUS_SCALE = 0.03097
-STATUS_DIRECTION = (
-    "w07jKkANK+CT6wskE+fQP4bG7eLE+yroQD/8//Lp7hH20iz5QQJBFEDQ9xIfNkf+0uTixuvUG0hf8PMPHO/jTiLhq4w8Cucs7BBHk/so"
-    "M9Fq9wYHHBXh6KTkN/vo5OkJ8vjWLQwIuJQuMjdH1JUACdTt/+IGKukpGfTU9eICKADO9dNvbfgc9/XmVenV8Pm63kbcLyJU+KL/G9H8"
-    "E+vd6xUOyrvS3t//+SEO4eLi8u0kMPncNw3D9t4+60kgEJ7Nzufe7isP4xP0MO883kPzrvHgF88d9BrLKhjkKDbx8wDmLBnu+QTTH/YI"
-    "Q0VLCj03ExLK7fsA6tuPRyfsFsIx5r40G+Qp7/gURxb1IUDoAf3zOQr7QP3zE9XqKxWlVt++Pt3d2f3p+tuz4gnpLur3TQLuK6V/CULN"
-    "9BKxCB4HSQC2EvgKFw4h9erN9yMEOA3952MF/xkS5jT9MtVm3LIYS/kbK/EeMycq6xPkNBTjCCGp8hXFDdwgA/hUFBws9ddN"
-)
