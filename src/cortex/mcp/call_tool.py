@@ -18,7 +18,6 @@ from cortex.errors import CortexError, Forbidden, Internal
 from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.jsonrpc import format_error
-from cortex.mcp.other_projects import suggest_projects
 from cortex.mcp.output import json_schema, redact, text, token_budget
 from cortex.mcp.output.result_cache import ResultCache
 from cortex.mcp.project import Calling
@@ -91,10 +90,10 @@ async def _answer(
     try:
         response = await _run(session, calling, _cap_briefing_budget(request, session, form))
     except Forbidden as error:  # the API key may have no access to the server's project
-        error.hint = await suggest_projects(session, calling, request, None) or error.hint
+        error.hint = await _suggest_projects(session, calling, request, None) or error.hint
         raise
     notice = session.resolver.tracker.take_notice()
-    if notice is None and (notice := await suggest_projects(session, calling, request, response)):
+    if notice is None and (notice := await _suggest_projects(session, calling, request, response)):
         notice = abridge(notice, form.tokens)  # one character per token leaves most of the budget to the result
     if notice is None and not form.structured:
         notice = describe_named_project(request, response)
@@ -110,6 +109,16 @@ async def _answer(
         result = result | {"content": [{"type": "text", "text": f"{result['content'][0]['text']}\n{notice}"}]}
     session.record_reply(calling, tool.tool_name, response, result)
     return result
+
+
+async def _suggest_projects(
+    session: ClientSession, calling: Calling, request: Request[Any], response: Struct | None
+) -> str | None:
+    if not session.resolver.uses_server_default:
+        return None
+    from cortex.mcp.other_projects import suggest_projects  # imported late: a local client always has a project
+
+    return await suggest_projects(session, calling, request, response)
 
 
 def _choose_format(session: ClientSession, calling: Calling, max_tokens: int | None) -> _ResultFormat:

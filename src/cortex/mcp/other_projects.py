@@ -29,7 +29,7 @@ async def suggest_projects(
     """
     if not isinstance(request, SearchFacts | Recall) or request.project is not None or request.all_projects:
         return None
-    if not session.resolver.uses_server_default or _has_close_facts(response):
+    if _has_close_facts(response):
         return None
     if isinstance(request, Recall) and (request.max_tokens or MCP_ASKED_TOKENS_MIN) < MCP_ASKED_TOKENS_MIN:
         return None
