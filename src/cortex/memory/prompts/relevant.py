@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from cortex.base import times
 from cortex.memory.model import Fact
-from cortex.memory.prompts import terms, word_match
+from cortex.memory.prompts import terms, turn_match, word_match
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptScores, TermCounts
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import fading, ranks
@@ -58,8 +58,6 @@ def find_relevant(
     episodes = []
     lasting = _prefer_later_versions(turn_match.keep_close_lessons(prompt, lasting))
     if all(map(ranks.is_unconfirmed, lasting)):
-        from cortex.memory.prompts import turn_match  # not needed if a fact matches
-
         vectors = turn_match.PromptVectors(searches.prompt, searches.is_foreign) if searches else None
         episodes = turn_match.match_turns(sources, view, prompt, vectors)
         episodes += [match for match in unscored if ranks.is_episode(match.fact)]

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any
@@ -215,6 +214,6 @@ def _filter_others(tx: Tx, ctx: Context, fact: StoredFact) -> VectorFilter:
     filters = lookup.Filters(projects=names, reach=ctx.reach, sessions="without", hide_false=True)
     view = TimeView(as_of=compute_effective_now(tx, ctx.now()))
     condition = build_vector_filter(filters, view, projects.find_numbers(tx, names, ctx.reach))
-    return replace(
+    return structs.replace(
         condition, sql=f"{condition.sql} AND r.fact_id <> :own", bindings={**condition.bindings, "own": fact.id}
     )
