@@ -12,7 +12,7 @@ from cortex.memory.updates.wording import Wording
 # The number of nearest earlier statements that compete for the link.
 CANDIDATES = 8
 # The minimum log-odds of a link.
-SCORE_MIN = -3.5
+SCORE_MIN = -3.65
 
 # `scripts/fit_update_weights.py` fits a weight to each of these.
 SIGNALS = (
