@@ -3,7 +3,6 @@
 from typing import Any
 
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import kept_sessions
 from cortex.memory.updates import status
 from cortex.memory.updates.reading import HAS_CURRENT_RULES, REPLACED_SCORE, RULES_NAME, RULES_VERSION, STATUS
 
@@ -82,6 +81,7 @@ def queue_range(tx: Tx, after: int, last: int) -> None:
 def retire_revision(tx: Tx, row_id: int) -> None:
     """Dequeue a retired revision. Its links stay, since traversals and history queries still use them."""
     tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (row_id,))
+    # Only older releases write this table. Its vectors must not outlive their text.
     tx.execute("DELETE FROM outcome_vector WHERE revision_id = ?", (row_id,))
 
 
@@ -154,10 +154,8 @@ def adopt_rules(tx: Tx) -> None:
 
 def rebuild(tx: Tx) -> None:
     """Delete all link data, flag definite status reports again, and queue all facts."""
-    for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress"):
+    for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress", "outcome_vector"):
         tx.execute(f"DELETE FROM {table}")
-    sessions = f"SELECT r.id FROM revision AS r WHERE {kept_sessions.IS_SAVED_SESSION} AND r.retired_at IS NULL"
-    tx.execute(f"DELETE FROM outcome_vector WHERE revision_id NOT IN ({sessions})")
     tx.execute("DELETE FROM link_queue")
     last = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
     for after in range(0, last, 10_000):
