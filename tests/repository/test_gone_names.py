@@ -125,6 +125,8 @@ def test_only_names_that_existed_and_are_gone_count(shop, memory):
         "合計はsrc/pay.pyにあります": "src/pay.py",
         "Old rows are deleted by src/pay.py": "src/pay.py",
         f"Read {shop.root.as_posix()}/src/pay.py": "./src/pay.py",
+        "Read /Users/ann/work/shop/src/pay.py": "/Users/ann/work/shop/src/pay.py",
+        "Compare /usr/src/pay.py and /home/ann/other/Dockerfile": None,
         "The Dockerfile pins Python": "Dockerfile",
         "Orders render in app/[id]/page.tsx": '"app/[id]/page.tsx"',
         "Read `My Notes.md` first": '"My Notes.md"',

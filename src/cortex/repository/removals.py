@@ -23,6 +23,8 @@ UNMERGED_SECONDS = 3 * 86_400
 NEVER = 1e12
 # A module is also listed with this in place of its extension.
 ANY_EXTENSION = ".*"
+# A checkout is at least as deep as /home/ann/shop. This keeps /etc/nginx/nginx.conf apart from nginx/nginx.conf.
+_CHECKOUT_DEPTH_MIN = 3
 
 Lifetime: TypeAlias = tuple[float, float]
 
@@ -80,6 +82,8 @@ class Removals(Struct, kw_only=True):
         ending = relative if name.startswith("../") else posixpath.normpath(name).lstrip("/")
         matches = list(self._find(ending))
         exact = [match for match in matches if match.path in (relative, ending)]
+        if name.startswith("/") and not exact:
+            return self._resolve_other_checkout(ending.split("/"))
         if name.startswith(("/", "../")):
             return exact if "." in ending or "/" in ending else []  # `/review` is a route or a slash command
         if not exact or "/" not in name:
@@ -87,6 +91,14 @@ class Removals(Struct, kw_only=True):
         # A folder that has moved is gone from its place. One that was elsewhere all along may be the one that is meant.
         removed_at = max(match.lifetimes[-1][1] for match in exact)
         return exact + [match for match in matches if match.lifetimes[0][0] < removed_at - 1 and match not in exact]
+
+    def _resolve_other_checkout(self, parts: list[str]) -> list[NameHistory]:
+        """Resolve an absolute path from a worktree or a teammate's machine. A file's name alone is too common."""
+        for depth in range(_CHECKOUT_DEPTH_MIN, len(parts) - 1):
+            path = "/".join(parts[depth:])
+            if exact := [match for match in self._find(path) if match.path == path]:
+                return exact
+        return []
 
     def _find(self, ending: str) -> Iterator[NameHistory]:
         wanted = f"/{ending}\t".encode(errors="replace")
