@@ -42,7 +42,7 @@ def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult | Sessions
 
 
 def _format_sessions(result: SessionsResult) -> Iterator[str]:
-    rows = [
+    rows: list[tuple[str, ...]] = [
         ("sessions", f"{result.sessions:,}", ""),
         ("prompts", f"{result.prompts:,}", ""),
         ("prompts with lines", f"{result.prompts_with_lines:,}", f"{result.prompts_with_lines / result.prompts:.0%}"),

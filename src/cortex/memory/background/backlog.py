@@ -219,8 +219,16 @@ def _split_session(tx: Tx, row_id: int, content: str) -> list[TextSpan]:
 
 async def renew_session_vectors(database: Database) -> None:
     """Queue the saved sessions that an earlier version did not embed turn by turn."""
-    if database.writable and await database.read(lambda tx: query_value(tx, f"{_UNSPLIT_SESSIONS} LIMIT 1")):
-        await database.write(lambda tx: tx.execute(f"INSERT OR IGNORE INTO pending {_UNSPLIT_SESSIONS}").fetchall())
+    if database.writable and await database.read(_has_unsplit_sessions):
+        await database.write(_queue_unsplit_sessions)
+
+
+def _has_unsplit_sessions(tx: Tx) -> bool:
+    return query_value(tx, f"SELECT 1 FROM ({_UNSPLIT_SESSIONS}) LIMIT 1") is not None
+
+
+def _queue_unsplit_sessions(tx: Tx) -> None:
+    tx.execute(f"INSERT OR IGNORE INTO pending {_UNSPLIT_SESSIONS}")
 
 
 def _read_window_revs(tx: Tx, row_id: int) -> Any:

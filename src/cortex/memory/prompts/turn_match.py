@@ -48,6 +48,7 @@ _IDENTIFIER_BONUS = 0.15
 # An answer this short rarely says more than that something is done, so it needs a better match unless it is asked for.
 _BRIEF_ANSWER_BYTES = 200
 _BRIEF_PENALTY = 0.35
+_SHORT_QUESTION_CHARS = 120
 # Prompts mostly continue recent work. The penalty grows with the logarithm of an episode's age, for two weeks.
 _AGE_WEIGHT = 0.04
 _AGE_HOURS_MAX = 14 * 24
@@ -63,7 +64,8 @@ _FOLDERS = compile_lazily(r"(?a)(?<![\w.:@~/\[\]-])[\w.:@~/\[\]-]*/")
 # An answer that opens by reporting a commit, in English or with its hash. Earlier versions also saved Claude Code's
 # placeholder for an answer.
 _RECEIPT = compile_lazily(
-    r"(?ai)^No response requested|^.{0,20}\bcommitted\b|^.{0,40}(?<![\w-])(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,9}(?![\w-])"
+    r"(?ai)^No response requested|^.{0,20}\bcommitted\b"
+    r"|^.{0,40}(?<![\w-])(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,9}(?![\w-])"
 )
 # TypeScript, GitHub, iPhone. Such a name is an identifier only in code quotes.
 _PRODUCT_NAME = compile_lazily(r"(?:[A-Z][a-z]+|[a-z])[A-Z](?:[a-z]+|[A-Z]*)")
@@ -223,7 +225,8 @@ class _TurnMatcher:
         penalty = _AGE_WEIGHT * math.log1p(min(max(0, hours), _AGE_HOURS_MAX))
         if len(turn.answer.encode()) >= _BRIEF_ANSWER_BYTES:
             return penalty
-        if terms.is_question(self._request) and len(self._list_shared(turn)) > _ABOUT_SHARE * len(self._terms):
+        is_short_question = terms.is_question(self._request) and len(self._request) <= _SHORT_QUESTION_CHARS
+        if is_short_question and len(self._list_shared(turn)) > _ABOUT_SHARE * len(self._terms):
             return penalty
         return penalty + _BRIEF_PENALTY
 
