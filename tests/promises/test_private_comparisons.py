@@ -18,6 +18,7 @@ from cortex.app import open_app
 from cortex.client.client import Client
 from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.errors import Invalid
+from cortex.memory.checks import audit_rules
 from cortex.ops.facts import audit_samples, graph
 from cortex.ops.facts.write import StoreFact, store
 from nodes import Node, running
@@ -142,6 +143,22 @@ def test_graph_says_if_the_server_has_too_many_facts(open_memory: Opener, monkey
             memory.store(text, private="quokka" in text)
         assert "private facts were left out" in memory.graph("billing.py").notes[0]
         assert "only the server's newest" in memory.graph("quokka.py").notes[0]
+        assert 1 == memory.graph("billing.py").exit_code
+        assert 1 == memory.call(graph.ListEntities()).exit_code
+        assert 1 == memory.path("billing.py", "Ana").exit_code
+
+
+def test_old_private_fact_is_confirmed_without_a_vote(open_memory: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(audit_rules, "FLAW_OLD_DAYS", 0)
+    with open_memory() as memory:
+        fact = memory.store("The office is in Berlin", private=True)
+        assert f"cortex revise {fact.id[-8:]} --confirm" == memory.audit().findings[0].settle[0]
+
+        memory.revise(fact.id, confirm=True)
+
+        assert [] == memory.audit().findings
+        assert [] == memory.list_facts(stale=True)
+        assert 2 == memory.revise(fact.id, confirm=True).revision
 
 
 def test_stored_fact_resembles_facts_of_both_databases(open_memory: Opener, sent: list[Any]) -> None:

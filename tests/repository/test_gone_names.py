@@ -12,8 +12,10 @@ import pytest
 from tests.repositories import Repository
 
 import cortex
+from cortex.base import limits
 from cortex.client.client import Client
-from cortex.integrations.hooks import background, command
+from cortex.integrations.hooks import background, command, gone_names
+from cortex.ops.facts.read import ListFacts
 from cortex.repository import branch, steps
 
 DEPLOY = "Deploy with scripts/deploy.sh after the tests"
@@ -61,6 +63,15 @@ def clone(shop, monkeypatch, *options):
     shop.git("clone", "-q", *options, shop.root.as_uri(), "../clone")
     monkeypatch.chdir("../clone")
     return Repository(Path.cwd(), shop.home)
+
+
+def run_hook(event, session):
+    message = {"cwd": str(Path.cwd()), "session_id": session, "prompt": "How do I deploy with scripts/deploy.sh?"}
+    reply = io.TextIOWrapper(io.BytesIO())
+    with mock.patch("sys.stdin", io.TextIOWrapper(io.BytesIO(json.dumps(message).encode()))), redirect_stdout(reply):
+        command.answer(["claude-code", event])
+    reply.seek(0)
+    return reply.read()
 
 
 def package(*scripts):
@@ -305,26 +316,21 @@ def test_confirming_covers_only_what_is_gone_by_then(shop, memory):
 
 @pytest.mark.parametrize("event", ["SessionStart", "UserPromptSubmit"])
 def test_hooks_leave_git_to_a_background_process(shop, memory, event):
-    def run_hook(session):
-        message = {"cwd": str(shop.root), "session_id": session, "prompt": "How do I deploy with scripts/deploy.sh?"}
-        reply = io.TextIOWrapper(io.BytesIO())
-        with (
-            mock.patch("sys.stdin", io.TextIOWrapper(io.BytesIO(json.dumps(message).encode()))),
-            mock.patch.object(subprocess, "Popen", side_effect=AssertionError),
-            redirect_stdout(reply),
-        ):
-            command.answer(["claude-code", event])
-        reply.seek(0)
-        return reply.read()
+    def run_without_git(session):
+        with mock.patch.object(subprocess, "Popen", side_effect=AssertionError):
+            return run_hook(event, session)
 
     store(memory)
     commit(shop, DELETION)
-    with mock.patch.object(background, "start_command") as start:
-        assert DEPLOY in run_hook("one")
-        assert DEPLOY in run_hook("two")
+    with (
+        mock.patch.object(background, "start_command") as start,
+        mock.patch.object(gone_names, "WAITING_SECONDS", 0.05),
+    ):
+        assert DEPLOY in run_without_git("one")
+        assert DEPLOY in run_without_git("two")
         shop.run_cli(*start.call_args.args[1:])
 
-        assert MARK in run_hook("three")
+        assert MARK in run_without_git("three")
         assert 1 == start.call_count
 
 
@@ -344,5 +350,63 @@ def test_read_says_when_git_fails(shop, memory):
     commit(shop, DELETION)
     with mock.patch.object(shutil, "which", return_value=None):
         assert "not checked against the repository" in memory.recall().text
+
+    assert [MARK] == search_marks(memory)
+
+
+@pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")
+def test_first_briefing_after_a_pull_has_the_mark(shop, monkeypatch):
+    monkeypatch.setattr(gone_names, "WAITING_SECONDS", 60)
+    monkeypatch.setattr(limits, "HOOK_SECONDS", 60)
+    local = clone(shop, monkeypatch)
+    with cortex.open() as memory:
+        store(memory)
+        assert [] == search_marks(memory)
+    commit(shop, DELETION)
+    local.git("pull", "-q")
+
+    assert MARK in run_hook("SessionStart", "one")
+    with mock.patch.object(gone_names, "_wait_for_update", side_effect=AssertionError):
+        assert MARK in run_hook("SessionStart", "two")
+
+
+@pytest.mark.parametrize("page_size", [2, 100])
+def test_client_lists_the_stale_facts_of_its_server(shop, shared_node, monkeypatch, page_size):
+    monkeypatch.setattr(limits, "PAGE_MAX", page_size)
+    with cortex.open(shared_node.url, key=shared_node.key, project=f"paged{page_size}") as memory:
+        expected = []
+        for number in range(5):
+            store(memory, f"Shelf {number} is full")
+            expected.insert(0, store(memory, f"{DEPLOY} of shop {number}", private=number == 2).id)
+        commit(shop, DELETION)
+
+        first = memory.call(ListFacts(stale=True, limit=2))
+        rest = memory.call(ListFacts(stale=True, limit=3, cursor=first.next))
+
+        assert expected == [fact.id for fact in (*first.facts, *rest.facts)]
+        assert [MARK] == first.facts[0].caveats
+        assert rest.next is None
+        assert [] == memory.list_facts(stale=True, tags=["other"])
+
+
+def test_incomplete_check_fails_the_audit_and_the_stale_list(shop, memory, monkeypatch):
+    store(memory)
+    commit(shop, DELETION)
+    monkeypatch.setattr(steps, "REFRESH_SECONDS", -1)
+
+    for result in (memory.audit(), memory.call(ListFacts(stale=True))):
+        assert "not checked against the repository" in result.notes[0]
+        assert 1 == result.exit_code
+    assert 0 == memory.call(ListFacts()).exit_code
+    assert 0 == memory.audit(kinds=["secret"]).exit_code
+
+
+def test_document_is_dated_despite_a_missing_unrelated_blob(shop, memory):
+    commit(shop, {"demo.cast": NOTES.upper()}, 2020)
+    commit(shop, {"AGENTS.md": NOTES}, 2021)
+    blob = shop.git("rev-parse", "HEAD:demo.cast").strip()
+    commit(shop, {**DELETION, "demo.cast": None})
+    (shop.root / ".git/objects" / blob[:2] / blob[2:]).rename(shop.root.parent / "blob")
+    memory.import_files(["AGENTS.md"])
 
     assert [MARK] == search_marks(memory)

@@ -4,6 +4,7 @@ import os
 import posixpath
 from collections.abc import Iterator
 
+from cortex.errors import Unavailable
 from cortex.repository import branch
 from cortex.repository.history import HistoryReader
 from cortex.repository.mentions import find_mentions
@@ -12,7 +13,7 @@ from cortex.repository.removals import Removals
 # An edited line keeps its date if it has this share of its words in common with the line that it replaces.
 _SAME_LINE_SHARE = 0.5
 _LOG_OPTIONS = (
-    "--first-parent", "-m", "--follow", "--root", "--patch", "--unified=0", "--format=%x00%H %ct", "--no-color",
+    "--first-parent", "-m", "--root", "--patch", "--unified=0", "--format=%x00%H %ct", "--no-color",
     "--no-ext-diff", "--no-textconv", "--no-show-signature",
 )  # fmt: skip
 
@@ -54,7 +55,10 @@ def _list_edits(reader: HistoryReader, tip: str, path: str) -> Iterator[tuple[fl
         if entry := reader.git.run("--literal-pathspecs", "ls-tree", oldest, "--", path):
             text = os.fsdecode(reader.read_blob(entry.split()[2]) or b"")
             yield reader.arrivals[oldest], set(), set(text.split("\n"))
-    log = reader.git.run("--literal-pathspecs", "log", *_LOG_OPTIONS, tip, "--", path)
+    try:
+        log = reader.git.run("--literal-pathspecs", "log", "--follow", *_LOG_OPTIONS, tip, "--", path)
+    except Unavailable:  # Finding a former name reads unrelated files, which a clone without large blobs lacks.
+        log = reader.git.run("--literal-pathspecs", "log", "--no-follow", *_LOG_OPTIONS, tip, "--", path)
     for entry in reversed(f"\n{log}".split("\n\0")[1:]):
         lines = entry.partition("\n@@")[2].split("\n")
         removed = {line[1:] for line in lines if line.startswith("-")}

@@ -1,7 +1,7 @@
 """Brings the cached table of removals up to date. This is the only way from a read to git."""
 
 import time
-from collections.abc import Iterable
+from collections.abc import Collection
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from cortex.repository.removals import Removals
 REPOSITORIES_MAX = 200
 
 
-def refresh_removals(known: Removals, git_dir: Path, cache: Path, paths: Iterable[str], seconds: float) -> Removals:
+def refresh_removals(known: Removals, git_dir: Path, cache: Path, paths: Collection[str], seconds: float) -> Removals:
     """Update the table and date the documents at `paths`. If that fails, return what is known with a `problem`.
 
     The commits that were read within `seconds` are cached, so the next call continues with the others.
@@ -34,6 +34,8 @@ def refresh_removals(known: Removals, git_dir: Path, cache: Path, paths: Iterabl
             result.documents = dict(known.documents)
             if (result.tips, result.table) == (known.tips, known.table):
                 result.dated = set(known.dated)
+            elif paths:  # A briefing may be waiting for the table.
+                _write_cache(cache, result)
             for path in paths:
                 if result.table and removals.hash_document(path) not in result.dated:
                     reader.check_deadline()

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -103,7 +103,7 @@ class CheckedCall:
             _clones[key] = time.monotonic() + LOCATE_SECONDS, clone
         return clone
 
-    async def _refresh(self, clone: "Clone", documents: Iterable[str]) -> None:
+    async def _refresh(self, clone: "Clone", documents: Collection[str]) -> None:
         from cortex.repository.refresh import refresh_removals  # needed only after the default branch has moved
 
         if self.notes and clone.removals.problem:  # it has already failed during this call
@@ -121,9 +121,12 @@ async def run_steps(call: CheckedCall, operation: str, request: Any) -> Any:
 
 
 async def _read_facts(call: CheckedCall, request: Any) -> Any:
-    result = await call.proceed(request)
+    return call.add_notes(await _mark_result(call, await call.proceed(request)))
+
+
+async def _mark_result(call: CheckedCall, result: Any) -> Any:
     names = await call.find_gone(_list_facts(result))
-    return call.add_notes(_mark_facts(result, names) if names else result)
+    return _mark_facts(result, names) if names else result
 
 
 def _list_facts(value: object) -> Iterator[Fact]:
@@ -204,13 +207,24 @@ async def _scan_pages(call: CheckedCall, request: Any) -> dict[str, list[str]]:
 
 async def _report_stale(run: Callable[[CheckedCall, Any], Awaitable[Any]], call: CheckedCall, request: Any) -> Any:
     """Run `audit` or `list`, which add the facts in `gone.FOUND` to those that are stale for other reasons."""
-    if not getattr(request, "stale", True) or getattr(request, "paths", None):
-        return await _read_facts(call, request)
+    wants_stale = getattr(request, "stale", True) and "stale" in (getattr(request, "kinds", None) or ["stale"])
+    if not wants_stale or getattr(request, "paths", None):
+        return await _mark_result(call, await call.proceed(request))
     token = gone.FOUND.set(await _scan_projects(call, request))
     try:
-        return await run(call, request)
+        return call.add_notes(await run(call, request))
     finally:
         gone.FOUND.reset(token)
+
+
+async def _list_stale(call: CheckedCall, request: Any) -> Any:
+    from cortex.repository import server_listing  # only `list --stale` needs it
+
+    if call.settings.url:
+        page = await server_listing.list_stale(call.proceed, request, gone.FOUND.get())
+    else:
+        page = await call.proceed(request)
+    return await _mark_result(call, page)
 
 
 async def _audit(call: CheckedCall, request: Any) -> Any:
@@ -271,7 +285,7 @@ _STEPS: dict[str, Callable[[CheckedCall, Any], Awaitable[Any]]] = {
     "memory.recall": _recall,
     "memory.hook_facts": _select_hook_facts,
     "memory.audit": partial(_report_stale, _audit),
-    "fact.list": partial(_report_stale, _read_facts),
+    "fact.list": partial(_report_stale, _list_stale),
     "fact.revise": _revise,
     "review.list": _list_review,
     "review.decide": _decide_review,

@@ -36,6 +36,7 @@ def render_audit(result: AuditReport, screen: Screen) -> Iterator[str]:
     for path in result.changed_files:
         yield f"changed since its import: {one_line(path)}"
         yield f"    → cortex import --follow {shlex.quote(one_line(path))}"
+    yield from (f"note: {one_line(note)}" for note in result.notes)
     part = "" if result.looked_at == result.facts else f"{result.looked_at:,} of "
     yield f"checked {part}{format_count(result.facts, 'fact')}; nothing was changed"
     if any(each.settle and each.kind != "secret" for each in result.findings):

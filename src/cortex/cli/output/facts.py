@@ -240,6 +240,7 @@ def render_page(result: "FactPage", screen: Screen) -> Iterator[str]:
         yield (
             f"note: the code of {format_count(result.unchecked, 'fact')} could not be checked; `cortex list` marks them"
         )
+    yield from (f"note: {one_line(note)}" for note in result.notes)
     if result.next is not None:
         yield f"more: --cursor {result.next}"
 

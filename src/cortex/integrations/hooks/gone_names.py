@@ -1,13 +1,18 @@
 """Marks the facts whose path or script is gone. A hook reads only the cache, and updates it in the background."""
 
+import contextvars
+import threading
 import time
 from contextlib import suppress
 from pathlib import Path
 
 from msgspec import structs
 
+from cortex import settings
+from cortex.base import limits
+from cortex.base.system import invocation
 from cortex.errors import Unavailable
-from cortex.integrations.hooks import save_queue
+from cortex.integrations.hooks import error_log, save_queue
 from cortex.memory.anchors import gone
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.repository import checking, is_checkable, removals
@@ -15,34 +20,68 @@ from cortex.settings import Settings, get_default_project
 
 # An update may take this long. If it fails, hooks start no other until then.
 UPDATE_SECONDS = 300
+# A briefing waits until an update is this old, so a slow or failed one does not delay the next session too.
+WAITING_SECONDS = 1.0
+# The wait also ends with this part of the hook's time. The rest is for the briefing.
+_WAITING_SHARE = 0.7
+_POLL_SECONDS = 0.01
 _PREPARING_SECONDS = 5
 _DOCUMENTS_MAX = 50
 
 
-def mark_facts(config: Settings, folder: Path, project: str, found: HookFacts) -> HookFacts:
+def mark_facts(config: Settings, folder: Path, project: str, found: HookFacts, started: float | None) -> HookFacts:
+    """Mark the facts. A briefing passes the time at which its hook `started`, and briefly waits for an update."""
     facts = [fact for fact in found.facts if fact.project == project and is_checkable(fact)]
     clone = checking.find_clone(config, project, folder, project) if facts else None
     if clone is None:
         return found
     names, undated = clone.check_facts(facts)
-    if undated or not clone.removals.is_current():
-        documents = undated or set(filter(None, map(checking.find_document, facts)))
+    is_current = clone.removals.is_current()
+    if undated or not is_current:
+        documents = sorted(undated)
+        if not is_current:
+            documents += sorted(set(map(checking.find_document, facts)) - undated - {""})
         with suppress(OSError):  # a sandbox may forbid it, and the next search updates the cache too
-            _start_update(clone, sorted(documents)[:_DOCUMENTS_MAX])
+            _start_update(clone, documents[:_DOCUMENTS_MAX], is_awaited=started is not None)
+        if started is not None:
+            _wait_for_update(clone, started + _WAITING_SHARE * limits.HOOK_SECONDS)
+            clone = checking.Clone(config, clone.root, clone.git_dir)
+            names, _ = clone.check_facts(facts)
     return structs.replace(found, facts=[gone.mark_fact(fact, names.get(fact.id)) for fact in found.facts])
 
 
-def _start_update(clone: checking.Clone, documents: list[str]) -> None:
+def _start_update(clone: checking.Clone, documents: list[str], *, is_awaited: bool) -> None:
     from cortex.integrations.hooks import background  # the default branch rarely moves
 
+    if _is_updating(clone, UPDATE_SECONDS):
+        return
     marker = clone.cache.with_suffix(".updating")
-    with suppress(FileNotFoundError):
-        if 0 <= time.time() - marker.stat().st_mtime < UPDATE_SECONDS:
-            return
     marker.parent.mkdir(mode=0o700, exist_ok=True)
     marker.touch(0o600)
     paths = str(clone.git_dir), str(clone.cache.absolute()), *(f"./{document}" for document in documents)
-    background.start_command(marker.parent, "hook", "--waiting", save_queue.REPOSITORY, *paths)
+    if is_awaited and invocation.CURRENT.get().is_forwarded:  # a command would start only after the reply
+        threading.Thread(target=contextvars.copy_context().run, args=(_update_in_resident, *paths), daemon=True).start()
+    else:
+        background.start_command(marker.parent, "hook", "--waiting", save_queue.REPOSITORY, *paths)
+
+
+def _update_in_resident(*paths: str) -> None:
+    try:
+        update_cache(*paths)
+    except Unavailable as error:
+        error_log.write_line(settings.home(), error.message)
+
+
+def _is_updating(clone: checking.Clone, age_seconds_max: float) -> bool:
+    try:
+        return abs(time.time() - clone.cache.with_suffix(".updating").stat().st_mtime) < age_seconds_max
+    except OSError:
+        return False
+
+
+def _wait_for_update(clone: checking.Clone, deadline: float) -> None:
+    while _is_updating(clone, WAITING_SECONDS) and time.monotonic() < deadline:
+        time.sleep(_POLL_SECONDS)
 
 
 def prepare_next_session(config: Settings, folder: Path) -> None:
@@ -57,7 +96,7 @@ def prepare_next_session(config: Settings, folder: Path) -> None:
 
 def update_cache(git_dir: str, cache_path: str, *documents: str) -> None:
     """Run the update that a hook has started."""
-    from cortex.repository.refresh import refresh_removals  # only this background process runs git
+    from cortex.repository.refresh import refresh_removals  # only the update runs git
 
     cache = Path(cache_path)
     paths = [document.removeprefix("./") for document in documents]

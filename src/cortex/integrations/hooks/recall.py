@@ -1,5 +1,6 @@
 """Hook replies for the model: a briefing at the start of a session, and a few relevant facts with each prompt."""
 
+import time
 import zlib
 from collections.abc import Iterable
 from contextlib import closing
@@ -86,7 +87,7 @@ def answer_start(
     if outdated is not None:
         found = outdated.mark_facts(found)
         anchored = outdated.mark_facts(anchored)
-    found = _mark_gone(config, event, location.name, found)
+    found = _mark_gone(config, event, location.name, found, started or time.monotonic())
     links = Arrangement(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
     )
@@ -242,12 +243,14 @@ def _attach_anchors(config: Settings, event: Event, found: HookFacts, anchored: 
     return structs.replace(found, facts=anchored_facts.arrange_briefing(config, event, found, anchored))
 
 
-def _mark_gone(config: Settings, event: Event, project: str, found: HookFacts) -> HookFacts:
+def _mark_gone(
+    config: Settings, event: Event, project: str, found: HookFacts, started: float | None = None
+) -> HookFacts:
     if not any(map(is_checkable, found.facts)):
         return found
     from cortex.integrations.hooks import gone_names  # many replies name no path or script
 
-    return gone_names.mark_facts(config, event.folder, project, found)
+    return gone_names.mark_facts(config, event.folder, project, found, started)
 
 
 def _has_memory(config: Settings) -> bool:

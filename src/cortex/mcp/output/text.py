@@ -156,7 +156,7 @@ def _format_nearby(other: NearbyFact | ChainFact, fact: Fact) -> str:
 def _format_page(page: FactPage, now: datetime) -> list[str]:
     unchecked = [f"Facts whose code could not be checked: {page.unchecked}."] if page.unchecked else []
     more = [f"More: call again with cursor {quote(page.next)}."] if page.next else []
-    return [*(format_facts(page.facts, now) if page.facts else ["No facts."]), *more, *unchecked]
+    return [*(format_facts(page.facts, now) if page.facts else ["No facts."]), *more, *unchecked, *page.notes]
 
 
 def _format_fact(fact: Fact, now: datetime) -> list[str]:

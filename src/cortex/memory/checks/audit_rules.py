@@ -67,6 +67,7 @@ class AuditedText(Struct, frozen=True, kw_only=True):
     # The document or the file of records that the fact came from.
     imported_from: str | None = None
     is_lesson: bool = False
+    is_private: bool = False
 
 
 class AuditFinding(Struct, frozen=True, kw_only=True):

@@ -86,6 +86,12 @@ class AuditReport(Struct, frozen=True, kw_only=True):
     next: str | None
     changed_files: Annotated[list[str], Meta(description="Unfollowed files that changed after their import.")] = []
     sample: Annotated[dict[str, Any] | None, Meta(description="The examined facts, if requested.")] = None
+    notes: Annotated[list[str], Meta(description="Says if the check against the repository was incomplete.")] = []
+
+    @property
+    def exit_code(self) -> int:
+        """1 if stale facts may be missing."""
+        return 1 if self.notes else 0
 
 
 _Counts = TypeVar("_Counts", AuditReport, AuditedProject)
@@ -338,7 +344,7 @@ def build_edit_command(path: str) -> str:
 
 def _build_suggestion(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
     fixes = [command for each in flaw.may_go for command in _list_removal_commands(each, flaw)]
-    if flaw.by_code:
+    if flaw.by_code or (flaw.kind == "stale" and flaw.about[0].is_private):
         fixes = [f"cortex revise {shorten_id(flaw.about[0].id)} --confirm", *fixes]
     elif flaw.kind == "update":
         later, earlier = flaw.about

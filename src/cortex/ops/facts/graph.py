@@ -69,6 +69,11 @@ class EntityList(Struct, frozen=True, kw_only=True):
     pending: int
     notes: Notes = []
 
+    @property
+    def exit_code(self) -> int:
+        """1 if some facts were left out."""
+        return 1 if self.notes else 0
+
 
 class ListEntities(Request[EntityList], frozen=True, kw_only=True):
     """List entities."""
@@ -124,6 +129,11 @@ class Neighbourhood(Struct, frozen=True, kw_only=True):
     more: bool
     pending: int
     notes: Notes = []
+
+    @property
+    def exit_code(self) -> int:
+        """1 if some facts were left out."""
+        return 1 if self.notes else 0
 
 
 class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
@@ -185,6 +195,11 @@ class EntityPath(Struct, frozen=True, kw_only=True):
     complete: bool
     pending: int
     notes: Notes = []
+
+    @property
+    def exit_code(self) -> int:
+        """1 if some facts were left out."""
+        return 1 if self.notes else 0
 
 
 class FindPath(Request[EntityPath], frozen=True, kw_only=True):

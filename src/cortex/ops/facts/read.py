@@ -233,6 +233,12 @@ class FactPage(Struct, frozen=True, kw_only=True):
     unchecked: Annotated[
         int, Meta(description="With `stale`: the number of facts whose code could not be checked.")
     ] = 0
+    notes: Annotated[list[str], Meta(description="With `stale`: says if the repository check was incomplete.")] = []
+
+    @property
+    def exit_code(self) -> int:
+        """1 if stale facts may be missing."""
+        return 1 if self.notes else 0
 
 
 class ListFacts(Request[FactPage], frozen=True, kw_only=True):

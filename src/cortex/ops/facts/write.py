@@ -293,6 +293,8 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
         at, restated = [] if "anchors" in request.clear else request.at, request.content is not None
         after = await anchoring.anchor_revised(ctx, before, after, at, restated=restated, confirm=request.confirm)
         is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
+        if request.confirm and ctx.settings.is_private_file and before.revision == 1:
+            is_same = False  # A private fact takes no votes, so only a revision records that it is still true.
         if is_same and not replaced:
             slot = await ctx.database.read(
                 partial(slots.find_current_id, project=before.project, key=before.key, now=ctx.now())
