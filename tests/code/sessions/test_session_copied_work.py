@@ -309,3 +309,29 @@ def test_work_dropped_under_an_earlier_version_is_not_committed(shop: Repository
         merge(shop, commit=True)
 
     assert "hidden" not in shop.git("log", "-p")
+
+
+@pytest.mark.parametrize("path", ["new.txt", "kept.txt"])
+def test_dropped_work_that_moved_to_another_file_is_not_committed(shop: Repository, path: str) -> None:
+    commit(name_user(shop), "Start", {"kept.txt": "kept\n"})
+    task = start(shop.write({"notes.txt": NOTES + DRAFT}))
+    task.git("stash")
+    assert merge(shop, commit=True, strategy="ours", keep_open=True).merged
+    commit(task, "Extract", {path: f"kept\n{DRAFT}"})
+
+    with pytest.raises(Conflict, match="earlier uncommitted work"):
+        merge(shop, commit=True)
+
+
+@pytest.mark.parametrize("part", ["if a <= b:\n    check()\n", "if a < b:\n", "if a < b:\n    # check()\n"])
+def test_dropped_work_without_new_words_is_not_committed(shop: Repository, part: str) -> None:
+    committed = f"if a < b:\n    check()\n{NOTES}"
+    commit(name_user(shop), "Start", {"notes.txt": committed})
+    task = start(shop.write({"notes.txt": part + NOTES + DRAFT}))
+    task.git("stash")
+    assert merge(shop, commit=True, strategy="ours", keep_open=True).merged
+    shop.write({"notes.txt": committed})
+    commit(task, "Part", {"notes.txt": part + NOTES})
+
+    with pytest.raises(Conflict, match="earlier uncommitted work"):
+        merge(shop, commit=True)

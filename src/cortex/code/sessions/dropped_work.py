@@ -8,6 +8,7 @@ import re
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
+from cortex.code.merge.diff import find_edits
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, make_tree, read_available
 from cortex.code.merge.worktree.renames import find_renames
@@ -91,6 +92,9 @@ def add_returned_work(
     doubtful = unstored.intersection(version.path for version in versions)
     completed = DraftTree(base)
     committed = workspace.trees.open_commit(target.head.commit)
+    # For each path that a file of the work has had in the session, its path in the base.
+    origins: dict[str, str] = {}
+    work_lines: set[tuple[bytes, ...]] = set()
     for work in dropped:
         in_base = _find_moves(work.before, base)
         in_session = _find_moves(work.after, tree)
@@ -99,17 +103,22 @@ def add_returned_work(
             places = {change.path, in_session.get(change.path, change.path)}
             holders = [version for version in versions if version.path in places]
             moved = PathChange(in_base.get(change.path, change.path), change.old, change.new)
+            places.update(moves[change.path] for moves in in_commits if change.path in moves)
+            origins |= dict.fromkeys(places, moved.path)
+            known = [_Version(side, moved.path) for side in (base, committed)]
+            work_lines |= _list_new_lines(
+                _Version(work.after, change.path), [_Version(work.before, change.path), *known]
+            )
             if any(has_edit(one, PathChange(path, change.old, change.new), work) for one, path in holders):
                 if not apply_edit(workspace, completed, moved, work):
                     doubtful.add(moved.path)
                 continue
-            places.update(moves[change.path] for moves in in_commits if change.path in moves)
             holders = [version for version in versions if version.path in places]
             if not places & tree.files.keys():
                 # A file that was renamed and mostly rewritten looks like a new one.
                 holders += [version for version in versions if version.path not in base.files]
-            known = [_Version(side, moved.path) for side in (base, committed)]
             doubtful.update(_find_remains(work, change.path, holders, places, known))
+    doubtful.update(_find_moved_lines(work_lines, versions, origins, [completed, committed]))
     if doubtful:
         fault = f"the session may have restored your earlier uncommitted work in {name_some(sorted(doubtful))}"
         if with_commits:
@@ -126,7 +135,7 @@ def _find_remains(
 ) -> Iterator[str]:
     """Yield the paths of the versions that may contain a part of the user's work on one file.
 
-    One of the work's lines is enough. Where the session edited the same place, one of its words is enough. `places`
+    One of the work's lines is enough. In the same place, so is one of its words, or an edit that adds no word. `places`
     are the file's paths in the session. Text that a `known` version has proves nothing.
     """
     before = _Version(work.before, path).read()
@@ -134,11 +143,48 @@ def _find_remains(
     known_text = b"\n".join([before, *(version.read() for version in known)])
     lines = _split_lines(after) - _split_lines(known_text)
     words = set(_WORD.findall(after)) - set(_WORD.findall(known_text))
+    edits = _list_line_edits(before, after)
+    for version in known:
+        edits -= _list_line_edits(before, version.read())
     for version in versions:
         text = version.read()
+        if version.path in places and edits & _list_line_edits(before, text):
+            yield version.path
+            continue
         shares_word = version.path in places and not words.isdisjoint(_WORD.findall(text))
         if lines & _split_lines(text) or (shares_word and try_merge_lines(Three(before, after, text)) is None):
             yield version.path
+
+
+def _find_moved_lines(
+    lines: set[tuple[bytes, ...]], versions: list[_Version], origins: dict[str, str], known: list[Tree]
+) -> Iterator[str]:
+    """Yield the paths of all versions that gained one of the work's lines. A line of one word may be a coincidence."""
+    telling = {line for line in lines if len(line) > 1}
+    for version in versions if telling else ():
+        origin = origins.get(version.path, version.path)
+        if telling & _list_new_lines(version, [_Version(tree, origin) for tree in known]):
+            yield version.path
+
+
+def _list_line_edits(before: bytes, after: bytes) -> set[tuple[int, bytes]]:
+    """Return the row in `before` and the new text of each edited line. A deleted line has no text."""
+    if not (before and after):
+        return set()
+    old_lines = [line.rstrip() for line in before.splitlines()]
+    new_lines = [line.rstrip() for line in after.splitlines()]
+    edits: set[tuple[int, bytes]] = set()
+    for old, new in find_edits(old_lines, new_lines):
+        if added := list(filter(_WORD.search, new_lines[new])):
+            # An adjacent edit moves one end of the range.
+            edits.update((row, line) for row in (old.start, old.stop) for line in added)
+        else:
+            edits.update((row, b"") for row in range(old.start, old.stop) if old_lines[row])
+    return edits
+
+
+def _list_new_lines(version: _Version, known: list[_Version]) -> set[tuple[bytes, ...]]:
+    return _split_lines(version.read()).difference(*(_split_lines(other.read()) for other in known))
 
 
 def _split_lines(text: bytes) -> set[tuple[bytes, ...]]:
