@@ -3,22 +3,25 @@
 import asyncio
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import apsw
 import httpx2
 import pytest
 
+import cortex
 from cortex.base import limits
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.permissions import EVERYTHING
 from cortex.ops.search.search import SearchFacts
+from cortex.server import node_file
 from cortex.server.rest import response_cache
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import build_routes
-from nodes import Node
+from nodes import Node, running
 from opened import Clock, Memory
 
 
@@ -129,7 +132,7 @@ def test_cached_responses_count_against_the_rate_limit(client: httpx2.Client) ->
 def test_query_size_counts_against_the_cache_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(response_cache, "REPLIES_BYTES_MAX", 10_000)
     route = next(route for route in build_routes(OPERATIONS) if route.path == "/v1/search" and route.method == "GET")
-    caller = ApiKeyAccess("guest", EVERYTHING, None)
+    caller = ApiKeyAccess("guest", replace(EVERYTHING, key="guest"), None)
     asked = SearchFacts(query="heron", mode="text")
 
     async def ask(memory: Memory) -> int:
@@ -147,3 +150,17 @@ def test_query_size_counts_against_the_cache_limit(tmp_path: Path, monkeypatch: 
         kept = asyncio.run(ask(memory))
 
     assert 0 < kept < 11
+
+
+def test_owner_finds_the_first_private_fact(tmp_path: Path) -> None:
+    with running(tmp_path) as node, httpx2.Client(base_url=node.url) as owner:
+        address = node_file.find_node(node.db)
+        assert address is not None
+        owner.headers["authorization"] = f"Bearer {address.secret}"
+        for _ in range(4):
+            assert [] == contents(owner, "quokka")
+
+        with cortex.open(node.db, home=node.db.parent, project="p", embedder_kind="none") as memory:
+            memory.store("a quokka in the garden", private=True)
+
+        assert ["a quokka in the garden"] == contents(owner, "quokka")

@@ -99,6 +99,8 @@ class ResponseCache:
         reply: EncodedResponse,
     ) -> None:
         """Cache a response whose result is in the query cache, unless the API key is rate-limited."""
+        if admitted.grant.key is None:
+            return  # The owner's responses also depend on the private database and on the repository.
         until, version = self._context.answers.get_expiry(answer), self._context.database.version()
         if until is None or version is None or admitted.per_minute is not None:
             return
