@@ -1,6 +1,7 @@
 """Each turn of a session contributes to the episode, and its lessons become private facts."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -236,3 +237,63 @@ def test_lesson_forgotten_on_the_server_leaves_its_private_episode(
     home.end_session(*turn("Rename the flag", "The flag is renamed.", "Edit"), session="next")
 
     assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+
+
+@pytest.mark.parametrize(
+    "lesson",
+    [
+        "The root cause was that `git add .` staged the lock file.",
+        "It turns out `save!` skips the audit callback.",
+        'The bug was that the "Really?" dialog never closed.',
+        "The cause was that caches (Redis, CDN etc.) kept the old price.",
+    ],
+)
+def test_lesson_does_not_end_at_quoted_punctuation(home: Home, lesson: str) -> None:
+    home.end_session(*turn("Why does the build hang?", f"I looked. {lesson} That is all."))
+
+    assert [lesson] == [one.content for one in home.private_facts()]
+
+
+def test_echo_of_a_rule_with_quoted_punctuation_stays_out_of_the_episode(home: Home) -> None:
+    rule = "quokka releases require `git add .` before tagging wombat builds"
+    home.end_session(*turn(f"From now on, {rule}.", f"Noted that {rule}. The flag is renamed.", "Edit"))
+
+    (episode,) = home.episodes()
+    assert episode.content.endswith("“The flag is renamed.”")
+
+
+def test_lessons_that_differ_in_case_are_both_kept(home: Home) -> None:
+    lessons = [f"Next time, delete the branch with git branch {flag}." for flag in ("-d", "-D")]
+    lines = [*turn("Why is it gone?", lessons[0]), *turn("Why is it left?", lessons[1])]
+    home.end_session(*lines)
+    home.end_session(*lines)
+    stored = {one.content: one.id for one in home.private_facts()}
+    assert sorted(lessons) == sorted(stored)
+
+    for count, lesson in enumerate(lessons, 1):
+        with home.open() as memory:
+            memory.forget(stored[lesson])
+        home.end_session(*lines)
+
+        assert lessons[count:] == [one.content for one in home.private_facts()]
+        assert lessons[count:] == [one for one in lessons if one in home.episodes()[0].content]
+
+
+@pytest.mark.parametrize(
+    "answer",
+    ["The root cause was the quokka account, e.g. its quota.", 'The root cause was the name "quokka." It is too long.'],
+)
+def test_lesson_forgotten_under_an_earlier_release_stays_forgotten(
+    home: Home, monkeypatch: pytest.MonkeyPatch, answer: str
+) -> None:
+    lines = turn("Why does the build hang?", answer, "Edit")
+    with monkeypatch.context() as earlier:
+        earlier.setattr("cortex.importers.transcripts.outcomes.split_sentences", re.compile(r"(?<=[.!?]) |\n").split)
+        home.end_session(*lines)
+    (lesson,) = home.private_facts()
+    with home.open() as memory:
+        memory.forget(lesson.id)
+
+    home.end_session(*lines, *turn("Rename the flag", "The flag is renamed.", "Edit"))
+
+    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"quokka" in path.read_bytes()]

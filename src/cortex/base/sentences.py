@@ -1,5 +1,6 @@
 """Splitting of prose into sentences."""
 
+import re
 from itertools import pairwise
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
@@ -16,11 +17,19 @@ CUT_POINT = r"[.!?…][\"'”’»)\]]{0,3}\s|[。！？]"
 
 def find_sentence_spans(text: str) -> list[tuple[int, int]]:
     """Return the range of each sentence, including the white space before it. A line break also ends a sentence."""
-    ends = {0, len(text), *(match.end() for match in SENTENCE_END().finditer(text))}
+    ends = {0, len(text), *(match.end() for match in SENTENCE_END().finditer(text) if not _is_inside_sentence(match))}
     position = 0
     while position := text.find("\n", position) + 1:
         ends.add(position)
     return list(pairwise(sorted(ends)))
+
+
+def _is_inside_sentence(mark: re.Match[str]) -> bool:
+    """Check whether a mark belongs to code such as `save!`, or to a quotation or pause that the sentence continues."""
+    if "`" in mark[0]:
+        return True
+    is_doubtful = len(mark[0]) > 1 or mark[0] == "…"
+    return is_doubtful and mark.string[mark.end() : mark.end() + 2].islower()
 
 
 def split_sentences(text: str) -> list[str]:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
-from cortex.memory.statements.identity import are_identical
+from cortex.memory.statements.identity import are_identical, identify_statement
 from cortex.memory.time_view import compute_effective_now
 
 LESSON_TAG = "unconfirmed"
@@ -121,7 +121,12 @@ def is_used(tx: Tx, fact_id: str) -> bool:
 
 
 def choose_lesson_id(tx: Tx, project: str, text: str) -> str:
-    return _choose_id(tx, "lesson", project, text)
+    """Return a lesson's id. The usual id ignores case, so a lesson about `-D` gets another if one about `-d` has it."""
+    usual_id = _choose_id(tx, "lesson", project, text)
+    variant_id = ids.uuid8(f"{usual_id}\n{identify_statement(text)}")
+    first = query_value(tx, "SELECT content FROM revision WHERE fact_id = ? AND number = 1", (usual_id,))
+    is_taken = first is not None and not are_identical(str(first), text)
+    return variant_id if is_taken or is_used(tx, variant_id) else usual_id
 
 
 def choose_candidate_id(tx: Tx, project: str, text: str) -> str:

@@ -1,5 +1,7 @@
 """Pattern-based detection of an agent session's test results and of lessons stated in the agent's replies."""
 
+from collections.abc import Iterable
+
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sentences import split_sentences
 
@@ -19,6 +21,7 @@ _PASSED = compile_lazily(
     r"(?m)\b[1-9]\d*%? (?:tests )?pass(?:ed|ing)\b|\b0 failures\b|^(?:ok|OK|PASS)\b|^Passed!|BUILD SUCCESS"
 )
 _COLOUR = compile_lazily(r"\x1b\[[\d;]*m")
+_FORMER_LESSON_END = compile_lazily(r"(?<=[.!?]) |\n")
 _LESSON = compile_lazily(
     r"(?i)^(?:lessons?(?: learned)?|gotcha|caveat|takeaway|(?:root )?cause): *[\w`'\"]"
     r"|\b(?:next time|turn(?:s|ed) out|the (?:root )?(?:cause|problem|bug|issue) was|root cause (?:is|was))\b"
@@ -53,5 +56,14 @@ def extract_prose(answer: str) -> str:
 
 def find_lessons(answer: str) -> list[str]:
     """Return the English sentences that state a cause or a lesson for next time."""
-    sentences = (part.replace("**", "").strip(" -*#") for part in split_sentences(answer))
+    return _select_lessons(split_sentences(answer))
+
+
+def find_former_lessons(answer: str) -> list[str]:
+    """Return the lessons as earlier releases cut them. A forgotten lesson is recognized only by its exact text."""
+    return _select_lessons(_FORMER_LESSON_END().split(answer))
+
+
+def _select_lessons(parts: Iterable[str]) -> list[str]:
+    sentences = (part.replace("**", "").strip(" -*#") for part in parts)
     return [sentence for sentence in sentences if _LESSON().search(sentence) and not _NO_LESSON().search(sentence)]

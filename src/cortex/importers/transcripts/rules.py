@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.base.sentences import find_sentence_spans, split_sentences
+from cortex.base.sentences import find_sentence_spans
 from cortex.importers.transcripts.cues import TYPED_PROMPT_CHARS, may_hint_at_rule, may_state_rule
 from cortex.importers.transcripts.private_text import list_words
 
@@ -216,7 +216,8 @@ class StatedRules:
     def remove_echoes(self, answer: str) -> str:
         if not (self._rules or self._saved_words):
             return answer
-        return "\n".join(one for one in split_sentences(answer) if not self._is_echo(one))
+        sentences = (answer[start:end] for start, end in find_sentence_spans(answer))
+        return "".join("\n" if self._is_echo(one.strip()) else one for one in sentences).strip()
 
     def _is_echo(self, sentence: str) -> bool:
         words = list_words(sentence)

@@ -31,18 +31,9 @@ async def save_lessons(config: Settings, session: QueuedSession, lessons: list[L
     """Store the new lessons, up to the session's limit. Return the lessons that were erased with `forget`."""
     with sessions.open_session_state(config.home, session.session) as state:
         limit = session_summary.SESSION_LESSONS_MAX - state.lessons
-    facts = [
-        NewFact(
-            content=lesson.text,
-            tags=[captured.LESSON_TAG],
-            source=session.host,
-            meta={captured.SESSION_KEY: kept_sessions.make_session_key(session.session)},
-            confidence="inferred",
-            valid_from=Instant(lesson.at or session.at or times.now()),
-        )
-        for lesson in lessons
-    ]
     async with _open(config) as ctx:
+        lessons = await ctx.database.read(partial(_keep_stored_wordings, project=ctx.caller.project, lessons=lessons))
+        facts = [_build_lesson_fact(session, lesson) for lesson in lessons]
         unused = await ctx.database.read(partial(_list_unused_ids, project=ctx.caller.project, lessons=lessons))
         stored = await capturing.store_lessons(ctx, facts, limit)
         new = await ctx.database.read(lambda tx: [one for one in unused if captured.is_used(tx, one)])
@@ -53,6 +44,26 @@ async def save_lessons(config: Settings, session: QueuedSession, lessons: list[L
     with sessions.open_session_state(config.home, session.session) as state:
         state.lessons += stored
     return forgotten
+
+
+def _build_lesson_fact(session: QueuedSession, lesson: Lesson) -> NewFact:
+    return NewFact(
+        content=lesson.text,
+        tags=[captured.LESSON_TAG],
+        source=session.host,
+        meta={captured.SESSION_KEY: kept_sessions.make_session_key(session.session)},
+        confidence="inferred",
+        valid_from=Instant(lesson.at or session.at or times.now()),
+    )
+
+
+def _keep_stored_wordings(tx: Tx, project: str, lessons: list[Lesson]) -> list[Lesson]:
+    """Give each lesson the text under which an earlier release stored it, so that a removed one does not return."""
+    kept = []
+    for lesson in lessons:
+        was_stored = captured.is_used(tx, captured.choose_lesson_id(tx, project, lesson.former_text))
+        kept.append(Lesson(lesson.former_text, lesson.at, lesson.former_text) if was_stored else lesson)
+    return kept
 
 
 def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:

@@ -13,7 +13,7 @@ from cortex.base import token_count
 from cortex.base.sensitive import credentials, personal
 from cortex.base.sensitive.match import redact
 from cortex.base.sentences import split_sentences
-from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
+from cortex.importers.transcripts.outcomes import extract_prose, find_former_lessons, find_lessons
 from cortex.importers.transcripts.private_text import PrivateWords, strip_wrappers
 from cortex.importers.transcripts.rules import StatedRules
 from cortex.integrations.hooks.transcripts import SessionLog, SessionTurn
@@ -65,10 +65,14 @@ class SessionSummary(Struct, frozen=True):
 
 
 class Lesson(Struct, frozen=True):
-    """A sentence that states a cause or advice for next time, and the time of its turn."""
+    """A sentence that states a cause or advice for next time, and the time of its turn.
+
+    `former_text` is the longer or shorter text under which an earlier release may have stored it.
+    """
 
     text: str
     at: str | None
+    former_text: str
 
 
 class _Outcome(Struct, frozen=True):
@@ -158,10 +162,14 @@ def collect_lessons(log: SessionLog) -> list[Lesson]:
     screen = _Screen(log)
     lessons: dict[str, Lesson] = {}
     for turn in turns:
-        sentences = (one for text in turn.explanations for one in find_lessons(screen.read_answer(text)))
+        prose = "\n".join(map(screen.read_answer, turn.explanations))
+        former = find_former_lessons(prose)
         # Prefer a turn's last lessons, because the model knew the most when it wrote them.
-        for text in [_shorten(one, LESSON_CHARS) for one in dict.fromkeys(sentences)][-TURN_LESSONS_MAX:]:
-            lessons.setdefault(text, Lesson(text, turn.at))
+        for sentence in list(dict.fromkeys(find_lessons(prose)))[-TURN_LESSONS_MAX:]:
+            text = _shorten(sentence, LESSON_CHARS)
+            overlapping = (one for one in former if one in sentence or sentence in one)
+            former_text = text if sentence in former else _shorten(next(overlapping, sentence), LESSON_CHARS)
+            lessons.setdefault(text, Lesson(text, turn.at, former_text))
         if len(lessons) >= SESSION_LESSONS_MAX:
             break
     return list(lessons.values())[:SESSION_LESSONS_MAX]

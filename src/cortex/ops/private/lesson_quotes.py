@@ -10,7 +10,7 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.db.connect import query_value
 from cortex.errors import CortexError, Invalid, NotFound
-from cortex.importers.transcripts.outcomes import find_lessons
+from cortex.importers.transcripts.outcomes import find_former_lessons, find_lessons
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import captured, kept_sessions
 from cortex.memory.captured import CapturedLesson, SharedLesson
@@ -123,7 +123,7 @@ async def _find_first_wording(
         for episode in await _list_episodes(run, project, link.session_key):
             texts = (one.content for one in await _read_revisions(run, episode.id) or ())
             unquoted = (text.replace("“", "\n").replace("”", "\n") for text in texts)
-            for sentence in (sentence for text in unquoted for sentence in find_lessons(text)):
+            for sentence in (one for text in unquoted for one in (*find_lessons(text), *find_former_lessons(text))):
                 if await is_original(sentence):
                     return sentence
     return shared_text
