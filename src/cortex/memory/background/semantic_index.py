@@ -109,11 +109,6 @@ class SemanticIndex:
         self._shared, self.linker.shared, shared.private = shared, shared.linker, self
         self.links_before_reads = shared.links_before_reads
 
-    @property
-    def shared_database(self) -> Database | None:
-        """The shared database, if this is the private database's index and both are open in this process."""
-        return self._shared.linker.database if self._shared else None
-
     def resume(self) -> None:
         """Start linking facts that a short-lived process left unlinked, so a new session's hooks find the links."""
         if self._background and any(self._database.try_read_now(link_progress.count_waiting) or ()):
