@@ -106,6 +106,8 @@ class TermReader:
             if len(part) > 1 and part not in self._grammar and (key := _make_key(part, english=self._english)):
                 phrase = f'"{part}"' if self._english or len(key) < _PREFIX_CHARS_MIN else f'"{key}" *'
                 yield MatchTerm(key, phrase, everyday=key in self._everyday or (part.isdigit() and len(part) < 3))
+        if word.isascii():
+            return
         for pair in filter(
             unspaced.is_significant, chain.from_iterable(map(unspaced.list_pairs, unspaced.find_runs(word)))
         ):

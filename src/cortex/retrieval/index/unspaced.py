@@ -66,7 +66,10 @@ def find_runs(text: str) -> list[str]:
 
 
 def drop_thai_grammar(text: str) -> str:
-    return text if text.isascii() else _THAI_GRAMMAR().sub(" ", text)
+    # A dash or an arrow must not make a hook compile the pattern.
+    if text.isascii() or not any("\u0e00" <= char <= "\u0e7f" for char in set(text)):
+        return text
+    return _THAI_GRAMMAR().sub(" ", text)
 
 
 def list_spaced_parts(words: Iterable[str]) -> list[str]:
