@@ -185,7 +185,7 @@ def store_item(desk: Desk, kind: str, folder: Path) -> tuple[str, str]:
     if kind == "changed":
         desk.act_as("critic").ask("PATCH", f"/v1/facts/{fact}", content="Refunds take a day")
     if kind == "duplicates":
-        desk.store(f"refunds take a week {MARKUP}.")
+        desk.store(f"refunds take a week {MARKUP}")
         wait_for(lambda: 1 == len(list_waiting(desk)))
     return fact, text
 
