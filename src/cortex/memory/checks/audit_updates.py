@@ -11,7 +11,7 @@ from typing import NamedTuple
 from cortex.base import times
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding
 from cortex.memory.updates import guessing, weights
-from cortex.memory.updates.reading import BRIEFING_SCORE_MIN
+from cortex.memory.updates.reading import BRIEFING_SCORE_MIN, TOGETHER_SECONDS
 from cortex.memory.updates.wording import Wording, measure_overlap
 from cortex.settings.project_detection import USER
 
@@ -47,7 +47,7 @@ def report_updates(statements: Sequence[AuditedText], findings: Sequence[AuditFi
 def _were_written_together(later: AuditedText, earlier: AuditedText) -> bool:
     """Check whether two facts have nearly the same date and the later one reports no change. That is often a list."""
     interval = times.parse(later.since) - times.parse(earlier.since)
-    return interval.total_seconds() < guessing.TOGETHER_SECONDS and not Wording(later.text).mentions_change
+    return interval.total_seconds() < TOGETHER_SECONDS and not Wording(later.text).mentions_change
 
 
 def _number_groups(findings: Sequence[AuditFinding], kind: str) -> dict[str, int]:
