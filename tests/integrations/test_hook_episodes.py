@@ -143,9 +143,10 @@ def test_a_session_in_a_shared_memory_has_no_prompts(home: Home) -> None:
     with closing(apsw.Connection(str(home.own / "cortex.db"))) as hub:
         hub.execute("INSERT INTO sync_origin (origin, key_name) VALUES ('a log', 'laptop')")
 
-    home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=wrote(home, "Count", "And tabs"))
+    transcript = wrote(home, "Count", "And tabs")
+    home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=transcript, last_assistant_message="Done.")
 
-    assert [(2, False)] == [(one.revision, "asked" in (one.meta or {})) for one in home.episodes()]
+    assert [(2, False)] == [(one.revision, "And tabs" in str(one.meta)) for one in home.episodes()]
 
 
 def test_commit_that_was_only_read_is_not_recorded(home: Home) -> None:
@@ -352,7 +353,7 @@ def test_episode_length_is_bounded(home: Home) -> None:
     ],
 )
 def test_unknown_transcript_lines_are_skipped(home: Home, line: dict[str, Any]) -> None:
-    kept = summary(home, asked("Count blank lines"), line, said("assistant", "They count now."))
+    kept = summary(home, asked("Count blank lines"), line, said("assistant", "They count now."), asked("Go on"))
 
     assert "Session in Claude Code\nFiles written: a.py\nOutcome: “They count now.”" == kept
 
