@@ -9,7 +9,7 @@ from statement_scores import PAIRS, audit_pairs, fold_pairs, score
 from tests.conftest import Opening
 
 from cortex.memory.statements.identity import are_identical
-from cortex.memory.statements.judge import Statement, judge_statements
+from cortex.memory.statements.judge import JudgedText, judge_statements
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.recall import Recall
@@ -56,8 +56,8 @@ def test_no_labelled_pair_that_differs_is_folded() -> None:
     ],
 )
 def test_grades(one: str, other: str, grade: str | None) -> None:
-    assert grade == judge_statements(Statement(one), Statement(other))
-    assert grade == judge_statements(Statement(other), Statement(one))
+    assert grade == judge_statements(JudgedText(one), JudgedText(other))
+    assert grade == judge_statements(JudgedText(other), JudgedText(one))
 
 
 def test_symbols_small_words_and_names_keep_statements_apart() -> None:

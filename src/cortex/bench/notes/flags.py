@@ -6,7 +6,7 @@ from contextlib import closing
 from pathlib import Path
 
 from cortex.bench.figures import Figure
-from cortex.bench.notes.history import Note
+from cortex.bench.notes.history import NoteBullet
 from cortex.bench.notes.suite import load_history, make_share
 from cortex.bench.task import Task
 from cortex.code.trees.git import Git
@@ -26,7 +26,7 @@ def probe(task: Task) -> list[Figure]:
     ]
 
 
-def flag_notes(clone: Path, notes: Sequence[Note]) -> Iterator[tuple[Note, list[str]]]:
+def flag_notes(clone: Path, notes: Sequence[NoteBullet]) -> Iterator[tuple[NoteBullet, list[str]]]:
     """Check each note at the last commit that contains it. Yield the flagged ones with their gone names."""
     by_revision = defaultdict(list)
     for note in sorted(notes, key=lambda note: -note.last_step):
@@ -48,7 +48,7 @@ def _open_git(clone: Path) -> Git:
     raise Invalid(f"{clone} is not a git repository", "pass a clone with --data")
 
 
-def _list_gone(table: removals.Removals, note: Note, seconds: float) -> list[str]:
+def _list_gone(table: removals.Removals, note: NoteBullet, seconds: float) -> list[str]:
     names = []
     for mention, matches in checking.find_removed(table, note.text, note.path):
         if any(match.existed_during(seconds, seconds) for match in matches):

@@ -28,7 +28,7 @@ _Words = tuple[str, ...]
 _Lines = list[tuple[_Words, str | None]]
 
 
-class Note(Struct, kw_only=True):
+class NoteBullet(Struct, kw_only=True):
     """A bullet, added by `commit`. `removed_by` is None if it is current.
 
     `time` is the commit's Unix time, plus a second for each new bullet up to this one. `first_step` and `last_step`
@@ -47,7 +47,7 @@ class Note(Struct, kw_only=True):
 class NoteHistory(Struct, frozen=True):
     """The notes in date order. `updates` maps the index of each replaced note to the index of its replacement."""
 
-    notes: list[Note]
+    notes: list[NoteBullet]
     updates: dict[int, int]
 
     def list_current(self) -> list[int]:
@@ -65,7 +65,7 @@ class NoteHistory(Struct, frozen=True):
 def read_history(clone: Path) -> NoteHistory:
     """Read the notes along the first parents of HEAD. Raises Invalid unless `clone` is a full clone with notes."""
     _check_clone(clone)
-    notes: dict[_Words, Note] = {}
+    notes: dict[_Words, NoteBullet] = {}
     replaced: dict[_Words, _Words] = {}
     previous: dict[str, _Lines] = {}
     clock = 0
@@ -78,7 +78,7 @@ def read_history(clone: Path) -> NoteHistory:
         for words in added:
             clock += 1
             text, path = present[words]
-            notes[words] = Note(text=text, path=path, time=clock, commit=commit, first_step=step, last_step=step)
+            notes[words] = NoteBullet(text=text, path=path, time=clock, commit=commit, first_step=step, last_step=step)
         if len(notes) > NOTES_MAX:
             raise Invalid(f"{clone} has more than {NOTES_MAX:,} notes", "check out an earlier commit")
         removed = _collect_bullets(previous).keys() - present.keys()

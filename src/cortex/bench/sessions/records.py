@@ -9,7 +9,7 @@ REPOSITORY = "project"
 TRANSCRIPTS = "transcripts"
 
 
-class ShownLine(Struct, frozen=True):
+class ReplayedLine(Struct, frozen=True):
     """A fact that the prompt hook added. `is_own` if it came from the same conversation before any compaction."""
 
     text: str
@@ -22,7 +22,7 @@ class ReplayedPrompt(Struct, frozen=True, kw_only=True):
     session: str
     previous_answer: str
     prompt: str
-    lines: list[ShownLine]
+    lines: list[ReplayedLine]
     tokens: int
     hook_ms: float
 

@@ -18,7 +18,7 @@ from cortex.base.system.python_command import build_python_command
 from cortex.bench.figures import Figure
 from cortex.bench.month import client, processes
 from cortex.bench.sessions import records, resident_launcher
-from cortex.bench.sessions.records import ReplayedPrompt, ReplayRecord, ShownLine
+from cortex.bench.sessions.records import ReplayedLine, ReplayedPrompt, ReplayRecord
 from cortex.bench.sessions.timeline import HookCall, Timeline
 from cortex.bench.task import Task
 from cortex.db.connect import connect_reader
@@ -153,7 +153,9 @@ class _Replayer:
             session=session.name,
             previous_answer=self._answers.get(call.session, ""),
             prompt=call.fields["prompt"],
-            lines=[ShownLine(line[0], self._origins.get(line[1]) in in_context) for line in _FACT_LINE.finditer(shown)],
+            lines=[
+                ReplayedLine(line[0], self._origins.get(line[1]) in in_context) for line in _FACT_LINE.finditer(shown)
+            ],
             tokens=token_count.count(shown),
             hook_ms=hook_ms,
         )

@@ -30,7 +30,7 @@ _SUBPROTOCOL = "mcp"
 _GOING, _REFUSED, _TOO_LONG = 1001, 1008, 1009
 
 
-class Conversation:
+class McpConversation:
     """A channel, and the incoming message that started it."""
 
     def __init__(self, incoming: IncomingMessage, send: Callable[[jsonrpc.Outgoing], Awaitable[None]]) -> None:
@@ -79,7 +79,7 @@ class WebSocketTransport:
             if not closing.done():
                 closing.set_result(code)
 
-        conversation = Conversation(incoming, deliver)
+        conversation = McpConversation(incoming, deliver)
         connection = self._connections.begin(incoming, end)
         await receive()  # consume the connect event, but only after `begin` has accepted the connection
         serving = asyncio.ensure_future(conversation.run(self._server))
@@ -99,7 +99,7 @@ class WebSocketTransport:
             serving.cancel()
             await asyncio.wait({reading, serving})
 
-    async def _read(self, conversation: Conversation, receive: Receive, send: Send) -> int | None:
+    async def _read(self, conversation: McpConversation, receive: Receive, send: Send) -> int | None:
         """Read messages. Return None if the client disconnects, or a close code if the server must close the socket."""
         admit = partial(self._authenticator.reauthenticate, conversation.incoming)
         while (event := await receive())["type"] == "websocket.receive":
@@ -132,7 +132,7 @@ class SseTransport:
         self._authenticator = authenticator
         self._server = server
         self._connections = connections
-        self._open: dict[str, Conversation] = {}
+        self._open: dict[str, McpConversation] = {}
 
     async def stream(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one event stream. Running calls continue if it is cut."""
@@ -147,7 +147,7 @@ class SseTransport:
             outbox.put(None)
             finishing.cancel()
 
-        conversation = Conversation(incoming, deliver)
+        conversation = McpConversation(incoming, deliver)
         connection = self._connections.begin(incoming, end)
         self._open[name] = conversation
         serving = asyncio.ensure_future(conversation.run(self._server))

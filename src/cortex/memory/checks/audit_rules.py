@@ -15,7 +15,7 @@ from cortex.base import limits, times
 from cortex.base.sensitive import credentials, match
 from cortex.memory import application_data
 from cortex.memory.checks import junk
-from cortex.memory.statements.judge import Statement, compute_digest
+from cortex.memory.statements.judge import JudgedText, compute_digest
 from cortex.memory.statements.related_pairs import StoredVector, find_related
 from cortex.memory.updates import status
 
@@ -196,7 +196,7 @@ def _report_similar(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]
 
 def _judge_pairs(texts: Sequence[AuditedText]) -> dict[str, list[tuple[int, int]]]:
     """Return the index pairs of the texts that repeat or contradict each other, by reason."""
-    statements = [Statement(each.text, each.digest) for each in texts]
+    statements = [JudgedText(each.text, each.digest) for each in texts]
     pairs = defaultdict(list)
     for first, second, grade in find_related(statements, [each.vector for each in texts]):
         both = texts[first], texts[second]

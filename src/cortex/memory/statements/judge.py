@@ -31,7 +31,7 @@ _OWN_TERMS_MAX = 5
 _LITERAL = re.compile(r"`[^`]+`|(?<![^\s(])[-+]{1,2}\w[\w-]*|[<>=!]=|(?<= )[<>](?= )")
 
 
-class Statement:
+class JudgedText:
     """A text, prepared for comparison with many others. For an excerpt, pass the `digest` of the complete text."""
 
     __slots__ = ("digest", "is_negated", "parsed", "text", "words")
@@ -53,7 +53,7 @@ def compute_digest(text: str) -> str:
     return hashlib.blake2b(identify_statement(text).encode(errors="surrogatepass"), digest_size=16).hexdigest()
 
 
-def judge_statements(one: Statement, other: Statement, cosine: float | None = None) -> Grade | None:
+def judge_statements(one: JudgedText, other: JudgedText, cosine: float | None = None) -> Grade | None:
     """Grade two statements, or return None if they are unrelated. `cosine` is that of their vectors, if known."""
     if one.digest == other.digest:
         return "identical"
@@ -70,7 +70,7 @@ def judge_statements(one: Statement, other: Statement, cosine: float | None = No
     return grade
 
 
-def _compare_near_duplicates(one: Statement, other: Statement) -> Grade | None:
+def _compare_near_duplicates(one: JudgedText, other: JudgedText) -> Grade | None:
     """Grade texts of any length that share nearly all their words."""
     if one.is_negated != other.is_negated:
         # "writes no XML" does not deny "writes CSV".

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cortex.base import limits
 from cortex.memory.search import near_duplicates
-from cortex.memory.statements.judge import RELATED_COSINE, Grade, Statement, judge_statements
+from cortex.memory.statements.judge import RELATED_COSINE, Grade, JudgedText, judge_statements
 from cortex.memory.statements.parsing import ParsedStatement
 
 # Index each statement under every pair of its rarest terms. Compare it with the last few entries for each pair.
@@ -25,7 +25,7 @@ class StoredVector(NamedTuple):
 
 
 def find_related(
-    statements: Sequence[Statement], vectors: Sequence[StoredVector | None]
+    statements: Sequence[JudgedText], vectors: Sequence[StoredVector | None]
 ) -> Iterator[tuple[int, int, Grade]]:
     """Yield (lower index, higher index, grade) for related statements. `vectors` has one entry per statement."""
     parsed = {place: each.parsed for place, each in enumerate(statements) if each.parsed}
@@ -40,7 +40,7 @@ def find_related(
             yield one, other, grade
 
 
-def _pair_near_duplicates(statements: Sequence[Statement]) -> Iterator[tuple[int, int]]:
+def _pair_near_duplicates(statements: Sequence[JudgedText]) -> Iterator[tuple[int, int]]:
     marked: dict[int, list[int]] = defaultdict(list)
     first_by_digest: dict[str, int] = {}
     for place, each in enumerate(statements):

@@ -21,7 +21,7 @@ from cortex.memory.activity.client_names import identify_client
 from cortex.memory.model import CONFIRMS_NOTE, Fact, NearbyFact, StoredFact, is_resolved_false
 from cortex.memory.recall import ranks
 from cortex.memory.statements.identity import are_identical
-from cortex.memory.statements.judge import Grade, Statement, judge_statements
+from cortex.memory.statements.judge import Grade, JudgedText, judge_statements
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates.reading import WORDINGS_MAX, get_date_key, list_wording_ids
 from cortex.ops.agents import persons
@@ -142,10 +142,10 @@ async def _grade_facts(ctx: Context, stored: StoredFact, fact_ids: Collection[st
     """Group the comparable facts among `fact_ids` by the judge's grade."""
     graded: dict[Grade | None, list[Fact]] = defaultdict(list)
     if fact_ids:
-        new = Statement(stored.content)
+        new = JudgedText(stored.content)
         for fact in await ctx.database.read(lambda tx: _read_comparable(tx, stored, fact_ids, ctx.now())):
             # Assume equal vectors. That finds more paraphrases, which can only prevent a vote.
-            graded[judge_statements(new, Statement(fact.content), cosine=1.0)].append(fact)
+            graded[judge_statements(new, JudgedText(fact.content), cosine=1.0)].append(fact)
     return graded
 
 

@@ -36,7 +36,7 @@ class Bar:
 
 
 @dataclass(frozen=True)
-class Timeline:
+class FactTimeline:
     """A fact's valid time (`true`) and recorded time (`believed`) on a shared scale."""
 
     scale: TimeScale
@@ -128,7 +128,7 @@ def _make_download(proved: Struct, name: str) -> Response:
     return Response(msgspec.json.format(msgspec.json.encode(proved)), media_type="application/json", headers=headers)
 
 
-def _build_timeline(fact: FactView, now: str) -> Timeline:
+def _build_timeline(fact: FactView, now: str) -> FactTimeline:
     spans = [(span.since, span.until) for span in fact.slot] or [(fact.valid_from, fact.valid_until)]
     moments = [*(at for span in spans for at in span), *(version.recorded_at for version in fact.revisions)]
     # A date such as the year 9999 means "forever". Its bar runs to the edge, but must not stretch the scale.
@@ -164,7 +164,7 @@ def _build_timeline(fact: FactView, now: str) -> Timeline:
         )
         for version in fact.revisions
     ]
-    return Timeline(scale, true, believed, scale.place(now))
+    return FactTimeline(scale, true, believed, scale.place(now))
 
 
 def _describe_period(since: str, until: str | None) -> str:
