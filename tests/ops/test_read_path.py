@@ -23,7 +23,7 @@ from cortex.retrieval.index.vector_store import PASSAGE
 from embedders import embed, meant
 from nodes import Node, running
 
-WORDS = [f"{start}{end}" for start in ("bal", "cor", "dum", "fen", "gik", "hol") for end in "akoputxz"]
+WORDS = [f"{start}{end}" for start in ("bal", "cor", "dus", "fen", "gik", "hol") for end in "akoputxz"]
 QUESTION = "Which database do we use for billing?"
 ANSWER = "Billing runs on PostgreSQL 16"
 
