@@ -17,10 +17,10 @@ from cortex import settings
 from cortex.app import open_app
 from cortex.client.client import Client
 from cortex.dispatch.idempotency import IdempotentRequests
-from cortex.errors import Invalid
+from cortex.errors import Conflict, Invalid
 from cortex.memory.checks import audit_rules
 from cortex.ops.facts import audit_samples, graph
-from cortex.ops.facts.write import StoreFact, store
+from cortex.ops.facts.write import ForgetFact, StoreFact, store
 from nodes import Node, running
 
 TEXTS = [
@@ -167,10 +167,19 @@ def test_stored_fact_resembles_facts_of_both_databases(open_memory: Opener, sent
         private = memory.store("The standup is held in the quokka room", private=True, compare=True)
         last = memory.store("The standup is held in the garden", compare=True)
         memory.audit()
-    assert [first.id] == [fact.id for fact in private.nearest]
+    assert ([] if sent else [first.id]) == [fact.id for fact in private.nearest]
     assert {first.id, private.id} == {fact.id for fact in last.nearest}
     assert "quokka" not in str(sent)
     assert private.id not in str(sent)
+
+
+@only_as_client
+def test_private_store_sends_no_request(open_memory: Opener, sent: list[Any]) -> None:
+    with open_memory() as memory:
+        first = memory.store("The standup is held in the kitchen", private=True)
+        second = memory.store("The standup is held in the garden", private=True, compare=True)
+    assert [] == sent
+    assert [first.id] == [fact.id for fact in second.nearest]
 
 
 def test_api_key_gets_no_private_fact_of_the_servers_owner(node: Node) -> None:
@@ -187,12 +196,22 @@ def test_api_key_gets_no_private_fact_of_the_servers_owner(node: Node) -> None:
     assert "quokka" not in "".join(response.raise_for_status().text for response in responses)
 
 
-def test_saved_responses_hold_no_private_fact(tmp_path: Path) -> None:
+@pytest.mark.parametrize("forgotten", ["quokka room", "garden"])
+def test_owner_can_retry_until_either_database_forgets(tmp_path: Path, forgotten: str) -> None:
     config = settings.load(flags={"home": tmp_path, "project": "shop", "embedder_kind": "none"})
     with closing(open_app(config, face="rest")) as app:
-        for place in ("quokka room", "garden"):
+
+        def send(place: str) -> Any:
             request = StoreFact(content=f"The standup is held in the {place}", private="quokka" in place, compare=True)
-            stored = asyncio.run(IdempotentRequests().call(app.context, store, request, "/v1/facts", place))
-    assert "quokka" in str(stored)
-    with closing(apsw.Connection(str(config.db))) as shared:
-        assert "quokka" not in str(shared.execute("SELECT answer FROM repeat").fetchall())
+            return asyncio.run(IdempotentRequests().call(app.context, store, request, "/v1/facts", place))
+
+        stored = {place: send(place) for place in ("quokka room", "garden", "quokka hall")}
+        assert "quokka" in str(stored["garden"])
+        assert stored == {place: send(place) for place in stored}
+        for path, foreign in ((config.db, "quokka"), (config.private_db, "garden")):
+            with closing(apsw.Connection(str(path))) as database:
+                assert foreign not in str(database.execute("SELECT answer FROM repeat").fetchall())
+
+        asyncio.run(app.call(ForgetFact(id=stored[forgotten].id)))
+        with pytest.raises(Conflict):
+            send("quokka hall")

@@ -43,6 +43,8 @@ R = TypeVar("R")
 # The placeholder for a response that must not be saved or might quote a forgotten fact. NULL means that the response is
 # still pending.
 _NOT_SAVED = b""
+# The first byte of a response whose mask is in the private database.
+_MASKED = b"\0"
 
 
 class KeyedFactsStored(Command[list[StoredFact]], frozen=True, kw_only=True):
@@ -103,6 +105,11 @@ class RequestKey:
         return self.api_key, self.route, self.name
 
     @property
+    def for_mask(self) -> "RequestKey":
+        """The claim under which the private database holds the mask of this attempt's response."""
+        return replace(self, name=self.attempt)
+
+    @property
     def id_seed(self) -> str:
         """The seed from which every cluster member derives the ids of this request's facts and votes."""
         return f"{self.api_key} {self.route} {self.name.hex()}"
@@ -134,9 +141,9 @@ class IdempotentRequests:
         self._running[claim.place] = finished = asyncio.Event()
         try:
             known = await ctx.database.read(lambda tx: _find_earlier(tx, claim))
-            return (
-                known.answer(operation) if known is not None else await self._run_once(ctx, operation, request, claim)
-            )
+            if known is not None:
+                return await _read_response(ctx, operation, known)
+            return await self._run_once(ctx, operation, request, claim)
         finally:
             del self._running[claim.place]
             finished.set()
@@ -162,24 +169,22 @@ class IdempotentRequests:
         except _AlreadyApplied:
             known = await ctx.database.read(lambda tx: _find_earlier(tx, claim))
             assert known is not None, "another attempt must have written its claim"
-            return known.answer(operation)
+            return await _read_response(ctx, operation, known)
         except Exception:
             # Release the claim, because a rejected request may succeed when retried.
             with suppress(CortexError):
                 await ctx.database.write(lambda tx: _release_claim(tx, claim))
             raise
-        # Responses are saved in the shared database, and the owner's may hold private facts.
-        if ctx.caller.grant.key is None and ctx.private.exists():
-            may_save = False
-        if recorded is None:
-            await ctx.database.write(
-                lambda tx: _save_response(tx, claim, _encode_response(answer) if may_save else _NOT_SAVED)
-            )
-        elif recorded != answer and may_save:
+        if recorded == answer:
+            return answer
+        saved = await _mask_response(ctx, claim, _encode_response(answer)) if may_save else _NOT_SAVED
+        try:
+            await ctx.database.write(lambda tx: _save_response(tx, claim, saved))
+        except CortexError:
             # `store` adds similar facts to its response after the commit. If saving them fails, a retry gets the
             # response without them.
-            with suppress(CortexError):
-                await ctx.database.write(lambda tx: _save_response(tx, claim, _encode_response(answer)))
+            if recorded is None:
+                raise
         return answer
 
 
@@ -238,15 +243,42 @@ class _ClaimedCommand(Command[Any], frozen=True, kw_only=True):
 class _EarlierRequest:
     """A request that has already run, with its saved response."""
 
+    claim: RequestKey
     saved: bytes | None
 
-    def answer(self, operation: Operation) -> Struct:
-        if not self.saved:
-            raise Conflict(
-                "this request has already been processed, and its response was not saved",
-                "check its outcome, or use a new Idempotency-Key",
-            )
-        return msgspec.json.decode(self.saved, type=operation.response)
+
+async def _mask_response(ctx: Context, claim: RequestKey, body: bytes) -> bytes:
+    """Mask a response that may quote private facts with random bytes, and save those in the private database.
+
+    Neither database then holds text of the other, and an erasure in either one destroys the response.
+    """
+    if not body or ctx.caller.grant.key is not None or not ctx.private.exists():
+        return body
+    mask = os.urandom(len(body))
+    try:
+        private = await ctx.private.open()
+        await private.database.write(lambda tx: _write_claim(tx, claim.for_mask, mask))
+    except CortexError:
+        return _NOT_SAVED  # The request has succeeded, and a retry reports the missing response.
+    return _MASKED + _apply_mask(body, mask)
+
+
+async def _read_response(ctx: Context, operation: Operation, earlier: _EarlierRequest) -> Struct:
+    body = earlier.saved
+    if body and body.startswith(_MASKED):
+        private = await ctx.private.open()
+        mask = await private.database.read(lambda tx: _find_earlier(tx, earlier.claim.for_mask))
+        body = _apply_mask(body.removeprefix(_MASKED), mask.saved) if mask and mask.saved else _NOT_SAVED
+    if not body:
+        raise Conflict(
+            "this request has already been processed, and its response was not saved",
+            "check its outcome, or use a new Idempotency-Key",
+        )
+    return msgspec.json.decode(body, type=operation.response)
+
+
+def _apply_mask(body: bytes, mask: bytes) -> bytes:
+    return (int.from_bytes(body) ^ int.from_bytes(mask)).to_bytes(len(body))
 
 
 def _build_claim(ctx: Context, request: Request[Any], route: str, name: str) -> RequestKey:
@@ -281,7 +313,7 @@ def _find_earlier(tx: Tx, claim: RequestKey) -> _EarlierRequest | None:
         return None
     if row[0] != claim.request:
         raise KeyReused("this Idempotency-Key was used for another request", "use a new one for each request")
-    return _EarlierRequest(row[2])
+    return _EarlierRequest(replace(claim, attempt=row[1]), row[2])
 
 
 def _compute_cutoff(claim: RequestKey) -> str:

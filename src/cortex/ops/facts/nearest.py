@@ -1,6 +1,5 @@
 """The search for facts similar to a newly stored one. It runs after the commit, so it never blocks the writer."""
 
-import asyncio
 from collections.abc import Sequence
 from datetime import datetime
 from functools import partial
@@ -8,7 +7,6 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.base.quoting import abridge
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory import kept_sessions, lookup, projects
@@ -19,7 +17,6 @@ from cortex.memory.model import (
     NearbyFact,
     RevisionContent,
     StoredFact,
-    is_resolved_false,
 )
 from cortex.memory.nearest import word_overlap
 from cortex.memory.nearest.word_overlap import COMPARED_CHARS
@@ -39,9 +36,6 @@ _COSINE_MIN = {model_files.ENGLISH.version: 0.3, model_files.MULTILINGUAL.versio
 # process embeds up to _UNEMBEDDED_SCANNED_MAX, because no background thread has run yet.
 _UNEMBEDDED_MAX = 4
 _UNEMBEDDED_SCANNED_MAX = 50
-# A client compares a private fact with this many of its server's newest facts, and waits this long for them.
-_FETCHED_MAX = 1_000
-_FETCH_TIMEOUT_SECONDS = 2
 # Above any sum of word overlap and cosine.
 _NEAR_DUPLICATE_SCORE = 3.0
 
@@ -105,34 +99,6 @@ async def add_nearest(ctx: Context, fact: StoredFact, from_server: Sequence[Near
     return structs.replace(
         fact, nearest=nearest[:NEAREST_MAX], compared_by=methods[0], notes=list(dict.fromkeys(notes))
     )
-
-
-async def add_nearest_with_server(ctx: Context, fact: StoredFact) -> StoredFact:
-    """Run `add_nearest` for a client's private fact. Its text must not be sent, so the server's facts are fetched."""
-    # Imported late for fast start-up.
-    from cortex.ops.facts.read import ListFacts
-    from cortex.ops.facts.server_facts import fetch_facts, find_server
-
-    project = _choose_project(ctx, fact)
-    others = []
-    try:
-        if server := await find_server(ctx, project):
-            async with asyncio.timeout(_FETCH_TIMEOUT_SECONDS):
-                page = await fetch_facts(server, ListFacts(project=project), _FETCHED_MAX)
-            others = [
-                other
-                for other in page.facts
-                if not is_resolved_false(other) and not kept_sessions.is_saved_session(other.type, other.key)
-            ]
-    except (CortexError, TimeoutError):
-        fact = structs.replace(fact, notes=[*fact.notes, "Not compared with the server's facts: it did not list them."])
-    overlaps = word_overlap.score_overlaps(fact.content, enumerate(other.content for other in others), lenient=True)
-    best = [others[place] for place in sorted(overlaps, key=overlaps.__getitem__, reverse=True)[:NEAREST_MAX]]
-    nearby = [
-        NearbyFact(id=one.id, project=one.project, content=abridge(one.content, lookup.NEARBY_CHARS_MAX))
-        for one in best
-    ]
-    return await add_nearest(ctx, fact, nearby)
 
 
 async def _score_server_facts(

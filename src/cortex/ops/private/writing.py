@@ -1,6 +1,5 @@
 """Writes that go to the shared database, the private one, or both."""
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
@@ -53,7 +52,9 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
         since = ctx.now() if fact.duplicate and request.valid_from is None else fact.valid_from
         fact = await replacing.end_in_other_file(both, fact, olds, since=since, is_private=True)
     if request.compare or (request.compare is None and nearest.should_compare(ctx, fact, ctx.now())):
-        fact = await _compare_with_all(both, fact)
+        # A server is not asked: any request would reveal that a private fact was stored.
+        fact = structs.replace(fact, compared_by=nearest.choose_method(ctx, fact.content))
+        fact = await nearest.add_nearest(both.shared_ctx or ctx, fact)
     return structs.replace(fact, notes=[*fact.notes, STORED_NOTE], new_project=False)
 
 
@@ -64,13 +65,6 @@ async def _compare_with_private(both: BothFiles, fact: StoredFact) -> StoredFact
     visible = [other for other in fact.nearest if not both.is_hidden(other.project)]
     local = structs.replace(fact, compared_by=nearest.choose_method(both.ctx, fact.content))
     return structs.replace(await nearest.add_nearest(both.ctx, local, visible), compared_by=fact.compared_by)
-
-
-async def _compare_with_all(both: BothFiles, fact: StoredFact) -> StoredFact:
-    fact = structs.replace(fact, compared_by=nearest.choose_method(both.ctx, fact.content))
-    if both.shared_ctx is not None:
-        return await nearest.add_nearest(both.shared_ctx, fact)
-    return await nearest.add_nearest_with_server(replace(both.ctx, server=both.shared), fact)
 
 
 async def store_batch(both: BothFiles, request: StoreFacts) -> Any:
