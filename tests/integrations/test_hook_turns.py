@@ -84,6 +84,19 @@ def test_fork_is_not_shown_what_it_inherited(home: Home, answer: str) -> None:
     assert "round_total" in ask(home)
 
 
+@pytest.mark.parametrize("source", ["fork", "resume"])
+def test_briefing_of_a_fork_omits_its_parent(home: Home, source: str) -> None:
+    home.store("Deploys go out on Tuesdays")
+    home.end_session(*WORK)
+    inherited = home.transcript(*WORK) if source == "resume" else ""
+
+    briefing = home.answer("claude-code", "SessionStart", source=source, session_id="fork", transcript_path=inherited)
+
+    assert "Tuesdays" in briefing
+    assert SHOWN not in briefing
+    assert SHOWN in home.answer("claude-code", "SessionStart", source="resume", session_id="unrelated")
+
+
 def test_own_rule_and_lesson_are_not_shown(home: Home) -> None:
     ask(home, "Remember that the staging gateway needs a VPN.", session_id="1")
     home.end_session(*turn("Why does it hang?", "The root cause was a stale lock on the staging gateway."))

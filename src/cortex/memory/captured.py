@@ -4,6 +4,7 @@ An id is derived from the captured text. A forgotten fact keeps its id, so its t
 """
 
 import itertools
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from cortex.base import ids, times
@@ -100,11 +101,10 @@ def count_candidates(tx: Tx) -> dict[str, int]:
     return dict(rows)
 
 
-def find_waiting_candidate(tx: Tx, project: str, text: str) -> str | None:
-    """Return the id of the candidate rule with this text, unless it was accepted, discarded or forgotten."""
-    fact_id = choose_candidate_id(tx, project, text)
+def is_waiting_candidate(tx: Tx, fact_id: str) -> bool:
+    """Check whether a candidate rule exists, and was not accepted, discarded or forgotten."""
     waiting = f"SELECT 1 FROM revision AS r WHERE r.fact_id = ? AND r.retired_at IS NULL AND {IS_CANDIDATE}"
-    return fact_id if query_value(tx, waiting, (fact_id,)) else None
+    return query_value(tx, waiting, (fact_id,)) is not None
 
 
 def make_memory_tag(client: str) -> str:
@@ -121,16 +121,20 @@ def is_used(tx: Tx, fact_id: str) -> bool:
 
 
 def choose_lesson_id(tx: Tx, project: str, text: str) -> str:
-    """Return a lesson's id. The usual id ignores case, so a lesson about `-D` gets another if one about `-d` has it."""
-    usual_id = _choose_id(tx, "lesson", project, text)
-    variant_id = ids.uuid8(f"{usual_id}\n{identify_statement(text)}")
+    return choose_statement_id(tx, "lesson", project, text, str)
+
+
+def choose_statement_id(tx: Tx, kind: str, project: str, text: str, read_statement: Callable[[str], str]) -> str:
+    """Return the id of a lesson or candidate. `read_statement` returns the part of a text that identifies it.
+
+    The usual id ignores case, so a statement about `-D` gets another if one about `-d` has it.
+    """
+    statement = read_statement(text)
+    usual_id = _choose_id(tx, kind, project, statement)
+    variant_id = ids.uuid8(f"{usual_id}\n{identify_statement(statement)}")
     first = query_value(tx, "SELECT content FROM revision WHERE fact_id = ? AND number = 1", (usual_id,))
-    is_taken = first is not None and not are_identical(str(first), text)
+    is_taken = first is not None and not are_identical(read_statement(str(first)), statement)
     return variant_id if is_taken or is_used(tx, variant_id) else usual_id
-
-
-def choose_candidate_id(tx: Tx, project: str, text: str) -> str:
-    return _choose_id(tx, "candidate", project, text)
 
 
 def _choose_id(tx: Tx, kind: str, project: str, text: str) -> str:

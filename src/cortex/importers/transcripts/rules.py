@@ -14,8 +14,6 @@ CANDIDATE_WORDS = range(3, 51)
 GAP = "\0"
 # A sentence in a reply repeats a rule if it contains this share of the rule's words.
 _ECHO_SHARE = 0.6
-# After this many lines that do not end like a sentence, a prompt may be pasted output.
-_OUTPUT_FRAGMENTS = 2
 
 # Matches the start of a clause, including filler words before an instruction.
 _FILLER = r"(?:(?:ok|okay|also|please|pls|just|now|no|yes|oh|btw|always|and|but|so),? )*"
@@ -54,7 +52,7 @@ _CORRECTION = compile_lazily(
 _ORDER = compile_lazily(rf"(?i){_HENCEFORTH}|\b(?:always|never|prefers?|must|should)\b")
 _OPENER = compile_lazily(rf"(?i)^{_FILLER}(?:{_REMEMBER}|{_HENCEFORTH})[,:]? *")
 _FRAMING = compile_lazily(
-    r"(?i)^(?:(?:ok|okay|also|please|pls|oh|btw|and|but|so),? )+|(?:,? (?:from now on|going forward|please))?[.!]*$"
+    r"(?i)^(?:(?:ok|okay|also|please|pls|oh|btw|and|but|so),? )+|,? (?:from now on|going forward|please)[.!]*$"
 )
 _QUESTION = compile_lazily(
     r"(?i)\?\W*$|^(?:(?:so|and|but|ok|also),? )*"
@@ -141,6 +139,8 @@ _FOR_INSTRUCTION_FILE = compile_lazily(
 )
 # Programs print advice in this form: "To skip this check in future sessions, run …".
 _PURPOSE = compile_lazily(r"(?i)(?:^\W*|: )to [^,:]*$|\bto (?:\w+ ){1,2}(?:this|these|it)\b[^,:]*$")
+# Matches the punctuation after which a paste may begin.
+_PASTE_BOUNDARY = compile_lazily(r"[\n?]|: ")
 
 
 def find_rules(prompt: str) -> list[str]:
@@ -148,12 +148,13 @@ def find_rules(prompt: str) -> list[str]:
 
     Each list item under a line such as "From now on:" is a separate rule, prefixed with that line.
     """
-    rules = _list_rules(prompt)
-    typed = _list_rules(_cut_before_output(prompt)) if rules else []
+    rules = find_explicit(prompt)
+    typed = find_explicit(_cut_before_paste(prompt)) if rules else []
     return [rule for rule in rules if rule in typed]
 
 
-def _list_rules(prompt: str) -> list[str]:
+def find_explicit(prompt: str) -> list[str]:
+    """Return the sentences that are worded as rules, including those that may have been pasted."""
     if not may_state_rule(prompt):
         return []
     return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_rule(own)))
@@ -182,7 +183,7 @@ def strip_opener(rule: str) -> str:
 
 
 def strip_framing(rule: str) -> str:
-    """Remove a rule's opener, leading filler words, trailing "from now on" and final punctuation."""
+    """Remove a rule's opener, leading filler words and trailing "from now on"."""
     return _FRAMING().sub("", strip_opener(rule))
 
 
@@ -195,7 +196,7 @@ class StatedRules:
 
     def __init__(self, prompts: Iterable[str], notes: Iterable[str] = ()) -> None:
         readings = [text for prompt in prompts for text in _list_prompt_variants(prompt)]
-        self._rules = [rule for text in readings for rule in _list_rules(text)]
+        self._rules = [rule for text in readings for rule in find_explicit(text)]
         self._candidates = [one for text in readings if may_hint_at_rule(text) for one in find_candidates(text)]
         self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
         self._words = [words for one in self._statements if (words := list_words(_EXPLICIT().sub(" ", one)))]
@@ -236,21 +237,31 @@ def _flatten(text: str) -> str:
     return " ".join(text.casefold().split())
 
 
-def _cut_before_output(prompt: str) -> str:
-    """Return a prompt up to where pasted output may begin.
+def _cut_before_paste(prompt: str) -> str:
+    """Return the opening of a prompt: its leading rules, and at most one other sentence on the same line.
 
-    Output that is not in a fence has no visible end, so only a model can tell whether the user wrote what follows.
+    A paste without a fence can read exactly like typed text, so only its position tells them apart.
     """
-    lines = _remove_blocks(prompt.replace("\r\n", "\n")).split("\n")
-    fragments = 0
-    for place, line in enumerate(lines):
-        text = line.strip(" \t*")
-        if not text or GAP in text or text.startswith((">", "#")) or _LIST_MARK().match(line):
+    lines = _remove_blocks(prompt.replace("\r\n", "\n")).replace("**", "").split("\n")
+    text = "\n".join(_LIST_MARK().sub("- ", line) for line in lines)
+    has_rule = False
+    has_other = False
+    for start, end in find_sentence_spans(text):
+        sentence = text[start:end].lstrip(f"{GAP} \t\n").replace("’", "'")
+        if not sentence or (has_rule and sentence.startswith("- ")):
             continue
-        if fragments >= _OUTPUT_FRAGMENTS or _PASTED_LINE().search(line):
-            return "\n".join(lines[:place])
-        if not (_EXPLICIT().search(text) or text.endswith((".", "!", "?", ","))):
-            fragments += 1
+        if cue := _EXPLICIT().search(sentence):
+            # A cue may include the colon before it. A single word with a colon is a label, such as "Note:".
+            lead_in = sentence[: cue.start() + len(": ")].partition(" ")[2]
+            if ": " in lead_in:
+                return text[:start]
+            has_rule = True
+            continue
+        rest_of_line, _, later_lines = text[end:].partition("\n")
+        # A question on a later line may be about a paste that opens the prompt.
+        if has_other or _PASTE_BOUNDARY().search(sentence) or not rest_of_line.strip() or "?" in later_lines:
+            return text[:end]
+        has_other = True
     return prompt
 
 

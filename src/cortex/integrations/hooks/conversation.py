@@ -33,7 +33,7 @@ class Conversation:
         self._event = event
         self._state = state
 
-    def has_captured(self, fact: Fact) -> bool:
+    def _has_captured(self, fact: Fact) -> bool:
         """Check whether a fact was captured under this session's id, and no compaction can have dropped its text."""
         if fact.id in self._state.stated and fact.revision == 1:
             return True
@@ -42,11 +42,23 @@ class Conversation:
         origin = fact.key if ranks.is_episode(fact) else (fact.meta or {}).get(captured.SESSION_KEY)
         return origin == kept_sessions.make_session_key(self._event.session)
 
+    def starts_with(self, fact: Fact) -> bool:
+        """Check whether a resumed or forked session already has a fact of its briefing."""
+        if self._has_captured(fact):
+            return True
+        if fact.pinned or not kept_sessions.is_saved_session(fact.type, fact.key):
+            return False
+        if self._event.source == "fork":
+            return True  # The event does not name the parent. The parent's briefing outlined the earlier sessions.
+        # A client may also report a fork as the resume of a new session id.
+        last_line = fact.content.rpartition("\n")[2]
+        return not self._state.told and self._quotes(last_line)
+
     def contains(self, fact: Fact, passage: str) -> bool:
         """Check whether the passage was said in this conversation, stored from it, or returned to it by a tool."""
         if fact.verdict != "none" or fact.objection is not None:
             return False  # The votes may be news.
-        if self.has_captured(fact):
+        if self._has_captured(fact):
             return True
         if ranks.is_unconfirmed(fact) or (captured.RULE_TAG in fact.tags and fact.revision == 1):
             return self._quotes(passage)

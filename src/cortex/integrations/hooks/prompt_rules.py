@@ -48,13 +48,17 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
     if not rules.hints_at_rule(typed):
         return RuleReply()
     config = settings.load(flags=flags, cwd=event.folder)
-    stated = rules.find_rules(typed)
+    stated = rules.find_explicit(typed)
+    certain = rules.find_rules(typed) if stated else []
     may_store = partial(_may_store, config, prompt=event.prompt, private=PrivateWords([private], [typed]))
-    allowed, candidates = list(filter(may_store, stated)), list(filter(may_store, rules.find_candidates(typed)))
+    allowed = list(filter(may_store, stated))
+    accepted = [rule for rule in allowed if rule in certain]
+    candidates = [rule for rule in allowed if rule not in certain]
+    candidates += filter(may_store, rules.find_candidates(typed))
     with sessions.open_session_state(settings.home(), event.session) as state:
         if _is_repeated(state, typed):
             return RuleReply()
-        accepted = allowed[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - state.rules))]
+        accepted = accepted[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - state.rules))]
         state.rules += len(accepted)
         candidates = candidates[: max(0, min(PROMPT_CANDIDATES_MAX, SESSION_CANDIDATES_MAX - state.candidates))]
         state.candidates += len(candidates)

@@ -76,10 +76,10 @@ def answer_start(
     activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     found = _select_with_unsaved(config, event, query, unsaved) if unsaved else _select(config, event, query)
-    if event.source == "resume":
+    if event.source in {"resume", "fork"}:
         with sessions.open_session_state(home, event.session) as state:
             conversation = Conversation(event, state)
-        found = structs.replace(found, facts=[fact for fact in found.facts if not conversation.has_captured(fact)])
+        found = structs.replace(found, facts=[fact for fact in found.facts if not conversation.starts_with(fact)])
     complete = {fact.id: fact.content for fact in found.facts}
     found = structs.replace(found, facts=list(map(_outline_session, found.facts)))
     outlined = {fact.id for fact in found.facts if fact.content != complete[fact.id]}

@@ -19,6 +19,7 @@ from cortex.integrations.hooks import activity, error_log, session_summary, sess
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
 from cortex.integrations.hooks.session_summary import Lesson
 from cortex.memory import captured, kept_sessions, lookup, private_record
+from cortex.memory.statements.identity import are_identical
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact
@@ -93,9 +94,9 @@ async def save_rule(config: Settings, rule: QueuedRule) -> None:
     )
     async with _open(config) as ctx:
         await capturing.store_once(ctx, rule.id, fact)
-        find = partial(captured.find_waiting_candidate, project=ctx.caller.project, text=_read_statement(rule.text))
+        candidate_id = await ctx.database.read(lambda tx: _choose_candidate_id(tx, ctx.caller.project, rule.text))
         # Erase the candidate instead of retracting it, so that forgetting the rule leaves no copy.
-        if (candidate_id := await ctx.database.read(find)) is not None:
+        if await ctx.database.read(partial(captured.is_waiting_candidate, fact_id=candidate_id)):
             from cortex.ops.facts import erase  # few rules have a candidate
 
             await ctx.journal.commit(erase.FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=(candidate_id,)))
@@ -112,23 +113,23 @@ async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
         valid_from=Instant(candidate.at),
         valid_until=Deadline(times.add_seconds(candidate.at, seconds=1e-6)),
     )
-    statement = _read_statement(candidate.text)
+    statement = rules.strip_framing(candidate.text)
     async with _open(config) as ctx:
         filters = lookup.Filters(projects=(ctx.caller.project,), tags=(captured.RULE_TAG,))
 
         def choose_id(tx: Tx) -> str | None:
             stated = lookup.iter_facts(tx, filters, TimeView(compute_effective_now(tx, ctx.now())))
-            if statement in {_read_statement(rule.content) for rule in stated}:
+            if any(are_identical(statement, rules.strip_framing(rule.content)) for rule in stated):
                 return None
-            return captured.choose_candidate_id(tx, ctx.caller.project, statement)
+            return _choose_candidate_id(tx, ctx.caller.project, candidate.text)
 
         if (fact_id := await ctx.database.read(choose_id)) is not None:
             await capturing.store_once(ctx, fact_id, fact)
 
 
-def _read_statement(rule: str) -> str:
-    """Normalize a rule, so that "Please always use pnpm." equals "From now on, always use pnpm"."""
-    return rules.strip_framing(rule).casefold()
+def _choose_candidate_id(tx: Tx, project: str, text: str) -> str:
+    """Return the same id for "Please always use pnpm." and "From now on, always use pnpm"."""
+    return captured.choose_statement_id(tx, "candidate", project, text, rules.strip_framing)
 
 
 async def save_folders(config: Settings, queued: QueuedFolders) -> None:
