@@ -1,4 +1,4 @@
-"""Writing of a briefing's lines within its token budget. A guessed update never takes the place of its fact."""
+"""Writing of a briefing's lines within its token budget. A guessed update never replaces its fact."""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -103,7 +103,7 @@ def _choose_candidates(new: DatedText, earlier: Sequence[tuple[T, float]]) -> li
 
 
 def _may_update(new: DatedText, old: DatedText) -> bool:
-    # One line cannot take the place of several statements, and a section is too long to show beside one line.
+    # One line cannot replace several statements, and a section is too long to show beside one line.
     if new.wording.is_section != old.wording.is_section:
         return False
     if _is_written_after(new, old):
