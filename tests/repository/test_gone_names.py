@@ -158,8 +158,6 @@ def test_only_names_that_existed_and_are_gone_count(shop, memory):
         "Copy local.env into dist/": None,
         "Name it like src/example.py": None,
         "See https://example.org/src/pay.py": None,
-        "`src/pay.py` was removed": None,
-        "Deleted src/pay.py and a/util.py": None,
     }
     commit(shop, before | dict.fromkeys(paths, ""), 2020)
     for text in expected:

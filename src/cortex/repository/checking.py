@@ -8,7 +8,7 @@ from cortex.base import times
 from cortex.memory.anchors import gone
 from cortex.memory.model import Fact
 from cortex.repository import removals
-from cortex.repository.mentions import NameMention, find_mentions, reports_removal
+from cortex.repository.mentions import NameMention, find_mentions
 from cortex.repository.removals import NameHistory, Removals
 from cortex.settings import Settings, known_folders
 from cortex.settings.project_detection import Checkout
@@ -69,7 +69,7 @@ def find_removed(table: Removals, text: str, document: str) -> Iterator[tuple[Na
         return
     for mention in find_mentions(text, table.clues):
         matches = table.list_matches(mention, posixpath.dirname(document), text)
-        if matches and all(match.is_gone for match in matches) and not reports_removal(mention):
+        if matches and all(match.is_gone for match in matches):
             yield mention, matches
 
 

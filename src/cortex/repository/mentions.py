@@ -9,7 +9,6 @@ from cortex.repository import may_have_mentions
 
 SEARCHED_CHARS_MAX = 20_000
 NAME_CHARS_MAX = 300
-_CONTEXT_CHARS = 120
 
 # Maps each program to the kind of file that defines its scripts.
 _RUNNERS = {"make": "make", "just": "just", "npm": "npm", "pnpm": "npm", "yarn": "npm", "bun": "npm"}
@@ -26,15 +25,6 @@ _WORD = compile_lazily(r"\w++://\S+|(?:[\w@~$+./\\*-]|(?<=/)[(\[]+[\w.-]+[)\]]+|
 _SPAN_WITH_SPACE = compile_lazily(r"[`\"]([\w./-]+(?: [\w./-]+){1,4}\.\w+)[`\"]")
 # Languages such as Japanese and Korean put no space between a name and the next word.
 _ASCII_WORD = compile_lazily(r"[!-~]+")
-_REMOVED = r"(?:removed|deleted|dropped|retired|renamed|moved|replaced|superseded)"
-_FILLER = "and|the|old|obsolete|unused|legacy|from|file|folder|directory|script|target"
-_MORE_NAMES = rf"(?:[ `,]++(?:{_FILLER}|\w++[./][\w./-]++)){{0,6}}"
-_REMOVED_BEFORE = compile_lazily(
-    rf"(?i)\b(?:{_REMOVED}|replaces|formerly|previously|instead of|no longer \w+){_MORE_NAMES}[ `*\"'(\[:]+$"
-)
-_REMOVED_AFTER = compile_lazily(
-    rf"(?i){_MORE_NAMES}[ `*\"')(\]:]+(?:(?:was|were|is|are|has|have|been|now) )*(?:{_REMOVED}|gone|no longer)\b"
-)
 
 
 class NameMention(NamedTuple):
@@ -46,7 +36,6 @@ class NameMention(NamedTuple):
     text: str
     name: str
     line: str
-    start: int
     is_script: bool = False
 
 
@@ -72,13 +61,6 @@ def find_mentions(text: str, clues: frozenset[bytes]) -> Iterator[NameMention]:
             yield from _find_scripts(line)
 
 
-def reports_removal(mention: NameMention) -> bool:
-    """Check whether the words next to a name say that it is gone. Such a note is often stored before the commit."""
-    end = mention.start + len(mention.text)
-    before = mention.line[max(0, mention.start - _CONTEXT_CHARS) : mention.start]
-    return bool(_REMOVED_BEFORE().search(before) or _REMOVED_AFTER().match(mention.line[end : end + _CONTEXT_CHARS]))
-
-
 def _split_ascii(text: str) -> list[bytes]:
     return f"{text} ".encode(errors="replace").translate(_SEPARATORS).replace(b". ", b" ").split()
 
@@ -96,7 +78,7 @@ def _find_paths(line: str) -> Iterator[NameMention]:
         if line.endswith("](", 0, start) and "/" not in name:  # a link's target is exact
             name = f"./{name}"
         if (is_path or (is_code and is_compound)) and name.strip("./") and len(text) <= NAME_CHARS_MAX:
-            yield NameMention(text, name, line, start + word.find(text))
+            yield NameMention(text, name, line)
 
 
 def _list_words(line: str) -> Iterator[tuple[str, int]]:
@@ -122,7 +104,7 @@ def _find_scripts(line: str) -> Iterator[NameMention]:
             text = " ".join((program, *words[:position], script))
             is_prose = program in ("make", "just") and script.isalpha() and not is_code
             if (not is_prose or _is_introduced(before)) and len(text) <= NAME_CHARS_MAX:
-                yield NameMention(text, name_script(_RUNNERS[program], script), line, match.start(), is_script=True)
+                yield NameMention(text, name_script(_RUNNERS[program], script), line, is_script=True)
 
 
 def _is_introduced(before: str) -> bool:
