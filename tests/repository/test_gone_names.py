@@ -14,7 +14,9 @@ from tests.repositories import Repository
 import cortex
 from cortex.base import limits
 from cortex.client.client import Client
+from cortex.errors import Invalid
 from cortex.integrations.hooks import background, command, gone_names
+from cortex.mcp.output.review import format_response
 from cortex.ops.facts.read import ListFacts
 from cortex.repository import branch, steps
 
@@ -293,11 +295,33 @@ def test_private_names_never_reach_the_server(shop, shared_node):
         cortex.open(shared_node.url, key=shared_node.key) as memory,
         mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent,
     ):
-        store(memory, private=True)
+        fact = store(memory, private=True)
         commit(shop, DELETION)
 
         assert memory.review_decide([list_stale(memory)[0].id], "confirm").ok
         assert "deploy.sh" not in str(sent.call_args_list)
+        assert fact.id[-8:] not in str(sent.call_args_list)
+
+
+def test_private_items_are_listed_with_an_older_server(shop, shared_node, monkeypatch):
+    send = Client._send_request
+
+    async def reject_gone(client, request, **options):
+        if getattr(request, "gone", None):
+            raise Invalid("unknown field `gone`")
+        return await send(client, request, **options)
+
+    monkeypatch.setattr(Client, "_send_request", reject_gone)
+    with cortex.open(shared_node.url, key=shared_node.key, project="older") as memory:
+        store(memory, "Only Ann may edit scripts/deploy.sh")
+        private = store(memory, private=True)
+        commit(shop, DELETION)
+
+        queue = memory.review(kinds=["stale"])
+
+        assert [private.id] == [item.facts[0].fact.id for item in queue.items]
+        assert queue.incomplete
+        assert memory.review_decide([queue.items[0].id], "confirm").ok
 
 
 def test_confirming_covers_only_what_is_gone_by_then(shop, memory):
@@ -387,16 +411,21 @@ def test_client_lists_the_stale_facts_of_its_server(shop, shared_node, monkeypat
         assert [] == memory.list_facts(stale=True, tags=["other"])
 
 
-def test_incomplete_check_fails_the_audit_and_the_stale_list(shop, memory, monkeypatch):
+def test_incomplete_check_fails_the_reports_of_stale_facts(shop, memory, monkeypatch):
     store(memory)
     commit(shop, DELETION)
     monkeypatch.setattr(steps, "REFRESH_SECONDS", -1)
 
-    for result in (memory.audit(), memory.call(ListFacts(stale=True))):
+    for result in (memory.audit(), memory.review(), memory.call(ListFacts(stale=True))):
         assert "not checked against the repository" in result.notes[0]
         assert 1 == result.exit_code
     assert 0 == memory.call(ListFacts()).exit_code
     assert 0 == memory.audit(kinds=["secret"]).exit_code
+    assert 0 == memory.review(kinds=["junk"]).exit_code
+
+    memory.review_decide([memory.review().items[0].id], "keep")
+
+    assert "not checked against the repository" in format_response(memory.review())[-1]
 
 
 def test_document_is_dated_despite_a_missing_unrelated_blob(shop, memory):

@@ -290,6 +290,10 @@ class Client:
 
             send = partial(self._send_request, progress=progress)
             return cast("R", await older_servers.erase_on_server(send, checked))
+        if BY_REQUEST[type(checked)].name.startswith("review.") and getattr(checked, "gone", None):
+            from cortex.client.older_servers import review_on_server  # few reviews need it
+
+            return cast("R", await review_on_server(partial(self._send_request, progress=progress), checked))
         if (sign := _SIGNED_LOCALLY.get(type(checked))) is not None:
             local_signer = LocalSigner(self._settings.home, self._settings.agent, self._send_request)
             if (signed := await sign(local_signer, checked)) is not None:

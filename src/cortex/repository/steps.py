@@ -247,25 +247,20 @@ async def _list_review(call: CheckedCall, request: Any) -> Any:
         call.notes.append(
             f"{len(names):,} facts name something that is gone. The newest {GONE_FACTS_MAX:,} are listed."
         )
-    return await _send_review(call, request, dict(list(names.items())[:GONE_FACTS_MAX]))
+    queue = await _send_review(call, request, dict(list(names.items())[:GONE_FACTS_MAX]))
+    return request.report_unchecked(queue, call.notes)
 
 
 async def _decide_review(call: CheckedCall, request: Any) -> Any:
     from cortex.ops.review.listing import parse_item_id  # only the review needs it
 
     facts = [await call.read_fact(ending) for kind, ending in map(parse_item_id, request.items) if kind == "stale"]
-    return await _send_review(call, request, await call.find_gone(filter(None, facts)))
+    names = await call.find_gone(filter(None, facts))
+    return call.add_notes(await _send_review(call, request, names))
 
 
 async def _send_review(call: CheckedCall, request: Any, names: dict[str, list[str]]) -> Any:
-    if names and not request.gone:
-        try:
-            return call.add_notes(await call.proceed(structs.replace(request, gone=names)))
-        except Invalid as error:
-            if call.settings.url is None or "gone" not in error.message:
-                raise
-        call.notes.append("The server runs an older Cortex, so facts whose path or script is gone are not listed.")
-    return call.add_notes(await call.proceed(request))
+    return await call.proceed(structs.replace(request, gone=request.gone or names or None))
 
 
 async def _revise(call: CheckedCall, request: Any) -> Any:

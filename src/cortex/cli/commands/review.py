@@ -122,8 +122,11 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
         raise Conflict(f"nothing was decided: this would apply `{action}` to {count}", "pass --yes to confirm")
     decisions = (decode(deciding.decide, {"items": ids, "action": action}) for ids in pages)
     outcome = join_outcomes([call_operation(settings, decision) for decision in decisions])
-    notes = [] if listed else ["There are no items of that kind to review."]
+    notes = [] if listed or queue.incomplete else ["There are no items of that kind to review."]
     notes += [f"Older facts were not examined: add --before={queue.older}"] if queue.older else []
+    if queue.incomplete:
+        notes += queue.notes
     if left := len(listed) - len(taken):
         notes.append(describe_left_pairs(left))
-    return structs.replace(outcome, ok=outcome.ok and not left, notes=[*outcome.notes, *notes])
+    ok = outcome.ok and not left and not queue.incomplete
+    return structs.replace(outcome, ok=ok, notes=list(dict.fromkeys((*outcome.notes, *notes))))

@@ -8,7 +8,7 @@ from cortex.base.plurals import format_count
 from cortex.cli import terminal
 from cortex.cli.terminal import Screen
 from cortex.memory.recall.fact_lines import format_age
-from cortex.ops.review.model import ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
+from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
 
 # Limits for the compact layout, which shows several items per page.
 FACT_LINES_MAX = 5
@@ -79,7 +79,7 @@ def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
             f"    {line}" for line in format_item(item, screen, (screen.width or _PIPE_WIDTH) - 4, in_full=True)
         )
     if not queue.waiting:
-        yield "Nothing to review."
+        yield NO_ITEMS_BUT_INCOMPLETE if queue.incomplete else "Nothing to review."
     else:
         yield (
             f"Listed {len(queue.items)} of {format_count(queue.waiting, 'item')}. To decide, run `cortex review ITEM "

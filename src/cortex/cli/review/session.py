@@ -34,7 +34,8 @@ class ReviewSession:
 
     `call` runs a request, `edit` prompts for a new text, and `fit` counts the items that fit on the screen. `share`
     writes facts to the repository and returns the messages about that. `results` holds a summary for each decided or
-    skipped item on the page. An empty page means that the review is finished.
+    skipped item on the page. An empty page means that the review is finished. `unchecked` says why stale items may be
+    missing.
     """
 
     call: Callable[[Request[Any]], Any]
@@ -49,6 +50,7 @@ class ReviewSession:
     messages: list[str] = field(default_factory=list)
     decided: int = 0
     failures: list[str] = field(default_factory=list)
+    unchecked: list[str] = field(default_factory=list)
     _passed: set[str] = field(default_factory=set)
     _undoable: list[dict[str, str]] = field(default_factory=list)
 
@@ -57,6 +59,8 @@ class ReviewSession:
         request = structs.replace(self.request, limit=min(REVIEW_ITEMS_MAX, len(self._passed) + REVIEW_PAGE_ITEMS))
         while True:
             self.queue = self.call(request)
+            if request.before is None:  # only the first listing checks the repository
+                self.unchecked = self.queue.notes if self.queue.incomplete else []
             items = [item for item in self.queue.items if item.id not in self._passed]
             if not items and len(self.queue.items) == request.limit:
                 request = structs.replace(request, offset=request.offset + request.limit)

@@ -11,7 +11,7 @@ from cortex.cli.review import keyboard, page
 from cortex.cli.review.session import ReviewSession
 from cortex.cli.run import call_operation
 from cortex.ops.operation import Request
-from cortex.ops.review.model import ListReview, ReviewItem
+from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ListReview, ReviewItem
 from cortex.settings import Settings, known_folders
 
 _ALTERNATE_SCREEN, _NORMAL_SCREEN, _CLEAR = b"\x1b[?1049h", b"\x1b[?1049l", b"\x1b[H\x1b[2J"
@@ -38,6 +38,9 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
     checkout = known_folders.find_checkout(get_current_folder())
     session = ReviewSession(call, request, keyboard.edit_text, fit, share if checkout and checkout.git_dir else None)
     session.load_page()
+    if not session.page and session.unchecked:
+        terminal.say([NO_ITEMS_BUT_INCOMPLETE, *map(terminal.one_line, session.unchecked)])
+        return exit_codes.REFUSED
     if not session.page:
         terminal.say(["Nothing to review.", *map(terminal.one_line, session.queue.notes)])
         return exit_codes.DONE
@@ -51,8 +54,8 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
         _emit_control(_NORMAL_SCREEN)
         verb = "Decided" if session.queue.may_decide else "Proposed an action for"
         terminal.say([f"{verb} {format_count(session.decided, 'item')}."])
-        terminal.note(map(terminal.one_line, dict.fromkeys([*shared, *session.failures])))
-    return exit_codes.REFUSED if session.failures else exit_codes.DONE
+        terminal.note(map(terminal.one_line, dict.fromkeys([*shared, *session.failures, *session.unchecked])))
+    return exit_codes.REFUSED if session.failures or session.unchecked else exit_codes.DONE
 
 
 def _read_keys(session: ReviewSession) -> None:

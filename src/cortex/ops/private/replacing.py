@@ -104,9 +104,10 @@ async def revise(both: BothFiles, request: ReviseFact) -> Any:
 
 
 async def show(both: BothFiles, request: ShowFact | ReadHistory) -> Any:
-    result: FactView | FactHistory = await _choose_target(both, shared=not await both.resolve_private(request.id))(
-        request
-    )
+    # A review item has this many digits of an id. Asking a server whether they are ambiguous would reveal them.
+    is_distinct = both.is_remote and len(request.id) >= replacements.ENDING_DIGITS
+    find = both.find_private if is_distinct else both.resolve_private
+    result: FactView | FactHistory = await _choose_target(both, shared=not await find(request.id))(request)
     fact = result if isinstance(result, FactView) else result.revisions[-1]
     known_at = getattr(request, "known_at", None)
     if isinstance(result, FactView) and both.shared_ctx is not None:  # links cannot point to a server

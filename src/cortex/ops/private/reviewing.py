@@ -71,6 +71,7 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
         may_decide=all(one.may_decide for one in queues),
         latest_decision=max(filter(None, (one.latest_decision for one in queues)), default=None),
         notes=[note for one in queues for note in one.notes],
+        incomplete=any(one.incomplete for one in queues),
     )
 
 

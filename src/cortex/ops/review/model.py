@@ -2,7 +2,7 @@
 
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from cortex.base.plurals import format_count
 from cortex.errors import Invalid
@@ -18,6 +18,7 @@ REVIEW_ITEMS_MAX = 200
 GONE_FACTS_MAX = 1_000
 # Why a request for several items leaves a pair undecided.
 WHY_NOT_IN_BULK = "the facts are only possibly related, and both may be true"
+NO_ITEMS_BUT_INCOMPLETE = "No items were found, but the check was incomplete."
 
 ActionName = Literal[
     "true", "false", "replace", "both", "confirm", "accept", "discard", "merge", "keep", "edit", "pin", "retract",
@@ -102,6 +103,13 @@ class ReviewQueue(Struct, frozen=True, kw_only=True):
         str | None, Meta(description="The caller's latest decision that can be undone with `review_undo`.")
     ] = None
     notes: list[str] = []
+    incomplete: Annotated[
+        bool, Meta(description="True if facts whose path or script is gone may be missing. `notes` says why.")
+    ] = False
+
+    @property
+    def exit_code(self) -> int:
+        return 1 if self.incomplete else 0
 
 
 class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
@@ -119,6 +127,12 @@ class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
         | None
     ) = None
     gone: GoneNames | None = None
+
+    def report_unchecked(self, queue: ReviewQueue, reasons: list[str]) -> ReviewQueue:
+        """Add the reasons for which stale items may be missing, unless only other kinds were requested."""
+        if not reasons or (self.kinds and "stale" not in self.kinds):
+            return queue
+        return structs.replace(queue, incomplete=True, notes=list(dict.fromkeys((*queue.notes, *reasons))))
 
 
 class ItemOutcome(Struct, frozen=True, kw_only=True):
