@@ -8,9 +8,11 @@ import pytest
 
 from cortex.base import times
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.memory import captured
+from cortex.memory import captured, lookup
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.review import updates, waiting
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates import reading
 from cortex.ops.facts.commands import FactRetracted, FactsStored
 from cortex.ops.permissions import Permissions
 from cortex.ops.review.files import ReviewFiles
@@ -217,6 +219,9 @@ def test_links_of_older_rules_are_rebuilt_and_decisions_stay(memory: Memory) -> 
     memory.close()
     with closing(memory.sql()) as tx:
         tx.execute("DELETE FROM link_progress WHERE name = 'link_rules'")
+        view = TimeView(as_of=None)
+        sources = [reading.Source(tx, lookup.Filters(projects=None))]
+        assert reading.find_later(sources, view, [lookup.get_current(tx, old)]) == {}
 
     with memory.reopen() as upgraded:
         assert [texts(item) for item in queue(upgraded, "update")] == [[MIDDLE, NEW]]

@@ -45,7 +45,7 @@ REPLACED_SCORE = 100.0
 # Increase the version when the same facts get different links or repeats. Existing ones are then rebuilt.
 RULES_NAME = "link_rules"
 RULES_VERSION = 2
-# Older rules took paraphrases for repeats. Hooks cannot rebuild them, so every query of repeats has this condition.
+# Older rules made many false guesses and repeats. Hooks cannot rebuild them, so queries have this condition.
 HAS_CURRENT_RULES = f"EXISTS (SELECT 1 FROM link_progress WHERE name = '{RULES_NAME}' AND value >= {RULES_VERSION})"
 # The group of repeats that revision `r` belongs to, or NULL.
 GROUP_ID = f"(SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id AND {HAS_CURRENT_RULES})"
@@ -208,19 +208,20 @@ _GROUP = (
     "SELECT fact_id FROM fact_repeat WHERE group_id = (SELECT group_id FROM fact_repeat WHERE fact_id = ?)"
     f" AND {HAS_CURRENT_RULES} ORDER BY since DESC LIMIT {WORDINGS_MAX}"
 )
-_NOT_DISMISSED = f"(l.score >= {REPLACED_SCORE} OR NOT {decisions.build_is_dismissed_sql('l.earlier', 'l.later')})"
+_IS_DISMISSED = decisions.build_is_dismissed_sql("l.earlier", "l.later")
+_IS_USABLE = f"(l.score >= {REPLACED_SCORE} OR ({HAS_CURRENT_RULES} AND NOT {_IS_DISMISSED}))"
 _LINKS = (
     "SELECT l.later, l.score, l.repeats, 1, j.value FROM json_each(?1) AS j"
     " CROSS JOIN fact_link AS l ON l.earlier = j.value"
-    f" WHERE {_NOT_DISMISSED} UNION ALL"
+    f" WHERE {_IS_USABLE} UNION ALL"
     " SELECT l.earlier, l.score, l.repeats, 0, j.value FROM json_each(?1) AS j"
     " CROSS JOIN fact_link AS l ON l.later = j.value"
-    f" WHERE {_NOT_DISMISSED}"
+    f" WHERE {_IS_USABLE}"
 )
 # A fact about the user has one link in each project, so none of them overrules another.
 _GUESSES_ACROSS = (
     "SELECT l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
-    f" WHERE NOT l.repeats AND l.score < {REPLACED_SCORE}"
+    f" WHERE NOT l.repeats AND l.score < {REPLACED_SCORE} AND {HAS_CURRENT_RULES}"
     " AND (SELECT count(*) FROM fact WHERE id IN (l.earlier, l.later)) = 1 AND NOT EXISTS (SELECT 1 FROM revision AS r"
     f" CROSS JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = l.later AND p.name = '{USER}')"
 )
@@ -355,9 +356,9 @@ class _Graph:
             group = {member, *(other for (other,) in self._query(_GROUP, member))} - members
             members |= group
             for other, score, repeats, is_later, _ in self._read_links(group):
-                if repeats and query_value(self._files[-1].tx, f"SELECT {HAS_CURRENT_RULES}"):
+                if repeats:
                     waiting.append(other)
-                elif not repeats and score >= self._score_min:
+                elif score >= self._score_min:
                     linked[is_later][other] = max(score, linked[is_later].get(other, score))
         statement = _Statement(frozenset(members), linked[True], linked[False])
         self._statements |= dict.fromkeys(members, statement)
