@@ -2,14 +2,16 @@
 
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import abridge, format_label, quote
-from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ReviewItem, ReviewOutcome, ReviewQueue
+from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, WHY_NOT_IN_BULK, ReviewItem, ReviewOutcome, ReviewQueue
 
 _CHARS_MAX = 400
 
 
 def format_response(response: object) -> list[str]:
     if isinstance(response, ReviewOutcome):
-        lines = [f"{format_label(one.item)}{' failed' if one.error else ''}: {one.summary}" for one in response.outcomes]
+        lines = [
+            f"{format_label(one.item)}{' failed' if one.error else ''}: {one.summary}" for one in response.outcomes
+        ]
         return [*lines, *map(quote, response.notes)]
     return _format_queue(response) if isinstance(response, ReviewQueue) else []
 
@@ -28,6 +30,8 @@ def _format_item(item: ReviewItem) -> list[str]:
     lines += [
         f"  {one.role} [{shorten_id(one.fact.id)}] {quote(abridge(one.fact.content, _CHARS_MAX))}" for one in item.facts
     ]
+    if item.kind == "update" and not item.allows_bulk("replace"):
+        lines.append(f"  {WHY_NOT_IN_BULK}")
     if (objection := item.facts[0].fact.objection) is not None:
         lines.append(f"  objection by {format_label(objection.agent)}: {quote(objection.reason)}")
     if item.proposal is not None:
