@@ -22,6 +22,7 @@ from cortex.repository import branch, steps
 
 DEPLOY = "Deploy with scripts/deploy.sh after the tests"
 MARK = "gone from the repository: scripts/deploy.sh"
+UNCHECKED = "not checked against the latest commits"
 SCRIPT = {"scripts/deploy.sh": "echo deploy"}
 DELETION = {"scripts/deploy.sh": None}
 NOTES = f"# Shop\n\n## Releases\n\n- {DEPLOY}\n"
@@ -349,11 +350,39 @@ def test_hooks_leave_git_to_a_background_process(shop, memory, event):
         mock.patch.object(gone_names, "WAITING_SECONDS", 0.05),
     ):
         assert DEPLOY in run_without_git("one")
-        assert DEPLOY in run_without_git("two")
+        assert (UNCHECKED in run_without_git("two")) == (event == "SessionStart")
         shop.run_cli(*start.call_args.args[1:])
 
         assert MARK in run_without_git("three")
+        assert UNCHECKED not in run_without_git("four")
         assert 1 == start.call_count
+
+
+@pytest.mark.parametrize(("remote", "private"), [(False, False), (False, True), (True, False)])
+def test_briefing_has_one_line_about_the_clients_own_file(shop, request, monkeypatch, remote, private):
+    if remote:
+        node = request.getfixturevalue("shared_node")
+        monkeypatch.setenv("CORTEX_URL", node.url)
+        monkeypatch.setenv("CORTEX_KEY", node.key)
+        monkeypatch.setenv("CORTEX_PROJECT", "loaded")
+    commit(shop, {"AGENTS.md": NOTES}, 2021)
+    commit(shop, DELETION)
+    with cortex.open() as memory, mock.patch.object(background, "start_command"):
+        memory.import_files(["AGENTS.md"], private=private)
+        with mock.patch.object(gone_names, "_wait_for_update", side_effect=AssertionError):
+            assert UNCHECKED in run_hook("SessionStart", "first")
+        [item] = list_stale(memory)
+
+        briefing = run_hook("SessionStart", "stale")
+        assert f"Named in AGENTS.md, but {MARK}" in briefing
+        assert DEPLOY not in briefing
+
+        shop.write({"AGENTS.md": NOTES.replace("scripts/", "ci/scripts/")})
+        assert MARK not in run_hook("SessionStart", "corrected")
+
+        shop.write({"AGENTS.md": NOTES})
+        memory.review_decide([item.id], "confirm")
+        assert MARK not in run_hook("SessionStart", "confirmed")
 
 
 def test_damaged_cache_is_rebuilt(shop, memory):

@@ -215,12 +215,13 @@ def read_history(tx: Tx, fact_id: str) -> list[Fact]:
     return [Fact(**decode_row(row, credits_git=False)) for row in rows]
 
 
-def list_by_key_prefix(tx: Tx, project: str, prefix: str, view: TimeView) -> list[Fact]:
+def list_by_key_prefix(tx: Tx, project: str, prefix: str, view: TimeView, limit: int = -1) -> list[Fact]:
+    past = prefix[:-1] + chr(ord(prefix[-1]) + 1)
     visible, bindings = view.to_sql()
     rows = tx.execute(
         f"SELECT {COLUMNS} {FROM} WHERE r.project_id = (SELECT id FROM project WHERE name = :project)"
-        f" AND r.key >= :prefix AND r.key < :past AND {visible} ORDER BY r.key, r.id",
-        {**bindings, "project": project, "prefix": prefix, "past": prefix[:-1] + chr(ord(prefix[-1]) + 1)},
+        f" AND r.key >= :prefix AND r.key < :past AND {visible} ORDER BY r.key, r.id LIMIT :limit",
+        {**bindings, "project": project, "prefix": prefix, "past": past, "limit": limit},
     )
     return [decode_fact(row) for row in rows]
 

@@ -19,13 +19,22 @@ _REMEMBERED_MAX = 50_000
 class Clone:
     """A project's repository on this machine, with its cached removals."""
 
-    def __init__(self, settings: Settings, root: Path, git_dir: Path) -> None:
-        self.root = root
+    def __init__(self, settings: Settings, checkout: Checkout, git_dir: Path) -> None:
+        self.root = checkout.root
+        # If a setting names another project, the names of imported documents begin with the repository's own.
+        self._document_prefix = f"{checkout.project}:"
         self.git_dir = git_dir
         self.cache = removals.locate_cache(settings, git_dir)
         self.removals = removals.read_removals(self.cache)
         # The gone names by `_hash_fact`, for a process that shows the same facts again.
         self._results: dict[int, list[str]] = {}
+
+    def find_document(self, fact: Fact) -> str:
+        """Return the path in the repository of the file that a fact was read from, or ""."""
+        source = (fact.source or "").removeprefix(self._document_prefix)
+        path = source.rpartition("#")[0] or source.rstrip("0123456789").removesuffix(":")
+        is_inside = {"", "..", "~"}.isdisjoint(path.split("/")) and ":" not in path and "\\" not in path
+        return path if is_inside and "." in path and path.isprintable() else ""
 
     def has_checked(self, fact: Fact) -> bool:
         return _hash_fact(self.removals, fact) in self._results
@@ -44,14 +53,14 @@ class Clone:
                 if is_final:
                     self._results[key] = names
                 else:
-                    undated.add(find_document(fact))
+                    undated.add(self.find_document(fact))
             if names and (unconfirmed := gone.drop_kept(fact, names)):
                 by_fact[fact.id] = unconfirmed
         return by_fact, undated
 
     def _check_fact(self, table: Removals, fact: Fact) -> tuple[list[str], bool]:
         """Return a fact's gone names, and False if they depend on a document that is not dated yet."""
-        document = find_document(fact)
+        document = self.find_document(fact)
         key = removals.hash_document(document)
         removed = list(find_removed(table, fact.content.replace(f"{self.root.as_posix()}/", "./"), document))
         periods = _list_writing_times(fact, is_tracked=key in table.documents)
@@ -73,19 +82,11 @@ def find_removed(table: Removals, text: str, document: str) -> Iterator[tuple[Na
             yield mention, matches
 
 
-def find_document(fact: Fact) -> str:
-    """Return the path in the repository of the file that a fact was read from, or ""."""
-    source = fact.source or ""
-    path = source.rpartition("#")[0] or source.rstrip("0123456789").removesuffix(":")
-    is_inside = {"", "..", "~"}.isdisjoint(path.split("/")) and ":" not in path and "\\" not in path
-    return path if is_inside and "." in path and path.isprintable() else ""
-
-
 def find_clone(settings: Settings, project: str, folder: Path | None, own_project: str) -> Clone | None:
     """Find a project's repository for a caller in `folder`, whose default project is `own_project`."""
     for checkout in _list_checkouts(settings, project, folder, own_project):
         if checkout.git_dir is not None:
-            return Clone(settings, checkout.root, checkout.git_dir)
+            return Clone(settings, checkout, checkout.git_dir)
     return None
 
 

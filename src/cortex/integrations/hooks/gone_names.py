@@ -1,6 +1,7 @@
 """Marks the facts whose path or script is gone. A hook reads only the cache, and updates it in the background."""
 
 import contextvars
+import re
 import threading
 import time
 from contextlib import suppress
@@ -10,13 +11,17 @@ from msgspec import structs
 
 from cortex import settings
 from cortex.base import limits
+from cortex.base.quoting import format_label
 from cortex.base.system import invocation
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log, save_queue
+from cortex.integrations.hooks.instruction_files import INSTRUCTION_BYTES_MAX, read_file
 from cortex.memory.anchors import gone
+from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.repository import checking, is_checkable, removals
 from cortex.settings import Settings, get_default_project
+from cortex.settings.project_detection import find_repository_root, find_user_home
 
 # An update may take this long. If it fails, hooks start no other until then.
 UPDATE_SECONDS = 300
@@ -27,27 +32,69 @@ _WAITING_SHARE = 0.7
 _POLL_SECONDS = 0.01
 _PREPARING_SECONDS = 5
 _DOCUMENTS_MAX = 50
+_UNCHECKED = "Paths and scripts were not checked against the latest commits. `cortex list --stale` checks them."
 
 
 def mark_facts(config: Settings, folder: Path, project: str, found: HookFacts, started: float | None) -> HookFacts:
     """Mark the facts. A briefing passes the time at which its hook `started`, and briefly waits for an update."""
     facts = [fact for fact in found.facts if fact.project == project and is_checkable(fact)]
-    clone = checking.find_clone(config, project, folder, project) if facts else None
+    sections = list(filter(is_checkable, found.loaded))
+    clone = checking.find_clone(config, project, folder, project) if facts or sections else None
     if clone is None:
         return found
+    names, is_complete = _check_facts(clone, facts, started)
+    notes = list(found.notes)
+    # The briefing does not show these sections, so it does not wait for them.
+    section_names, are_sections_complete = _check_facts(clone, sections, None)
+    if section_names:
+        root = find_repository_root(folder, home=find_user_home()) or clone.root
+        notes += _describe_sections(clone, root, sections, section_names)
+        are_sections_complete = clone.removals.is_current()  # Their documents' earlier dates are good enough.
+    if started is not None and not (is_complete and are_sections_complete):
+        notes.append(_UNCHECKED)
+    return structs.replace(found, facts=[gone.mark_fact(fact, names.get(fact.id)) for fact in found.facts], notes=notes)
+
+
+def _check_facts(clone: checking.Clone, facts: list[Fact], started: float | None) -> tuple[dict[str, list[str]], bool]:
+    """Return the gone names by fact id, and whether they are complete. Start an update if the cache is outdated."""
+    if not facts:
+        return {}, True
     names, undated = clone.check_facts(facts)
     is_current = clone.removals.is_current()
-    if undated or not is_current:
-        documents = sorted(undated)
-        if not is_current:
-            documents += sorted(set(map(checking.find_document, facts)) - undated - {""})
-        with suppress(OSError):  # a sandbox may forbid it, and the next search updates the cache too
-            _start_update(clone, documents[:_DOCUMENTS_MAX], is_awaited=started is not None)
-        if started is not None:
-            _wait_for_update(clone, started + _WAITING_SHARE * limits.HOOK_SECONDS)
-            clone = checking.Clone(config, clone.root, clone.git_dir)
-            names, _ = clone.check_facts(facts)
-    return structs.replace(found, facts=[gone.mark_fact(fact, names.get(fact.id)) for fact in found.facts])
+    if is_current and not undated:
+        return names, True
+    documents = sorted(undated)
+    if not is_current:
+        documents += sorted(set(map(clone.find_document, facts)) - undated - {""})
+    with suppress(OSError):  # a sandbox may forbid it, and the next search updates the cache too
+        _start_update(clone, documents[:_DOCUMENTS_MAX], is_awaited=started is not None)
+    if started is None:
+        return names, False
+    _wait_for_update(clone, started + _WAITING_SHARE * limits.HOOK_SECONDS)
+    clone.removals = removals.read_removals(clone.cache)
+    names, undated = clone.check_facts(facts)
+    return names, clone.removals.is_current() and not undated
+
+
+def _describe_sections(
+    clone: checking.Clone, root: Path, sections: list[Fact], names: dict[str, list[str]]
+) -> list[str]:
+    """Return one line about the gone names in the client's own files, unless the files have been corrected since."""
+    documents: dict[str, str] = {}
+    for section in sections:
+        document = clone.find_document(section)
+        if not (document and section.id in names):
+            continue
+        text = read_file(root / document, INSTRUCTION_BYTES_MAX).decode(errors="replace")
+        text = text.replace(f"{root.as_posix()}/", "./")
+        for name in names[section.id]:
+            if re.search(rf"(?<![\w/-]){re.escape(name)}", text, re.ASCII):
+                documents.setdefault(name, document)
+    if not documents:
+        return []
+    shown = dict.fromkeys(list(documents.values())[: gone.SHOWN_NAMES_MAX])
+    places = ", ".join(map(format_label, shown))
+    return [f"Named in {places}, but {gone.describe_names(list(documents), gone.SHOWN_NAMES_MAX)}"]
 
 
 def _start_update(clone: checking.Clone, documents: list[str], *, is_awaited: bool) -> None:

@@ -62,7 +62,7 @@ class InstructionFiles:
         paths = list(islice(_find_files(client, place), INSTRUCTION_FILES_MAX))
         bytes_left = CODEX_BYTES_MAX if client == "codex" else INSTRUCTION_BYTES_MAX
         for path in paths:  # the list grows as imported files are found
-            raw = _read_file(path, bytes_left + 1)
+            raw = read_file(path, bytes_left + 1)
             content = raw[:bytes_left]
             if path.name == "MEMORY.md":
                 content = b"".join(content.splitlines(keepends=True)[:CLAUDE_NOTES_LINES_MAX])
@@ -137,7 +137,7 @@ def _find_imports(text: str, folder: Path, home: Path) -> Iterator[Path]:
             yield path
 
 
-def _read_file(path: Path, max_bytes: int) -> bytes:
+def read_file(path: Path, max_bytes: int) -> bytes:
     """Return the start of a file, or b"" if it is unreadable, since the client cannot read it either."""
     try:
         if not path.is_file():  # a pipe would block

@@ -246,7 +246,7 @@ def _attach_anchors(config: Settings, event: Event, found: HookFacts, anchored: 
 def _mark_gone(
     config: Settings, event: Event, project: str, found: HookFacts, started: float | None = None
 ) -> HookFacts:
-    if not any(map(is_checkable, found.facts)):
+    if not any(map(is_checkable, (*found.facts, *found.loaded))):
         return found
     from cortex.integrations.hooks import gone_names  # many replies name no path or script
 

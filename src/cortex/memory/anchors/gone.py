@@ -13,11 +13,11 @@ from cortex.memory.model import Fact
 # The `meta` key with the gone names despite which a fact was confirmed.
 KEPT_KEY = "cortex.kept"
 GONE_NAMES_MAX = 100
+SHOWN_NAMES_MAX = 3
 # While `list --stale` or `audit` runs, this holds the gone names by fact id. `cortex.repository` sets it.
 FOUND: ContextVar[Mapping[str, list[str]]] = ContextVar("gone_names", default=MappingProxyType({}))
 
 _CAVEAT = "gone from the repository: "
-_SHOWN_NAMES_MAX = 3
 _SHOWN_CHARS_MAX = 120
 
 
@@ -30,7 +30,7 @@ def mark_fact(fact: Fact, names: Sequence[str] | None) -> Fact:
     if not names:
         return fact
     others = [caveat for caveat in fact.caveats if not caveat.startswith(_CAVEAT)]
-    return structs.replace(fact, caveats=[*others, describe_names(names, _SHOWN_NAMES_MAX)])
+    return structs.replace(fact, caveats=[*others, describe_names(names, SHOWN_NAMES_MAX)])
 
 
 def drop_kept(fact: Fact, names: Sequence[str]) -> list[str]:

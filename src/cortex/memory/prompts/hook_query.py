@@ -4,6 +4,7 @@ from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
 from cortex.memory.recall.arranging import Selection
 
 
@@ -63,10 +64,12 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     `later` maps a fact's id to the id of a later fact that is possibly related. `repeats` counts the
     other facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists
     the ids to set apart. `unread` is the number of further facts that did not fit. `scores` is set on request.
+    For a briefing, `loaded` holds the sections of `without_documents`. The hook checks them, but does not show them.
     """
 
     passages: dict[str, str] = {}
     scores: PromptScores | None = None
+    loaded: list[Fact] = []
 
     def hide_project(self, project: str | None) -> "HookFacts":
         return structs.replace(self, facts=[fact for fact in self.facts if fact.project != project])

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
-from cortex.memory import projects
+from cortex.memory import lookup, projects
 from cortex.memory.anchors import stored
+from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import arranging, essentials
 from cortex.memory.sources import FactSource, narrow_sources
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 # A hook reads up to this many anchored facts after every edit. The limit keeps it fast.
 ANCHORED_FACTS_MAX = 5_000
+# A briefing checks this many sections of the client's own instruction files.
+LOADED_SECTIONS_MAX = 200
 
 
 def select_facts(
@@ -64,7 +67,20 @@ def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: Tim
         unvouched=candidates.unvouched,
         notes=[notice] if notice else [],
         unread=candidates.unread,
+        loaded=[*remote.loaded, *_list_loaded(sources, query, view)],
     )
+
+
+def _list_loaded(sources: Sequence[FactSource], query: HookQuery, view: TimeView) -> list[Fact]:
+    """Return the imported sections of the documents that the client reads itself."""
+    sections: list[Fact] = []
+    for tx, filters in sources:
+        if query.project not in (filters.projects or ()) or not filters.reach.includes(query.project):
+            continue
+        for document in query.without_documents:
+            room = LOADED_SECTIONS_MAX - len(sections)
+            sections += lookup.list_by_key_prefix(tx, query.project, f"{document}#", view, room)
+    return sections
 
 
 def _select_anchored(sources: Sequence[FactSource], view: TimeView, remote: HookFacts) -> HookFacts:

@@ -104,7 +104,7 @@ class ReviewQueue(Struct, frozen=True, kw_only=True):
     ] = None
     notes: list[str] = []
     incomplete: Annotated[
-        bool, Meta(description="True if facts whose path or script is gone may be missing. `notes` says why.")
+        bool, Meta(description="True if a check of the caller's clone was incomplete. `notes` says why.")
     ] = False
 
     @property
