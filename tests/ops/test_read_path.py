@@ -121,6 +121,24 @@ def test_a_client_merges_without_sending_private_text(
     assert not [request for request in sent if "quokka" in request or "Memo" in request]
 
 
+def test_a_client_finds_private_facts_under_another_spelling(tmp_path: Path, shared_node: Node) -> None:
+    with open_memory(tmp_path, shared_node) as client:
+        client.store(ANSWER, private=True, project="till")
+
+        assert [ANSWER] == [hit.fact.content for hit in client.search("billing", project="Till")]
+        assert ANSWER in client.recall(project="Till").text
+
+
+def test_a_period_is_listed_by_date_without_raw_scores(tmp_path: Path, shared_node: Node) -> None:
+    with open_memory(tmp_path, shared_node) as client:
+        for day, word in enumerate(WORDS[:4], 1):
+            client.store(word, private=day % 2 == 0, valid_from=f"2025-03-1{day}")
+
+        hits = client.search("what happened in March 2025", mode="deep")
+
+        assert WORDS[3::-1] == [hit.fact.content for hit in hits]
+
+
 def test_a_briefing_orders_private_facts_by_date(tmp_path: Path) -> None:
     texts = ["Invoices go out monthly", "Logs rotate at midnight", "The mascot is an otter", "Tabs are forbidden"]
     with open_memory(tmp_path) as memory:

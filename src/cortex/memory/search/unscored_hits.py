@@ -26,9 +26,12 @@ def merge_hits(tx: Tx, wanted: SearchQuery, local: list[Hit], server: ServerMatc
         snippet, highlights = matcher.make_snippet(hit.fact.content)
         return len({snippet[start:end].lower() for start, end in highlights})
 
-    def score_hit(hit: Hit) -> float:
+    def score_hit(hit: Hit) -> tuple[float, str]:
         fit = has_cosines * _get_cosine(hit) + _WORDS_WEIGHT * min(1.0, count_words(hit) / len(parsed.terms))
-        return fit if wanted.phrase is None else period_ranking.weigh_unscored(wanted.phrase, hit.fact, fit)
+        if wanted.phrase is None:
+            return fit, ""
+        # Without a subject, all facts of the period score the same, and the latest come first.
+        return period_ranking.weigh_unscored(wanted.phrase, hit.fact, fit), hit.fact.valid_from
 
     # If only one side has close hits, keep the other side's hits only if they share a word with the query.
     remote = [hit for hit in server.hits if server.close or not close or count_words(hit)]

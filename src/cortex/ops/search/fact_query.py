@@ -71,6 +71,8 @@ async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: boo
         # The private database's spellings stay out of the request, which may go to a server.
         types = (await spelling.respell_filters(sources.contexts[-1], request)).types
     names = fields.search_projects(ctx, request.project, every=request.all_projects)
+    if names and ctx.server is not None:  # The server respells the project only for its own facts.
+        names = (await spelling.spell_project(ctx, names[0]), *names[1:])
     filters = fields.filters(ctx, names, types, request.tags).without_false(request.known_at)
     filters = filters.with_dates(request.since, request.until)
     if not for_briefing:
