@@ -51,7 +51,10 @@ _VERIFIED_IDS = " UNION ALL ".join(
     " WHERE iif(resolved, resolved > 0, verdict = 'verified')"
     for table in ("vote_tally", "hub_verdict")
 )
-_HAS_LATER = "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT repeats)"
+_HAS_LATER = (
+    "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT repeats"
+    f" AND (score >= {reading.REPLACED_SCORE} OR {reading.HAS_CURRENT_RULES}))"
+)
 
 
 def brief_essentials(
