@@ -10,7 +10,7 @@ from pathlib import Path
 from cortex.base.sentences import split_sentences
 from cortex.base.system import client_folders
 from cortex.memory.model import Fact
-from cortex.memory.statements.identity import identify_statement
+from cortex.memory.statements.identity import identify_statement, list_fixed_parts
 from cortex.settings import document_naming, project_detection
 from cortex.settings.document_naming import NamingContext
 
@@ -82,7 +82,15 @@ class InstructionFiles:
         text, headings = fact.content, (fact.meta or {}).get("path")
         if isinstance(headings, list):  # an imported section begins with its headings
             text = text.removeprefix(f"{' > '.join(map(str, headings))}:")
-        return _identify_sentences(text) <= self._sentences
+        sentences = _identify_sentences(text)
+        # Splitting long files into sentences is slow, and a substring search rules out most facts.
+        if any(part not in self._plain_text for sentence in sentences for part in list_fixed_parts(sentence)):
+            return False
+        return sentences <= self._sentences
+
+    @cached_property
+    def _plain_text(self) -> str:
+        return " ".join(_strip_emphasis(" ".join(self._texts)).lower().split())
 
     @cached_property
     def _sentences(self) -> set[str]:
@@ -91,9 +99,13 @@ class InstructionFiles:
         return _identify_sentences(text) | _identify_sentences(text.replace("\n", "\n\n"))
 
 
+def _strip_emphasis(text: str) -> str:
+    return text.replace("`", "").replace("**", "")
+
+
 def _identify_sentences(text: str) -> set[str]:
     """Return the identity of each sentence of a Markdown text, whatever its layout."""
-    text = re.sub(_HEADING, "\n\\1\n", text.replace("`", "").replace("**", ""))
+    text = re.sub(_HEADING, "\n\\1\n", _strip_emphasis(text))
     blocks = (" ".join(block.split()) for block in re.split(_BLOCK_END, f"\n{text}"))
     return {identify_statement(sentence) for block in blocks for sentence in split_sentences(block)}
 

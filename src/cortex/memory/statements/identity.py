@@ -46,6 +46,11 @@ def identify_statement(text: str) -> str:
     return text
 
 
+def list_fixed_parts(key: str) -> list[str]:
+    """Return the parts of a key that each of its texts contains, in lower case and with single spaces."""
+    return re.split(r"will not|cannot| not|'|[^ -~]", key.lower())
+
+
 def _drop_full_stop(text: str) -> str:
     """Drop a final full stop, but not the dots of "git add ." or "./...". A "!" stays: `save!` is not `save`."""
     if len(text) > 1 and text[-1] in ".。" and (text[-2].isalnum() or text[-2] in "`)\"'”%"):
