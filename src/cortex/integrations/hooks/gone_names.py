@@ -47,7 +47,7 @@ def mark_facts(config: Settings, folder: Path, project: str, found: HookFacts, s
     # The briefing does not show these sections, so it does not wait for them.
     section_names, are_sections_complete = _check_facts(clone, sections, None)
     if section_names:
-        root = find_repository_root(folder, home=find_user_home()) or clone.root
+        root = find_repository_root(folder, home=find_user_home() or Path("/")) or clone.root
         notes += _describe_sections(clone, root, sections, section_names)
         are_sections_complete = clone.removals.is_current()  # Their documents' earlier dates are good enough.
     if started is not None and not (is_complete and are_sections_complete):
