@@ -40,7 +40,7 @@ def test_the_next_briefing_is_the_start_hooks_text_and_is_not_recorded(tmp_path:
         # A briefing shows ages, which must not change during the test.
         store = partial(memory.store, valid_from=times.to_stored(times.parse(times.now()) - timedelta(days=3.5)))
         store("Invoices go out on the 3rd & are <b>final</b>", type="decision")
-        store("My test account is ana-dev", private=True)
+        store("My test account is ana-dev", type="decision", private=True)
         store("I prefer short answers", type="preference", project="user")
         for number in range(60):
             store(" ".join(f"item{number}part{part}" for part in range(8)))
